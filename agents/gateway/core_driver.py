@@ -40,7 +40,7 @@ from fedbus.agents.gateway.object_cache import ObjectCache
 from fedbus.agents.gateway.run_documents import RunDocuments
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.spool import Spool
-from fedbus.agents.runtime.heartbeats import CLIENTS, DECLINED, LEFT_OUT, OUTDATED, in_heartbeats
+from fedbus.agents.runtime.heartbeats import CLIENTS, DECLINED, LEFT_OUT, OUTDATED, SILENT, in_heartbeats
 from fedbus.agents.runtime.location import Location
 from fedbus.agents.runtime.start_position import find_start_position
 from fedbus.agents.runtime.storage import needing_space
@@ -138,15 +138,18 @@ class CoreDriver:
             opening.callback(self._stop)
             self._start_cancellable(self._follow())
             self._start_cancellable(self._tick())
-            # The gateway's heartbeats report its clients: the connected ones, those refused as too old, and those that
-            # get no tasks of a run. The free space on the spool's disk is watched too.
             opening.enter_context(in_heartbeats(CLIENTS, lambda: len(self.core.clients)))
+            opening.enter_context(in_heartbeats(SILENT, self._count_silent_clients))
             opening.enter_context(in_heartbeats(OUTDATED, lambda: len(self.core.presence.outdated)))
             opening.enter_context(in_heartbeats(LEFT_OUT, self.core.left_out))
             opening.enter_context(in_heartbeats(DECLINED, self.core.pool.client_errors))
             opening.enter_context(needing_space(self.spool.directory))
             self._stack = opening.pop_all()
         return self
+
+    def _count_silent_clients(self) -> int:
+        now = time.monotonic()
+        return sum(self.core.presence.is_silent(connection, now) for _, connection in self.core.clients)
 
     async def __aexit__(self, *exc: object) -> bool | None:
         try:

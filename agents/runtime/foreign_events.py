@@ -65,11 +65,6 @@ class _Run:
     shards: dict[str, Ref | None]
 
 
-async def why_impossible(history: History, data: Payload) -> str | None:
-    """Return why an event cannot follow those on a bus, or None if it can. For many events, keep a ``RunRules``."""
-    return await RunRules().why_impossible(history, data)
-
-
 class RunRules:
     """The rules for the events on one bus. It remembers the datasets of the latest runs."""
 

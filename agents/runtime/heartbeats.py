@@ -13,6 +13,8 @@ from collections.abc import Callable, Iterator, Mapping
 
 CLIENTS = "clients"
 """Key of a gateway's number of connected clients."""
+SILENT = "silent clients"
+"""Key of the number of connected clients that have missed a ping."""
 OUTDATED = "outdated clients"
 """Key of the number of clients that a gateway refused because of their older version."""
 LEFT_OUT = "left out of"

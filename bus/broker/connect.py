@@ -91,11 +91,12 @@ class Connector:
             if self._lacks_greeting():
                 raise BrokerUnavailableError(
                     f"the server at {address} sent no greeting in {wait_s:g} s, so it may not be a NATS server",
-                    hint="set NATS_URL to the port for clients, usually 4222; 8222 is usually nats-server's monitoring",
+                    hint="set NATS_URL to the port for clients, usually 4222; 8222 is usually nats-server's monitoring. "
+                    "If the port is right, the broker hangs: restart `fedbus up` or `fedbus broker`",
                 ) from None
             raise BrokerUnavailableError(
                 f"no broker at {address} within {wait_s:g} s: {error_text(self._last_error)}",
-                hint="start one with `fedbus up`, or set NATS_URL to its address",
+                hint="start one with `fedbus up` or `fedbus broker`, or set NATS_URL to its address",
             ) from None
         except (nats.errors.Error, ValueError, OSError) as error:
             # The text of the error may contain an address with a login, or credentials.

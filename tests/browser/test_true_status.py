@@ -197,6 +197,7 @@ async def test_the_last_client_is_named_whenever_it_is_gone(
             await views.forget("client")
             async with server.outage("client", cause):
                 await views.name("client", times=number)
+        assert "no connected client answers" in views.watch.said
 
 
 @pytest.mark.full

@@ -15,6 +15,7 @@ from tests.commands.test_pages import reading
 pytestmark = pytest.mark.usefixtures("programs_with_fedbus")
 GUIDE = (ROOT / "docs" / "guides" / "agents.md").read_text().partition("## With any NATS client")[0]
 FREE_PORTS = {"FEDBUS_BROKER_PORT": "0", "FEDBUS_GATEWAY_PORT": "0"}
+NAMES = {"labeller": "bags", "evaluator": "few"}
 PROGRAM = """
 import os, signal, sys
 import fedbus
@@ -107,6 +108,11 @@ async def test_killed_agents_repeat_only_their_unfinished_call(shell: Shell) -> 
     second = {}
     for kind, step in steps.items():
         assert await first[kind].ended(within_s=120) == -signal.SIGKILL, first[kind].said
+        if kind in NAMES:
+            # The built-in agent would mix its results into the run, so nothing may advise it.
+            shown = await shell.run("run", "show", "shop", COLUMNS="300")
+            assert f"your {kind} {NAMES[kind]} is not running" in shown
+            assert "fedbus agent" not in shown
         second[kind] = await start_agent(shell, kind, FAILS_ONCE_AT=step if kind == "labeller" else "")
     await shell.run("watch", "shop")
     await second["notifier"].says("shop 2")
@@ -118,7 +124,7 @@ async def test_killed_agents_repeat_only_their_unfinished_call(shell: Shell) -> 
     replay = fedbus.replay(shell.folder / "shop.jsonl.gz")
     assert replay.differences == []
     assert (replay.checked["labeller"], replay.checked["evaluator"]) == (4, 3)
-    assert replay.own_agents == {"labeller": "bags", "evaluator": "few"}
+    assert replay.own_agents == NAMES
 
 
 @pytest.mark.timeout(400)

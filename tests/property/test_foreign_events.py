@@ -28,7 +28,7 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
     UserJoined,
 )
-from fedbus.agents.runtime.foreign_events import RunRules, why_impossible
+from fedbus.agents.runtime.foreign_events import RunRules
 from fedbus.agents.tools.analysis.verify import verify_run
 from fedbus.agents.tools.cli.main import app
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
@@ -144,7 +144,7 @@ async def test_the_events_that_a_successful_run_lacks_are_checked_too() -> None:
         "no run.finished": RunDeleted(run=name),
     }
     for words, data in cases.items():
-        assert words in str(await why_impossible(just_started, data))
+        assert words in str(await RunRules().why_impossible(just_started, data))
 
 
 @pytest.mark.parametrize("path", sorted(SMALL_RUN.parent.rglob("*.jsonl.gz")), ids=lambda path: path.name)

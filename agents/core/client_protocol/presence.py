@@ -73,6 +73,10 @@ class Presence:
         """Return how many seconds the client may be silent. During the handshake, return how long that may take."""
         return SILENT_HEARTBEATS * self._limits.heartbeat_s if connection.welcomed else HELLO_S
 
+    def is_silent(self, connection: ClientSession, now: float) -> bool:
+        """Return whether a client has missed a ping, which shows after half of its timeout."""
+        return now - connection.last_frame_at > SILENT_HEARTBEATS / 2 * self._limits.heartbeat_s
+
     def timed_out(self, connection: ClientSession, now: float) -> None:
         """Close a connection that exceeded ``timeout_s``."""
         self.close(connection, SILENCE if connection.welcomed else NO_HELLO, now)
@@ -213,9 +217,7 @@ class Presence:
 
         A client that returns from another address usually was silent at the old one, or names one of its leases.
         """
-        # A working client pings once per heartbeat. Half of the timeout counts as silent here, so that a client whose
-        # network has changed can return before its old connection times out.
-        silent = now - older.last_frame_at > SILENT_HEARTBEATS / 2 * self._limits.heartbeat_s
+        silent = self.is_silent(older, now)
         held = {lease.id for lease in self._pool.leases.of_client(hello.client)}
         return older.address != connection.address and not silent and held.isdisjoint(hello.resume)
 

@@ -41,6 +41,12 @@ NO_CLIENT = Obstacle(
     advice="let a tab of the dashboard train, or start one",
     command=START_CLIENT,
 )
+NO_ANSWERING_CLIENT = Obstacle(
+    kind="client",
+    problem="no connected client answers",
+    advice="wake or restart a client, or start another",
+    command=START_CLIENT,
+)
 NO_MASKING_CLIENT = Obstacle(
     kind="client",
     problem="every connected client has refused this run, or cannot mask updates, or has a token for another run",
@@ -64,6 +70,12 @@ def missing_agent(role: str, last: Heartbeat | None = None) -> Obstacle:
     elif last is None and role in REPLACEABLE:
         advice = f"start or restart your own {role}, or that of fedbus"
     return Obstacle(kind="agent", who=role, problem=problem, advice=advice, command=f"fedbus agent {role}")
+
+
+def missing_own_agent(role: str, agent: str) -> Obstacle:
+    """Describe the absence of the own agent that a run depends on. The built-in one cannot continue its work."""
+    problem = f"your {escaped(agent)} is not running, or hangs"
+    return Obstacle(kind="agent", who=role, problem=problem, advice="start or restart its program")
 
 
 def supervised_agent(role: str, log: Path, *, was_heard: bool) -> Obstacle:

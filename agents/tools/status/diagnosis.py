@@ -12,7 +12,17 @@ from pydantic import ValidationError
 from fedbus.agents.core.schemas.obstacles import Obstacle
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.runtime.heartbeats import CRASHED, DECLINED, FAILING, LEFT_OUT, OUTDATED, OWN, STORAGE, reasons_in
+from fedbus.agents.runtime.heartbeats import (
+    CRASHED,
+    DECLINED,
+    FAILING,
+    LEFT_OUT,
+    OUTDATED,
+    OWN,
+    SILENT,
+    STORAGE,
+    reasons_in,
+)
 from fedbus.agents.runtime.process import HEARTBEAT_S, edge_of
 from fedbus.agents.runtime.run_control.site_lookup import SiteDirectory
 from fedbus.agents.tools.status import advice
@@ -21,7 +31,7 @@ from fedbus.agents.tools.status.letters import BlockingLetters
 from fedbus.agents.tools.status.needs import awaited_helpers, collecting_round, needed, waits_for_first_round
 from fedbus.agents.tools.status.pulse import QUIET_S, Pulse, listening
 from fedbus.agents.tools.status.recent_view import RecentView
-from fedbus.agents.tools.status.replacements import is_overdue, last_foreign_result
+from fedbus.agents.tools.status.replacements import is_overdue, last_foreign_result, own_agent_of
 from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
@@ -113,7 +123,7 @@ class Diagnosis:
             if last_beat is None or last_beat.time < result.time:
                 is_late = self._has_listened and await is_overdue(self._bus, self.pulse, view, role, result)
                 return [advice.silent_replacement(role)] if is_late else []
-        return self._crash_of(role) or self._absence_of(role)
+        return self._crash_of(role) or await self._absence_of(role, view)
 
     @property
     def _has_listened(self) -> bool:
@@ -123,12 +133,14 @@ class Diagnosis:
         beat = self.pulse.crashes.get(role)
         return [advice.failing_agent(beat, "has crashed", str(beat.state[CRASHED]))] if beat else []
 
-    def _absence_of(self, role: str) -> list[Obstacle]:
+    async def _absence_of(self, role: str, view: RunView) -> list[Obstacle]:
         if not self._has_listened:
             return []
         last_beat = self.pulse.last_of_role.get(role)
         if role in self.logs:
             return [advice.supervised_agent(role, self.logs[role], was_heard=last_beat is not None)]
+        if agent := await own_agent_of(self._bus, view, role):
+            return [advice.missing_own_agent(role, agent)]
         return [advice.missing_agent(role, last_beat)]
 
     def _failures_of(self, role: str, view: RunView) -> list[Obstacle]:
@@ -174,6 +186,8 @@ class Diagnosis:
         if clients == 0 and not self.pulse.present(EDGE):
             outdated = self.pulse.count(OUTDATED)
             return [advice.with_outdated(self.no_client, outdated) if outdated else self.no_client]
+        if clients and clients == self.pulse.count(SILENT) and not self.pulse.present(EDGE):
+            return [advice.NO_ANSWERING_CLIENT]
         if clients and clients == self.pulse.count(f"{LEFT_OUT} {view.run}"):
             return [advice.NO_MASKING_CLIENT if view.has.helpers else advice.NO_WILLING_CLIENT]
         # A tab that has stopped after its errors stays connected.

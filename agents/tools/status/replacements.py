@@ -6,7 +6,8 @@ import re
 from itertools import pairwise
 from statistics import median_low
 
-from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, RunStarted
+from fedbus.agents.core.schemas.events import EVALUATOR, LABELLER, ModelEvaluated, ModelPublished, RunStarted
+from fedbus.agents.core.schemas.run_config import OWN_LABELLER
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.status.needs import REPLACEABLE, awaited
 from fedbus.agents.tools.status.pulse import Pulse
@@ -59,3 +60,18 @@ async def _evaluation_s(bus: Bus, stored: Stored, evaluated: ModelEvaluated) -> 
     else:
         model = await bus.find(filter_of(ModelPublished, run=evaluated.run, round=str(evaluated.round)))
     return (stored.time - model.time).total_seconds() if model else 0.0
+
+
+async def own_agent_of(bus: Bus, view: RunView, role: str) -> str:
+    """Return the own agent that a run depends on in this role, such as "evaluator dusk", or an empty text."""
+    assert view.started is not None
+    if role == EVALUATOR:
+        stored = await bus.find(filter_of(ModelEvaluated, run=view.run, round="0"))
+        data = stored.event.data if stored else None
+        if isinstance(data, ModelEvaluated) and data.evaluator:
+            return f"evaluator {data.evaluator}"
+    if role == LABELLER:
+        source = view.labels or view.started.config.labelling
+        if source.provider == OWN_LABELLER:
+            return f"labeller {view.labels.model}" if view.labels and view.labels.model else "own labeller"
+    return ""
