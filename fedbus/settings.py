@@ -261,10 +261,10 @@ class QuorumSettings(TypedDict, total=False):
 class LabellingSettings(TypedDict, total=False):
     """The table ``labelling``."""
 
-    provider: Literal["truth", "model", "recorded", "openai"] | str
+    provider: Literal["truth", "model", "recorded", "openai", "own"] | str
     """Source of the labels: truth (the dataset's labels), model or model:NAME (an image classifier, or a model of
-    images and texts, on the labeller's machine), recorded (a file) or openai (a vision model behind an API). Default:
-    truth."""
+    images and texts, on the labeller's machine), recorded (a file), openai (a vision model behind an API) or own (your
+    own agent). Default: truth."""
     model: str
     """With the labeller openai: the name of a vision model. With the labeller model: a name on the Hugging Face hub,
     such as timm/convnext_tiny.fb_in22k_ft_in1k for ImageNet's classes or google/siglip2-base-patch16-224 for your own,

@@ -100,8 +100,7 @@ class Aggregator(LiveAgent):
         reasons = {}
         for aggregation in self._open:
             if missing := aggregation.waits_for:
-                hint = f" ({missing.hint})" if missing.hint else ""
-                reasons[aggregation.state.run] = missing.message + hint
+                reasons[aggregation.state.run] = missing.with_hint
         return reasons
 
     def figures(self) -> list[MetricValue]:

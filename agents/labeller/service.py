@@ -112,7 +112,7 @@ class Labeller:
             await self.label_run(stored)
         except (LabellingError, UserDatasetError, ObjectMissingError, ObjectCorruptError) as error:
             log.error("%s [%s] %s", error.message, error.code, error.hint, extra={"run": started.run})
-            reason = f"labelling: {error.message}" + (f" ({error.hint})" if error.hint else "")
+            reason = f"labelling: {error.with_hint}"
             # An operator may have cancelled the run meanwhile. The first run.finished counts.
             with contextlib.suppress(ConflictingEventError):
                 await self._bus.publish(

@@ -252,6 +252,6 @@ async def connect_with_retry(
                 bus = await stack.enter_async_context(Bus.connect(load_settings, name=name, wait_s=ATTEMPT_S))
                 break
             except BrokerUnavailableError as error:
-                reminder.waits(f"{error.message} ({error.hint}); trying again")
+                reminder.waits(f"{error.with_hint}; trying again")
             await asyncio.sleep(PAUSE_S)
         yield bus

@@ -91,8 +91,8 @@ class Connector:
             if self._lacks_greeting():
                 raise BrokerUnavailableError(
                     f"the server at {address} sent no greeting in {wait_s:g} s, so it may not be a NATS server",
-                    hint="set NATS_URL to the port for clients, usually 4222; 8222 is usually nats-server's monitoring. "
-                    "If the port is right, the broker hangs: restart `fedbus up` or `fedbus broker`",
+                    hint="set NATS_URL to the port for clients, usually 4222; 8222 is usually nats-server's "
+                    "monitoring. If the port is right, the broker hangs: restart `fedbus up` or `fedbus broker`",
                 ) from None
             raise BrokerUnavailableError(
                 f"no broker at {address} within {wait_s:g} s: {error_text(self._last_error)}",

@@ -96,9 +96,13 @@ def assert_same_weights(saved: str, module: nn.Module, initial: Mapping[str, Ten
 def assert_same_outputs(result: Any, logits: Tensor, labels: list[int]) -> None:
     """Compare the predictions and scores of the trained model with torch's logits."""
     classes = result["about"]["classes"]
-    scores = [[{one["label"]: one["score"] for one in row}[name] for name in classes] for row in result["predictions"]]
-    np.testing.assert_allclose(scores, logits.softmax(1).detach(), atol=1e-4)
-    assert [classes.index(row[0]["label"]) for row in result["predictions"]] == logits.argmax(1).tolist()
+    # `predict` reads a long text in pieces. Like training and `evaluate`, torch has got only its beginning.
+    whole = [index for index, row in enumerate(result["predictions"]) if "pieces" not in row[0]]
+    assert whole
+    rows = [result["predictions"][index] for index in whole]
+    scores = [[{one["label"]: one["score"] for one in row}[name] for name in classes] for row in rows]
+    np.testing.assert_allclose(scores, logits[whole].softmax(1).detach(), atol=1e-4)
+    assert [classes.index(row[0]["label"]) for row in rows] == logits[whole].argmax(1).tolist()
     targets = torch.tensor(labels)
     accuracy = (logits.argmax(1) == targets).double().mean().item()
     expected = pytest.approx({"loss": cross_entropy(logits, targets).item(), "accuracy": accuracy}, rel=1e-4)
