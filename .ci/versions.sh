@@ -13,7 +13,7 @@ NEWEST_PYTHON=3.14
 [ $# -gt 0 ] || set -- \
     tests/commands/test_simulate.py::test_a_simulation_and_a_live_run_end_with_the_same_model \
     tests/unit/agents/tools/cli/test_options.py::test_the_help_names_every_command \
-    tests/unit/agents/tools/cli/test_options.py::test_a_wrong_argument_gets_one_clear_line \
+    tests/unit/agents/tools/cli/test_options.py::test_a_wrong_argument_gets_a_clear_line_and_a_hint \
     tests/replay/test_replay.py::test_fedbus_replay_ends_with_the_recorded_models_digest \
     tests/broker/bus/test_server_check.py \
     tests/broker/gateway/test_http.py::test_health_and_metrics \

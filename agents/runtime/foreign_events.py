@@ -30,6 +30,7 @@ from fedbus.agents.core.schemas import events
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.runtime.retention import KEPT_ROUNDS
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
 from fedbus.bus.interface import History
@@ -187,8 +188,7 @@ class _Check:
         _require(site in self._config.sites, f"the run has no site {site}")
 
     def _check_helper(self, helper: str) -> None:
-        protection = self._config.protection
-        _require(protection is not None and helper in protection.helpers, f"the run has no helper {helper}")
+        _require(helper in contents_of(self._started).helpers, f"the run has no helper {helper}")
 
     # The steps of a run
 

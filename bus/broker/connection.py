@@ -247,6 +247,8 @@ class BrokerConnection:
             # This version grants the permission, so the broker's config must come from an earlier one.
             return outdated_error(self.settings.place)
         hint = "log in to the broker as a role with this permission"
+        if self.settings.user:
+            hint = f"NATS_USER is {self.settings.user}; {hint}, which fedbus env prints"
         return PermissionDeniedError(f"this login may not publish on {subject}", hint=hint)
 
     async def _switch_if_silent(self, failing_since: float) -> None:

@@ -39,7 +39,7 @@ class AgentFunction(Generic[Argument]):
         try:
             result = self._function(argument)
             return self._loop.run(_awaited(result)) if inspect.isawaitable(result) else result
-        except Exception as error:
+        except (Exception, SystemExit) as error:
             log.exception("%s failed on %s", self.agent, about)
             raise AgentFunctionError(f"{self.agent} failed on {about}: {type(error).__name__}: {error}") from error
         finally:

@@ -16,6 +16,7 @@ from numpy.typing import ArrayLike, NDArray
 from fedbus.agents.core.learning.scores import ModelScores
 from fedbus.agents.core.learning.task_types import traits_of
 from fedbus.agents.core.schemas.events import EVALUATOR, EvaluationFailed, ModelEvaluated, RunStarted
+from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.evaluator import service
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.artifacts.manifest import ArtifactManifest
@@ -29,6 +30,7 @@ from fedbus.own_agents.calls import AgentFunction
 from fedbus.own_agents.errors import AgentResultError
 from fedbus.own_agents.results import checked_logits, checked_metrics, class_indices
 from fedbus.own_agents.rivals import without_rivals
+from fedbus.own_agents.units import columns_of, in_original_units, standardised
 
 
 @dataclass(frozen=True)
@@ -40,6 +42,7 @@ class RoundModel:
         round: Number of the round, or 0 for the base model.
         classes: Names of the run's classes, in the order of their indices.
         examples: The run's held-out examples, in the form of ``UserExamples``.
+        columns: For a table, the names of the values in a row.
         labels: Their class indices, int64 [n].
         parameters: The trained tensors by name, float32. Frozen ones are not among them.
         predict: Returns the model's logits, float32 [n, classes], for any examples of the same form.
@@ -49,6 +52,7 @@ class RoundModel:
     round: int
     classes: tuple[str, ...]
     examples: NDArray[Any] = field(repr=False)
+    columns: tuple[str, ...]
     labels: NDArray[np.int64] = field(repr=False)
     parameters: Mapping[str, NDArray[np.float32]] = field(repr=False)
     predict: Callable[[ArrayLike], NDArray[np.float32]] = field(repr=False)
@@ -110,15 +114,22 @@ class _FunctionEvaluator(service.Evaluator):
         scorer = await self._scorer(started)
         values = await self._parameters(model)
         manifest = ArtifactManifest.model_validate_json(await self._bus.objects.get(started.artifacts))
+        dataset = RunDataset.model_validate_json(await self._bus.objects.get(started.dataset))
+
+        def predict(examples: ArrayLike) -> NDArray[np.float32]:
+            checked = _in_form_of(scorer.examples, examples)
+            return scorer.outputs_for(standardised(checked, dataset), values)
+
         # The function gets copies, so that a change in place cannot reach later rounds.
         round_model = RoundModel(
             run=started.run,
             round=number,
             classes=scorer.classes,
-            examples=scorer.examples.copy(),
+            examples=in_original_units(scorer.examples, dataset),
+            columns=columns_of(dataset),
             labels=scorer.labels.copy(),
             parameters={tensor.name: values[tensor.span].reshape(tensor.shape).copy() for tensor in manifest.trainable},
-            predict=lambda examples: scorer.outputs_for(_in_form_of(scorer.examples, examples), values),
+            predict=predict,
         )
         result = await self._function(round_model, about=f"round {number}")
         try:
@@ -141,7 +152,11 @@ def _scores_of(result: object, scorer: HeldOutScorer) -> ModelScores:
     if not isinstance(result, Predictions):
         raise ValueError(f"{reprlib.repr(result)} instead of fedbus.Predictions(logits, labels)")
     logits = checked_logits(result.logits, classes=len(scorer.classes))
-    labels = class_indices(result.labels, scorer.classes, count=len(logits))
+    given = result.labels
+    if np.array_equal(given, scorer.labels):
+        # These are certainly indices, even if the classes have numbers as names.
+        given = [scorer.classes[index] for index in scorer.labels]
+    labels = class_indices(given, scorer.classes, count=len(logits))
     if None in labels:
         raise ValueError("an example without a label")
     scores = scorer.scores_for(logits, np.array(labels, np.int64))

@@ -33,6 +33,7 @@ from fedbus.own_agents.calls import AgentFunction
 from fedbus.own_agents.errors import AgentFunctionError, AgentResultError
 from fedbus.own_agents.results import class_indices
 from fedbus.own_agents.rivals import without_rivals
+from fedbus.own_agents.units import columns_of, in_original_units
 
 Labels = Sequence[int | str | None] | NDArray[np.integer[Any]]
 log = logging.getLogger(__name__)
@@ -46,14 +47,16 @@ class UserExamples:
         run: Name of the run.
         user: Name of the user.
         classes: Names of the run's classes, in the order of their indices.
-        examples: Images as uint8 [n, height, width, channels], encoded rows as float32 [n, values], or texts as int32
-            [n, tokens].
+        examples: Images as uint8 [n, height, width, channels], rows as floats [n, columns] in their original units, or
+            texts as int32 [n, tokens].
+        columns: For a table, the names of the values in a row, such as ``age`` and ``job=nurse``.
     """
 
     run: str
     user: str
     classes: tuple[str, ...]
     examples: NDArray[Any] = field(repr=False)
+    columns: tuple[str, ...] = ()
 
 
 class Labeller(OwnAgent[UserExamples]):
@@ -89,7 +92,7 @@ class _FunctionLabeller(service.Labeller):
     @contextlib.asynccontextmanager
     async def _provider(self, started: RunStarted, dataset: RunDataset) -> AsyncIterator[Provider]:
         async def label(user: UserShard) -> UserLabels:
-            return await self._label_patiently(started.run, user, dataset.classes)
+            return await self._label_patiently(started.run, user, dataset)
 
         if traits_of(started.config.kind).named_classes:
             # Each user's labels are published at once, so that a kill costs only one call.
@@ -99,22 +102,23 @@ class _FunctionLabeller(service.Labeller):
         async with super()._provider(started, dataset) as provider:
             yield provider
 
-    async def _label_patiently(self, run: str, user: UserShard, classes: tuple[str, ...]) -> UserLabels:
+    async def _label_patiently(self, run: str, user: UserShard, dataset: RunDataset) -> UserLabels:
         """Retry each user apart. The worker counts attempts for the whole run, which a few flaky calls would use up."""
         for pause_s in self._pauses_s:
             try:
-                return await self._label_user(run, user, classes)
+                return await self._label_user(run, user, dataset)
             except AgentFunctionError as error:
                 report_delay(run, f"{error.message[:MAX_SHORT_TEXT]}; it tries again")
             await asyncio.sleep(pause_s)
-        return await self._label_user(run, user, classes)
+        return await self._label_user(run, user, dataset)
 
-    async def _label_user(self, run: str, user: UserShard, classes: tuple[str, ...]) -> UserLabels:
+    async def _label_user(self, run: str, user: UserShard, dataset: RunDataset) -> UserLabels:
         examples, _ = decode_examples(await self._bus.objects.get(user.examples), name=None)
-        result = await self._function(UserExamples(run, user.user, classes, examples), about=user.user)
+        given = UserExamples(run, user.user, dataset.classes, in_original_units(examples, dataset), columns_of(dataset))
+        result = await self._function(given, about=user.user)
         report_delay(run, "")
         try:
-            labels = class_indices(result, classes, count=len(examples))
+            labels = class_indices(result, dataset.classes, count=len(examples))
         except ValueError as error:
             raise AgentResultError(f"for {user.user}, {self._function.agent} returned {error}") from None
         dropped = [DroppedImage(index=index, reason="unknown") for index, label in enumerate(labels) if label is None]

@@ -45,6 +45,8 @@ def _class_index(label: object, classes: Sequence[str], index_of: Mapping[str, i
     # True is an int, but the class with the index 1 need not be the one that means yes.
     if not isinstance(label, int) or isinstance(label, bool):
         raise ValueError(f"the label {reprlib.repr(label)}, which is neither the index nor the name of a class")
+    if index_of.get(str(label), label) != label:
+        raise ValueError(f"the label {label}, which may mean the class '{label}' or an index; return names as strings")
     if not 0 <= label < len(classes):
         raise ValueError(f"the label {label}, but the classes have the indices 0 to {len(classes) - 1}")
     return label

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 import signal
 import sys
@@ -93,7 +94,10 @@ async def test_the_guide_works_as_printed(shell: Shell) -> None:
     shown = await shell.run("run", "show", "shop")
     assert "teacher" in shown
     assert "dusk" in shown
-    assert "wrong on purpose" not in shown
+    await shell.run("model", "export", "shop", "-o", "exported")
+    card = (shell.folder / "exported" / "README.md").read_text()
+    assert "teacher labelled" in card
+    assert "dusk measured" in card
     assert [await program.stop() for program in programs.values()] == [0, 0, 0]
     tests = await shell.start_program(sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "test_guide.py")
     assert await tests.ended(within_s=120) == 0, tests.said
@@ -111,7 +115,7 @@ async def test_killed_agents_repeat_only_their_unfinished_call(shell: Shell) -> 
         if kind in NAMES:
             # The built-in agent would mix its results into the run, so nothing may advise it.
             shown = await shell.run("run", "show", "shop", COLUMNS="300")
-            assert f"your {kind} {NAMES[kind]} is not running" in shown
+            assert re.search(rf"held up *\n +your {kind} {NAMES[kind]} is not running", shown), shown
             assert "fedbus agent" not in shown
         second[kind] = await start_agent(shell, kind, FAILS_ONCE_AT=step if kind == "labeller" else "")
     await shell.run("watch", "shop")
@@ -120,6 +124,7 @@ async def test_killed_agents_repeat_only_their_unfinished_call(shell: Shell) -> 
     assert sorted(calls(second["labeller"])) == ["user-002", "user-002", "user-003"]
     assert sorted(calls(second["evaluator"])) == ["round 1", "round 2"]
     assert calls(second["notifier"]) == ["shop 2"]
+    assert "your labeller bags" in await shell.run("run", "show", "shop")
     await shell.run("record", "shop", "-o", "shop.jsonl.gz")
     replay = fedbus.replay(shell.folder / "shop.jsonl.gz")
     assert replay.differences == []

@@ -29,6 +29,7 @@ from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import CRITERIA
 from fedbus.agents.core.schemas.run_config import (
     FEDNOVA,
+    OWN_LABELLER,
     SCAFFOLD,
     AsynchronousSpec,
     RunConfig,
@@ -111,7 +112,8 @@ def check_workable(config: RunConfig) -> None:
             hint="train on all examples (`training.train_on=all`), or omit the batch size",
         )
     # The default task type is image classification. The labeller "truth" passes on the dataset's own labels.
-    if config.kind != DEFAULT_TASK_TYPE and config.labelling.provider != "truth":
+    suits_own_labeller = config.labelling.provider == OWN_LABELLER and traits_of(config.kind).named_classes
+    if config.kind != DEFAULT_TASK_TYPE and config.labelling.provider != "truth" and not suits_own_labeller:
         raise SettingsConflictError(
             f"the labeller {config.labelling.provider} needs images, and {config.kind} has none",
             hint="use the labels of the dataset (`labelling.provider=truth`)",

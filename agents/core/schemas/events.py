@@ -22,7 +22,7 @@ from __future__ import annotations
 
 from typing import Annotated, Any, ClassVar, Literal, Self
 
-from pydantic import AwareDatetime, Field, model_validator
+from pydantic import AwareDatetime, FailFast, Field, model_validator
 
 from fedbus.agents.core.schemas.attacks import MAX_ATTACKERS
 from fedbus.agents.core.schemas.class_sums import FirstHead, HeadCounts, Removal
@@ -177,7 +177,7 @@ class ImagesLabelled(Payload):
     PUBLISHERS = (LABELLER, EDGE)
     user: UserToken = Field(description="name of the user whose examples were labelled")
     shard: Annotated[Ref, BULK] = Field(description="safetensors object with the user's examples")
-    labels: Annotated[tuple[int | None, ...], Field(max_length=MAX_IMAGES_PER_USER)] = Field(
+    labels: Annotated[tuple[int | None, ...], Field(max_length=MAX_IMAGES_PER_USER), FailFast()] = Field(
         description="class index of each example, in the order of the object; null for a dropped example"
     )
     dropped: tuple[DroppedImage, ...] = Field(
@@ -185,11 +185,11 @@ class ImagesLabelled(Payload):
     )
     provider: str = Field(
         max_length=64,
-        description="source of the labels: model (an image classifier), openai (a vision model), truth (the dataset) "
-        "or recorded (a file)",
+        description="source of the labels: model (an image classifier), openai (a vision model), truth (the dataset), "
+        "recorded (a file), or own or any other text (your own labeller)",
     )
     model: str | None = Field(
-        default=None, max_length=MAX_LABEL_MODEL, description="name of the model that labelled, for model and openai"
+        default=None, max_length=MAX_LABEL_MODEL, description="name of the model or own labeller that labelled"
     )
     prompt_version: str | None = Field(default=None, max_length=64, description="version of the prompt, for openai")
     prompt_tokens: int = Field(default=0, ge=0, description="tokens sent to the model for this user")

@@ -45,7 +45,8 @@ def introduction(model: RunModel) -> str:
         text += f" {model.caveat}"
         if model.score is None:
             text += " It has no score on held-out examples."
-    for paragraph in (markdown_text(score_in_words(model)), model.privacy):
+    own_agents = markdown_text(" ".join(model.own_agents))
+    for paragraph in (markdown_text(score_in_words(model)), own_agents, model.privacy):
         text = f"{text}\n\n{paragraph}".rstrip()
     return text
 

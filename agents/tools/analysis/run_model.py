@@ -17,7 +17,8 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import ValidationError
 
-from fedbus.agents.core.schemas.events import ModelPublished, RunStarted
+from fedbus.agents.core.labels.own_labeller import own_labeller_of
+from fedbus.agents.core.schemas.events import ImagesLabelled, ModelEvaluated, ModelPublished, RunStarted
 from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_dataset import RunDataset
@@ -37,6 +38,7 @@ from fedbus.bus.interface import EventBus
 from fedbus.bus.process.digests import sha256_of
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.schemas.problems import describe_error
+from fedbus.bus.schemas.subjects import filter_of
 from fedbus.data.tables.schema import Scaling, TableSchema
 
 
@@ -79,6 +81,7 @@ class RunModel:
         run_shares_model: whether web pages use one of the run's models. That one is then the default of an export.
         caveat: a sentence on the examples that trained it, if they deserve a warning.
         doubts: sentences on why its score may mean little.
+        own_agents: sentences on the own agents that have labelled its examples or scored it.
         fitted: the result of a fit, if this is its last model.
     """
 
@@ -102,6 +105,7 @@ class RunModel:
     run_shares_model: bool = False
     caveat: str = ""
     doubts: tuple[str, ...] = ()
+    own_agents: tuple[str, ...] = ()
     fitted: FitResult | None = None
 
     @property
@@ -179,8 +183,25 @@ async def fetched_model(
             run_shares_model=has.shared_model,
             caveat=wording_of(started).training_caveat,
             doubts=await find_doubts(bus, started, number),
+            own_agents=await _describe_own_agents(bus, started.run, number),
             fitted=fitted,
         )
+
+
+async def _describe_own_agents(bus: EventBus, run: str, number: int) -> tuple[str, ...]:
+    sentences = []
+    for subjects in (filter_of(ImagesLabelled, run=run), filter_of(ModelEvaluated, run=run, round=str(number))):
+        stored = await bus.newest(subjects)
+        data = stored.event.data if stored else None
+        if isinstance(data, ImagesLabelled) and (name := own_labeller_of(data)):
+            sentences.append(
+                f"The program {name} labelled the training examples, so the model can repeat its mistakes."
+            )
+        if isinstance(data, ModelEvaluated) and data.evaluator:
+            sentences.append(
+                f"The program {data.evaluator} measured the scores, on {data.images:,} examples of its choice."
+            )
+    return tuple(sentences)
 
 
 def _files_in(artifacts: Iterable[Path]) -> dict[str, Path]:

@@ -16,12 +16,14 @@ from typing import Annotated, Any
 import typer
 from rich.table import Table
 
+from fedbus.agents.core.labels.own_labeller import own_labeller_of
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
     RunStarted,
 )
 from fedbus.agents.core.schemas.measures import MEAN_ERROR
+from fedbus.agents.core.schemas.obstacles import Obstacle
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import RunConfig, noun_for_examples
 from fedbus.agents.core.schemas.setting_list import all_settings
@@ -71,11 +73,18 @@ def run_show(
     if as_json:
         typer.echo(summary.started.model_dump_json(indent=2, ensure_ascii=True))
         return
+    rows = _rows(summary)
+    obstacles: list[Obstacle] = []
+    if summary.finished is None:
+        rows["status"], obstacles = asyncio.run(_diagnosed_status(summary))
     table = Table(box=None, pad_edge=False, show_header=False, title=run, title_justify="left")
     table.add_column(style="dim")
     table.add_column(overflow="fold")
-    for name, value in _rows(summary).items():
+    for name, value in rows.items():
         table.add_row(name, value)
+        if name == "status":
+            for obstacle in obstacles:
+                table.add_row("", str(obstacle))
     console.print(table)
 
 
@@ -87,8 +96,6 @@ def _rows(summary: ListedRun) -> dict[str, str]:
         # The run masks its updates, and may spend a privacy budget.
         rows |= asyncio.run(_privacy_rows(summary.started.run))
     rows |= further_settings(summary.started.config, has_training=has.training_steps)
-    if summary.finished is None:
-        rows["status"] = asyncio.run(_diagnosed_status(summary))
     if has.named_users:
         # The users are sites, such as hospitals.
         rows = _for_sites(summary, rows)
@@ -165,14 +172,14 @@ def _setting_rows(started: RunStarted) -> dict[str, str]:
     return rows
 
 
-async def _diagnosed_status(summary: ListedRun) -> str:
-    """Return the status of an open run, and below it a line for each obstacle."""
+async def _diagnosed_status(summary: ListedRun) -> tuple[str, list[Obstacle]]:
+    """Return the status of an open run, and its obstacles."""
     # Import it here, because it takes long and finished runs do not need it.
     from fedbus.agents.tools.cli.stall_diagnosis import present_obstacles, status_with
 
     async with reached("cli") as bus:
         obstacles = await present_obstacles(bus, summary.started.run)
-    return "\n".join([status_with(summary.status, obstacles), *map(str, obstacles)])
+    return status_with(summary.status, obstacles), obstacles
 
 
 def _for_sites(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
@@ -226,8 +233,8 @@ async def _labels_row(started: RunStarted) -> str:
     async with reached("cli") as bus:
         stored = await bus.newest(events_of_type(ImagesLabelled.TYPE, started.run))
     labelled = stored.event.data if stored else None
-    if isinstance(labelled, ImagesLabelled) and labelled.provider == "own":
-        return f"your labeller {labelled.model}"
+    if isinstance(labelled, ImagesLabelled) and (name := own_labeller_of(labelled)):
+        return f"your labeller {name}"
     labelling = started.config.labelling
     # The provider "truth" takes the dataset's own labels.
     if labelling.provider == "truth" and labelling.error_rate:

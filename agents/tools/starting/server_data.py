@@ -26,7 +26,7 @@ from fedbus.agents.core.rounds.protected_settings import check_protection
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.draft import Draft, SettingField
-from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig
+from fedbus.agents.core.schemas.run_config import OWN_LABELLER, LabellingSpec, RunConfig
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.labeller.providers import check_provider
 from fedbus.agents.labeller.settings import LabellerSettings
@@ -48,7 +48,7 @@ from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.runtime.run_control.unused_examples import unused_in
 from fedbus.agents.tools.starting.own_classes import own_classes
 from fedbus.agents.tools.starting.photo_labels import check_labels, label_held_out
-from fedbus.agents.tools.starting.raw_sources import is_raw, prepare_raw
+from fedbus.agents.tools.starting.raw_sources import is_raw, may_have_photos, prepare_raw
 from fedbus.agents.tools.starting.request import RunRequest
 from fedbus.agents.tools.starting.workspace import Workspace
 from fedbus.artifacts.task_type_names import OWN_CODE
@@ -154,6 +154,9 @@ class ServerData:
         labelling = config.labelling
         # The provider "truth" stands for the labels in the files.
         has_labels = labelling.provider == "truth"
+        if labelling.provider == OWN_LABELLER and not may_have_photos(data):
+            # The label column of a table or of texts still gives the classes, and the truth of the held-out examples.
+            has_labels = True
         conversion = _Conversion(
             data=data.resolve(),
             held_out=held_out.resolve() if held_out else None,

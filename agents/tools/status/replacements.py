@@ -6,6 +6,7 @@ import re
 from itertools import pairwise
 from statistics import median_low
 
+from fedbus.agents.core.labels.own_labeller import own_labeller_of
 from fedbus.agents.core.schemas.events import EVALUATOR, LABELLER, ModelEvaluated, ModelPublished, RunStarted
 from fedbus.agents.core.schemas.run_config import OWN_LABELLER
 from fedbus.agents.core.views.run import RunView
@@ -71,7 +72,8 @@ async def own_agent_of(bus: Bus, view: RunView, role: str) -> str:
         if isinstance(data, ModelEvaluated) and data.evaluator:
             return f"evaluator {data.evaluator}"
     if role == LABELLER:
-        source = view.labels or view.started.config.labelling
-        if source.provider == OWN_LABELLER:
-            return f"labeller {view.labels.model}" if view.labels and view.labels.model else "own labeller"
+        if name := own_labeller_of(view.labels):
+            return f"labeller {name}"
+        if view.started.config.labelling.provider == OWN_LABELLER:
+            return "own labeller"
     return ""

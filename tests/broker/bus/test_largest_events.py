@@ -103,6 +103,7 @@ FIELDS: dict[str, Any] = {
         rows=1, incomplete=1, lines=(LINE,) * (1 + fits.MAX_ROWS_DESCRIPTION_BYTES // len(LINE.model_dump_json()))
     ),
     "round": 1_000_000,
+    "evaluator": NAME,
     "user": NAME,
     "users": MAX_SIMULATED_USERS,
     "carried": MAX_SIMULATED_USERS,

@@ -6,11 +6,8 @@ import re
 from pathlib import Path
 
 ROOT = Path(__file__).parents[3]
-ROWS = [
-    line
-    for line in (ROOT / "docs" / "guarantees.md").read_text().splitlines()
-    if line.startswith("| ") and not line.startswith(("| ---", "| promise"))
-]
+PARAGRAPHS = (ROOT / "docs" / "guarantees.md").read_text().split("\n\n")
+ROWS = [row for table in PARAGRAPHS if table.startswith("| promise") for row in table.splitlines()[2:]]
 
 
 def test_every_promise_names_test_files_that_exist() -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+import sys
 
 import numpy as np
 import pytest
@@ -78,6 +79,11 @@ def test_an_error_of_the_function_reaches_the_test(run):
     assert isinstance(caught.value.__cause__, ZeroDivisionError)
 
 
+def test_an_exit_of_the_function_counts_as_its_error(run):
+    with pytest.raises(AgentFunctionError, match="SystemExit: no key"):
+        feed(fedbus.Labeller("mine", lambda user: sys.exit("no key")), run)
+
+
 def test_a_recording_without_examples_says_how_to_get_them(run, tmp_path):
     run.record(tmp_path / "run.jsonl")
     for agent in (fedbus.Labeller("mine", lambda user: [0] * 3), fedbus.Evaluator("mine", plain)):
@@ -126,6 +132,36 @@ def test_an_evaluator_can_use_its_own_examples_and_metrics(run):
 def test_impossible_predictions_are_refused(run, evaluate, reason):
     with pytest.raises(fedbus.FedbusError, match=re.escape(reason)):
         feed(fedbus.Evaluator("mine", evaluate), run)
+
+
+@pytest.fixture(scope="module")
+def table(tmp_path_factory):
+    path = tmp_path_factory.mktemp("table") / "patients.csv"
+    rows = [f"{20 + at % 61},{at % 37 / 10},{1 + at % 61 // 21}\n" for at in range(200)]
+    path.write_text("age,dose,class\n" + "".join(rows))
+    return path
+
+
+@pytest.mark.large
+def test_agents_get_the_rows_of_a_table_in_its_units(table):
+    run = simulate(data=fedbus.prepare(table, label="class"), users=2, examples_per_user=80, rounds=1)
+
+    def label(user):
+        assert user.columns == ("age", "dose")
+        ages, doses = user.examples.T
+        assert set(ages) <= set(range(20, 81))
+        assert set(doses) <= {tenths / 10 for tenths in range(37)}
+        return [str(1 + int(age - 20) // 21) for age in ages]
+
+    labelled = feed(fedbus.Labeller("rule", label), run)
+    assert [event.data.labels for event in labelled] == [event.data.labels for event in run.find("images.labelled")]
+    evaluated = feed(fedbus.Evaluator("mine", plain), run)[-1]
+    assert evaluated.data.updated.loss == pytest.approx(run.one("model.evaluated", round=1).data.updated.loss, rel=1e-4)
+    with pytest.raises(AgentResultError, match="may mean the class '1' or an index"):
+        feed(fedbus.Labeller("rule", lambda user: [1] * 80), run)
+    # Data and settings suit an own labeller, so only that labeller is missing.
+    with pytest.raises(fedbus.FedbusError, match="--without labeller"):
+        simulate(data=table, users=2, rounds=1, labelling={"provider": "own"})
 
 
 async def test_two_evaluators_cannot_share_a_run(run):

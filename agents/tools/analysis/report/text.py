@@ -8,6 +8,7 @@ The private functions named ``…_line`` return "" if their line does not apply.
 
 from __future__ import annotations
 
+from fedbus.agents.core.labels.own_labeller import own_labeller_of
 from fedbus.agents.core.learning.task_types import traits_of
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import Criterion
@@ -43,6 +44,8 @@ def results_in_words(report: RunReport) -> list[str]:
         if "shared" not in of_visitors:
             lines.append(choice_line(report))
     lines += [_step_back_line(report), evaluator_line(report)]
+    if labeller := own_labeller_of(report.labels):
+        lines.append(f"labelled by {labeller}")
     lines += [f"{label}: {line}" for label, line in of_visitors.items()]
     return [line for line in lines if line]
 

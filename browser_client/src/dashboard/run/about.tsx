@@ -18,6 +18,7 @@ import { wordingOf } from '../wording';
 /** With more classes than this, the first few say nothing about the data. */
 const MAX_NAMED_CLASSES = 100;
 const SHOWN_CLASSES = 4;
+const BUILT_IN_PROVIDERS = new Set(['truth', 'model', 'recorded', 'openai']);
 
 export function About({ run }: { run: OpenRun }): JSX.Element {
   const { view } = run.playback;
@@ -62,7 +63,8 @@ export function About({ run }: { run: OpenRun }): JSX.Element {
 /** Name the source of the labels. A labeller of the user's own replaces the one in the run's settings. */
 function labelsText(run: OpenRun, settings: ReadonlyMap<string, string>): string | undefined {
   const labelled = run.playback.latestData('fedbus.images.labelled');
-  if (labelled?.provider === 'own') return `Your labeller ${labelled.model ?? ''}`;
+  if (labelled && !BUILT_IN_PROVIDERS.has(labelled.provider))
+    return `Your labeller ${labelled.model ?? labelled.provider}`;
   const errorRate = Number(settings.get('labelling.error_rate') ?? 0);
   return errorRate > 0 ? `${percent(errorRate)} wrong on purpose` : settings.get('labelling.model');
 }

@@ -50,14 +50,17 @@ function Agreements({ view, agreement }: Props): JSX.Element {
   );
 }
 
-function TrueAccuracies({ view, agreement: { groups }, labeller }: Props): JSX.Element {
+function TrueAccuracies({ view, agreement: { groups, round }, labeller }: Props): JSX.Element {
   const whole = groups.get('held_out')!;
   const further = (['seen', 'unseen', 'own'] as const).filter((name) => groups.has(name));
   const titles = { ...TITLES, own: 'Agreement on users’ photos' };
+  const evaluator = view.rounds.get(round)?.evaluation?.evaluator;
   return (
     <>
       <p class="lead">
-        True accuracy on {quantity(whole.images, 'held-out photos')}, whose folders name their classes.
+        {evaluator
+          ? `Accuracy on the ${quantity(whole.images, 'photos')} that your evaluator ${evaluator} has chosen.`
+          : `True accuracy on ${quantity(whole.images, 'held-out photos')}, whose folders name their classes.`}
       </p>
       <div class="groups">
         <Share title="Base model" value={whole.base}>
