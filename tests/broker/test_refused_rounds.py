@@ -227,7 +227,7 @@ async def test_a_name_of_which_anything_was_said_is_taken(bus: Bus, said: Payloa
 
 
 @pytest.mark.parametrize(
-    ("key", "words"), [("", "needs an API key (set OPENAI_API_KEY"), ("sk-“quoted”", "characters that are not ASCII")]
+    ("key", "words"), [("", "needs an API key; set OPENAI_API_KEY"), ("sk-“quoted”", "characters that are not ASCII")]
 )
 async def test_a_run_that_the_labeller_has_no_key_for_ends_at_once_and_its_starter_is_told(
     key: str, words: str, bus: Bus, monkeypatch: pytest.MonkeyPatch

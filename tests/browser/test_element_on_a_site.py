@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 import pytest
 import pytest_asyncio
-from playwright.async_api import Browser, Request, expect
+from playwright.async_api import Browser, Request, Response, expect
 
 from tests.browser.any_page import EXAMPLES, PERCEPTRON, School, school_with_site
 from tests.browser.test_element import button, check_accessibility, hinted, page_with, pictures
@@ -42,6 +42,13 @@ async def received_bytes(requests: list[Request]) -> int:
     return sum(int(response.headers.get("content-length", 0)) for response in responses.values() if response)
 
 
+async def unpacked_bytes(response: Response) -> int:
+    # Chromium keeps no copy of a body that the page reads as a stream, so ask only for compressed ones.
+    if "content-encoding" in response.headers:
+        return len(await response.body())
+    return int(response.headers["content-length"])
+
+
 async def test_an_unused_element_loads_little_and_names_its_download(school: School, chromium: Browser) -> None:
     other = await start(school, "bytes")
     async with school.site.visit(chromium, page_with(school, 'token="TOKEN"'), token=other.token) as visitor:
@@ -52,7 +59,7 @@ async def test_an_unused_element_loads_little_and_names_its_download(school: Sch
         _, *unused = visitor.requests
         responses = [await request.response() for request in unused]
         headers = sum([(await request.sizes())["responseHeadersSize"] for request in unused])
-        uncompressed = headers + sum([len(await response.body()) for response in responses if response])
+        uncompressed = headers + sum([await unpacked_bytes(response) for response in responses if response])
         compressed = headers + await received_bytes(unused)
         print(f"before use: {compressed:,} bytes in {len(unused)} responses with headers; {uncompressed:,} unpacked")
         assert uncompressed <= MAX_UNUSED_BYTES

@@ -50,7 +50,7 @@ async def test_runs_are_listed_shown_and_started_again(shell: Shell) -> None:
     assert "truth, 5% wrong on purpose" in shown
     assert "int8" in shown
     assert "sign-flip by 20% of the users" in shown
-    assert "training.ditto" in shown
+    assert "ditto 1" in " ".join(shown.split())
     (shell.folder / "shop.toml").write_text(await shell.run("run", "show", "shop", "--toml"))
     await shell.run("run", "start", "--name", "again", "--config", "shop.toml")
     first, second = [json.loads(await shell.run("run", "show", run, "--json")) for run in ("shop", "again")]

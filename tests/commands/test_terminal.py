@@ -94,7 +94,7 @@ async def test_a_run_and_its_bus_are_seen_in_a_small_terminal_and_without_one(sh
     lines = said.splitlines()
     assert len(set(lines)) == len(lines), "a terminal that cannot redraw gets each line once"
     assert re.findall(r"round (\d): accuracy \S+ on held-out", said) == ["1", "2"]
-    assert lines[-1].endswith("run completed")
+    assert "run completed; result: round" in lines[-1]
 
     said, code = await in_a_terminal(shell, "top", until="gateway")
     assert code == 0

@@ -21,9 +21,11 @@ check_untyped_defs = true
 [mypy-distributed.*,openai.*,peft.*,torch.*,transformers.*]
 follow_imports = skip
 follow_imports_for_stubs = true
+[mypy-onnxruntime.*]
+ignore_missing_imports = true
 """
 IMPORTS_FEDBUS = re.compile(r"^\s*(import|from) .*\bfedbus\b", re.MULTILINE)
-IMPORTS_UNKNOWN = re.compile(r"^\s*(import|from) (dask_jobqueue|datasets|net|scipy)\b", re.MULTILINE)
+IMPORTS_UNKNOWN = re.compile(r"^\s*(import|from) (dask_jobqueue|datasets|evaluate|net|scipy)\b", re.MULTILINE)
 """Finds modules that the tests' environment lacks, or has without types."""
 
 

@@ -46,7 +46,7 @@ def check_each_command_works_or_names_wsl() -> None:
     refused = [f"{command} {rest}" for command in commands - AT_SITES for rest in ("", "--help", "start -o x")]
     for line in (*refused, "site audit lyon", "page"):
         code, text = output_of(line)
-        assert (code, text.count("\n"), "WSL 2" in text) == (1, 1, True), text
+        assert (code, text.count("\n"), "WSL 2" in text) == (1, 2, True), text
 
 
 def check_each_python_name_works_or_names_wsl() -> None:

@@ -17,7 +17,7 @@ from fedbus.bus.schemas.values import Ref
 
 
 class KeptModels:
-    """Drops the models of earlier rounds from ``objects``, except for the base model (round 0) and the best.
+    """Drops the models of earlier rounds from ``objects``, except for the base model, the best, and the result.
 
     The simulation calls ``add`` for each new model, and ``fold`` with the result of its evaluation.
     """
@@ -28,6 +28,8 @@ class KeptModels:
         self._keeps_all = keeps_all
         self._contenders: Contenders = ()
         """The evaluated rounds that can still turn out to be the best."""
+        self._trained_contenders: Contenders = ()
+        """The same without the base model. The best of these is the run's result, even if the base model is better."""
         self._models: dict[int, Ref] = {}
 
     def add(self, number: int, model: Ref) -> None:
@@ -40,14 +42,16 @@ class KeptModels:
             return
         if isinstance(result, ModelEvaluated):
             self._contenders = contenders_with(result, self._contenders)
+            if result.round > 0:
+                self._trained_contenders = contenders_with(result, self._trained_contenders, with_base=False)
         oldest_needed = result.round
         asynchronous = self._started.config.asynchronous
         if asynchronous and self._started.batch_norms:
             # An update can arrive up to ``max_staleness`` rounds late. To average its batch norm statistics, the
             # aggregator needs the model that it was trained from.
             oldest_needed -= asynchronous.max_staleness
-        best = best_round(self._contenders)
-        kept = {0, best.round} if best else {0}
+        winners = (best_round(self._contenders), best_round(self._trained_contenders))
+        kept = {0} | {winner.round for winner in winners if winner}
         earlier = [number for number in self._models if number < oldest_needed]
         dropped = [self._models.pop(number) for number in earlier if number not in kept]
         # Two rounds can have the same model.
