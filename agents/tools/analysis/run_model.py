@@ -17,13 +17,13 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import ValidationError
 
-from fedbus.agents.core.labels.own_labeller import own_labeller_of
 from fedbus.agents.core.schemas.events import ImagesLabelled, ModelEvaluated, ModelPublished, RunStarted
 from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.best import ScoredRound
 from fedbus.agents.core.views.contents import contents_of
+from fedbus.agents.core.views.own_labeller import own_labeller_of
 from fedbus.agents.core.views.privacy import model_privacy_in_words
 from fedbus.agents.core.views.wording import wording_of
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far

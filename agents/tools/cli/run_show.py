@@ -16,7 +16,6 @@ from typing import Annotated, Any
 import typer
 from rich.table import Table
 
-from fedbus.agents.core.labels.own_labeller import own_labeller_of
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
@@ -33,6 +32,7 @@ from fedbus.agents.core.views.metric import (
     means_text,
     measures_text,
 )
+from fedbus.agents.core.views.own_labeller import own_labeller_of
 from fedbus.agents.core.views.result import RunResult
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far, users_at_edges
 from fedbus.agents.tools.cli.bus_commands import reached

@@ -6,9 +6,9 @@ import re
 from itertools import pairwise
 from statistics import median_low
 
-from fedbus.agents.core.labels.own_labeller import own_labeller_of
 from fedbus.agents.core.schemas.events import EVALUATOR, LABELLER, ModelEvaluated, ModelPublished, RunStarted
 from fedbus.agents.core.schemas.run_config import OWN_LABELLER
+from fedbus.agents.core.views.own_labeller import own_labeller_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.status.needs import REPLACEABLE, awaited
 from fedbus.agents.tools.status.pulse import Pulse

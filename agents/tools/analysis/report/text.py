@@ -8,7 +8,6 @@ The private functions named ``…_line`` return "" if their line does not apply.
 
 from __future__ import annotations
 
-from fedbus.agents.core.labels.own_labeller import own_labeller_of
 from fedbus.agents.core.learning.task_types import traits_of
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import Criterion
@@ -20,6 +19,7 @@ from fedbus.agents.core.views.metric import (
     measures_text,
     metric_of,
 )
+from fedbus.agents.core.views.own_labeller import own_labeller_of
 from fedbus.agents.core.views.privacy import BLANK_METRICS
 from fedbus.agents.tools.analysis.report.content import RunReport
 from fedbus.agents.tools.analysis.report.real_text import MAX_MEASURES
