@@ -227,7 +227,8 @@ def _print_addresses(system: System) -> None:
     """Print where the dashboard, the broker, the port for edges and the metrics are."""
     console.print(f"dashboard  {system.connection.page()}", soft_wrap=True)
     console.print(f"broker     {system.connection.nats_url}   logs  {system.logs}", soft_wrap=True)
-    if left_out := [name for name in AGENTS if name not in system.agents]:
+    left_out = [name for name in AGENTS if name not in system.agents]
+    if left_out:
         console.print(f"left out   {', '.join(left_out)}; runs wait until you start your own", soft_wrap=True)
     # ``hub`` is the address to which the brokers of edge sites connect. It is set only with --sites.
     if system.connection.hub:

@@ -16,7 +16,7 @@ LEVELS, PLAIN_LEVELS = "▁▂▃▄▅▆▇█", "_.-=*#"
 def sparkline(values: Sequence[float], width: int, *, plain: bool, span: float = 0) -> str:
     """Draw values as a line of block characters, whose full height stands for at least ``span``.
 
-    Of more than ``width`` values, evenly spaced ones are drawn.
+    If there are more than ``width`` values, draw an evenly spaced sample.
     """
     if len(values) > width:
         values = [values[round(index * (len(values) - 1) / max(1, width - 1))] for index in range(width)]

@@ -1,4 +1,4 @@
-"""Word each obstacle: what is wrong, and what mends it."""
+"""Write the message for each obstacle, with its problem and its solution."""
 
 from __future__ import annotations
 
