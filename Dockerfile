@@ -56,7 +56,7 @@ LABEL org.opencontainers.image.title="fedbus" \
 USER fedbus
 WORKDIR /var/lib/fedbus
 ENTRYPOINT ["python", "-m"]
-CMD ["fedbus.agents.tools.cli", "--help"]
+CMD ["fedbus.tools.cli", "--help"]
 
 FROM fedbus AS browser
 USER root

@@ -178,7 +178,7 @@ services:
   # The operator's helper of protected runs. Run exactly one, and never restore its volume from a backup.
   helper:
     <<: *fedbus
-    command: ["fedbus.agents.tools.cli", "helper", "--name", "own", "--folder", "/var/lib/fedbus/own"]
+    command: ["fedbus.tools.cli", "helper", "--name", "own", "--folder", "/var/lib/fedbus/own"]
     # Logins of earlier versions lack this file. Everything else starts without it.
     env_file: [{ path: .fedbus/logins/helper.env, required: false }]
     networks: ["page"]
@@ -206,7 +206,7 @@ services:
     profiles: ["browser"]
     image: fedbus-browser
     build: { context: ., target: browser }
-    command: ["fedbus.agents.tools.cli", "client", "--browser", "1"]
+    command: ["fedbus.tools.cli", "client", "--browser", "1"]
     networks: ["page"]
     depends_on:
       gateway: { condition: service_healthy }

@@ -135,5 +135,5 @@ echo "  time: measured on this machine, and announced before the labelling start
 sh .ci/needs.sh demo "$options"
 # MAKEFLAGS would pass the variables on, and this make would expand them.
 MAKEFLAGS= "${MAKE:-make}" --silent setup-export
-exec .venv/bin/python -m fedbus.agents.tools.scenario --from-folder="$photos" --labeller="$labeller" \
+exec .venv/bin/python -m fedbus.tools.scenario --from-folder="$photos" --labeller="$labeller" \
     ${USERS:+"--users=$users"} ${classes:+"--classes=$classes"} --options="$options" "$@"

@@ -29,10 +29,10 @@ from fedbus.agents.core.learning.selection import shuffled_batches
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import ModelPublished, TaskAssigned
 from fedbus.agents.core.schemas.run_dataset import on_server
-from fedbus.agents.runtime.run_control.run_file import resolve_settings
-from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
 from fedbus.artifacts.engines.many_users import ManyUsersEngine
 from fedbus.artifacts.manifest import STEP, load_manifest
+from fedbus.tools.run_control.run_file import resolve_settings
+from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
 
 
 def array_rounds(run: SimulatedBus, folder: Path, *, trains: bool, hashes: bool) -> float:

@@ -19,14 +19,14 @@ from fedbus.agents.client.trainer import Progress, SyntheticTrainer
 from fedbus.agents.core.privacy.client_uploads import TaskUpload
 from fedbus.agents.core.schemas.events import RoundClosed, RoundStarted, TaskAssigned
 from fedbus.agents.runtime.address import Address
-from fedbus.agents.runtime.run_control.run_file import resolve_settings
-from fedbus.agents.runtime.run_control.run_setup import start_run
-from fedbus.agents.runtime.run_control.run_sources import RunSources
-from fedbus.agents.tools.system.local_system import System, running_system
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
+from fedbus.tools.run_control.run_file import resolve_settings
+from fedbus.tools.run_control.run_setup import start_run
+from fedbus.tools.run_control.run_sources import RunSources
+from fedbus.tools.system.local_system import System, running_system
 
 LIVES = (None, 2.0, 1.0, 0.75, 0.5)
 """Mean lifetimes of a client, as multiples of a task's duration. None means that clients never leave."""

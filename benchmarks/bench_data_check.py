@@ -15,10 +15,10 @@ import numpy as np
 
 from benchmarks.bench_data_size import images, table
 from benchmarks.common import report
-from fedbus.agents.runtime.run_control import data_preparation
 from fedbus.data.checks.check import check_examples
 from fedbus.data.dataset import HELD_OUT, USERS, Dataset, remove_dataset
 from fedbus.data.preparing.options import Preparation
+from fedbus.tools.run_control import data_preparation
 
 REPEATS = 5
 

@@ -30,8 +30,8 @@ LEAST = 10
 
 def table(size: int, folder: Path) -> Callable[[], object]:
     """Write a table with numbers, words, dates and gaps. Return the function that prepares it."""
-    from fedbus.agents.runtime.run_control.data_preparation import prepare_data
     from fedbus.data.preparing.options import Preparation
+    from fedbus.tools.run_control.data_preparation import prepare_data
 
     draw = np.random.default_rng(0)
     numbers = draw.normal(50, 20, (size, 7)).round(2).astype(str)
@@ -48,8 +48,8 @@ def images(size: int, folder: Path) -> Callable[[], object]:
     """Write images in two folders. Return the function that prepares them."""
     from PIL import Image
 
-    from fedbus.agents.runtime.run_control.data_preparation import prepare_data
     from fedbus.data.preparing.options import Preparation
+    from fedbus.tools.run_control.data_preparation import prepare_data
 
     draw = np.random.default_rng(0)
     for name in ("cat", "dog"):

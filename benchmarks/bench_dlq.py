@@ -35,7 +35,7 @@ def list_s(server: EmbeddedServer) -> float:
     for _ in range(REPEATS):
         began = time.perf_counter()
         subprocess.run(
-            [sys.executable, "-m", "fedbus.agents.tools.cli", "dlq", "list"], env=env, check=True, capture_output=True
+            [sys.executable, "-m", "fedbus.tools.cli", "dlq", "list"], env=env, check=True, capture_output=True
         )
         times.append(time.perf_counter() - began)
     return statistics.median(times)

@@ -32,11 +32,11 @@ from fedbus.agents.core.schemas.run_config import LEARNING_RATE, LEARNING_RATE_D
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
 from fedbus.agents.runtime.engines import open_engine
-from fedbus.agents.runtime.run_control.run_data import user_name
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.dataset import load_dataset
 from fedbus.data.partition import partition
+from fedbus.tools.run_control.run_data import user_name
 
 REF = Ref(name="sha256-" + "0" * 64, size=0, sha256="0" * 64)
 """Reference to no object, for required fields that have no effect here."""

@@ -19,9 +19,9 @@ from benchmarks.common import write
 from fedbus.agents.gateway.service import running_gateway
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.bundled_files import PAGE
-from fedbus.agents.tools.system.chromium import find_chromium
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
+from fedbus.tools.system.chromium import find_chromium
 from tests.browser.runs_to_view import a_run, recording_of
 from tests.builders import RUN
 

@@ -26,12 +26,12 @@ from fedbus.agents.client.runner import Client
 from fedbus.agents.client.trainer import SyntheticTrainer
 from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, RunFinished
 from fedbus.agents.runtime.address import Address
-from fedbus.agents.runtime.run_control.run_file import resolve_settings
-from fedbus.agents.tools.system.local_system import System, running_system
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
+from fedbus.tools.run_control.run_file import resolve_settings
+from fedbus.tools.system.local_system import System, running_system
 
 USERS = (100, 1_000, 10_000)
 CLIENTS = (10, 100, 500)

@@ -27,16 +27,16 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
-from fedbus.agents.runtime.run_control.run_data import user_name
-from fedbus.agents.runtime.run_control.run_file import resolve_settings
-from fedbus.agents.tools.analysis.verify import verify_runs
-from fedbus.agents.tools.system.local_system import System, running_system
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
 from fedbus.data.dataset import load_dataset
 from fedbus.data.user_dataset import encode_examples
+from fedbus.tools.analysis.verify import verify_runs
+from fedbus.tools.run_control.run_data import user_name
+from fedbus.tools.run_control.run_file import resolve_settings
+from fedbus.tools.system.local_system import System, running_system
 
 # Timeout of one run, and interval between memory samples, in seconds.
 RUN_S = 1_800.0

@@ -12,7 +12,7 @@ from pathlib import Path
 import numpy as np
 from PIL import Image, ImageEnhance, ImageFilter
 
-from fedbus.agents.tools.scenario.pictures import STAMPS, pictures_root
+from fedbus.tools.scenario.pictures import STAMPS, pictures_root
 
 WALLPAPERS = ("usr/share/backgrounds", "usr/share/wallpapers")
 BLUR = 4

@@ -15,16 +15,16 @@ from statistics import median
 from typing import Any
 
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished
-from fedbus.agents.runtime.run_control.run_file import resolve_settings
-from fedbus.agents.runtime.run_control.run_lookup import events_so_far
-from fedbus.agents.runtime.run_control.run_setup import start_run
-from fedbus.agents.runtime.run_control.run_sources import RunSources
-from fedbus.agents.tools.system.client_mix import ClientMix
-from fedbus.agents.tools.system.local_clients import client_commands
-from fedbus.agents.tools.system.local_system import running_system
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
+from fedbus.tools.run_control.run_file import resolve_settings
+from fedbus.tools.run_control.run_lookup import events_so_far
+from fedbus.tools.run_control.run_setup import start_run
+from fedbus.tools.run_control.run_sources import RunSources
+from fedbus.tools.system.client_mix import ClientMix
+from fedbus.tools.system.local_clients import client_commands
+from fedbus.tools.system.local_system import running_system
 
 # Timeout of one run in seconds.
 RUN_S = 900.0
@@ -38,7 +38,7 @@ def demo_report(clients: str, *, rounds: int, users: int = 100, extra: tuple[str
         TimeoutExpired: the demo took longer than ``RUN_S``.
     """
     with tempfile.TemporaryDirectory(prefix="fedbus-bench-") as out:
-        argv = [sys.executable, "-m", "fedbus.agents.tools.cli", "demo", "--clients", clients, "--rounds", str(rounds)]
+        argv = [sys.executable, "-m", "fedbus.tools.cli", "demo", "--clients", clients, "--rounds", str(rounds)]
         argv += ["--users", str(users), "--out", out, *extra]
         done = subprocess.run(argv, capture_output=True, text=True, timeout=RUN_S, check=False)
         if done.returncode:

@@ -28,10 +28,6 @@ import fedbus
 from benchmarks.common import write
 from benchmarks.fits.studies import Fitted
 from fedbus.agents.core.schemas.events import ModelPublished
-from fedbus.agents.tools.analysis.fit_graph import graph_of
-from fedbus.agents.tools.sites.common_schema import merged_schema
-from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
-from fedbus.agents.tools.sites.summaries import summary_of
 from fedbus.artifacts.engines.sessions import InferenceSession
 from fedbus.artifacts.graph_names import INPUTS
 from fedbus.artifacts.sources.suggested_models import suggest_model
@@ -45,6 +41,10 @@ from fedbus.data.sites.split_rule import Split
 from fedbus.data.tables.encode import positions_of
 from fedbus.data.tables.schema import CategoryColumn
 from fedbus.data.tables.table import Table
+from fedbus.tools.analysis.fit_graph import graph_of
+from fedbus.tools.sites.common_schema import merged_schema
+from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
+from fedbus.tools.sites.summaries import summary_of
 
 LABELS = {
     "support2": "hospdead",

@@ -39,13 +39,13 @@ from benchmarks.rehearsal.steps import give_lesson
 from fedbus import simulate
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
 from fedbus.agents.runtime.web import listening, serving
-from fedbus.agents.tools.cli.redrawing import HOLD, SHOW
-from fedbus.agents.tools.lesson.model_folder import default_folder
-from fedbus.agents.tools.sites.common_schema import merged_schema
-from fedbus.agents.tools.sites.learner import SiteSetup
-from fedbus.agents.tools.sites.summaries import summary_of
-from fedbus.agents.tools.system.chromium import find_chromium
 from fedbus.data.dataset import load_dataset
+from fedbus.tools.cli.redrawing import HOLD, SHOW
+from fedbus.tools.lesson.model_folder import default_folder
+from fedbus.tools.sites.common_schema import merged_schema
+from fedbus.tools.sites.learner import SiteSetup
+from fedbus.tools.sites.summaries import summary_of
+from fedbus.tools.system.chromium import find_chromium
 
 FOLDER = Path(__file__).resolve().parent / "pictures"
 WIDTH = 1200
@@ -86,7 +86,7 @@ class Fedbus:
     async def __call__(self, *words: str) -> str:
         """Return the output of ``fedbus WORDS``."""
         process = await asyncio.create_subprocess_exec(
-            *(sys.executable, "-m", "fedbus.agents.tools.cli", *words), cwd=self.folder, stdout=asyncio.subprocess.PIPE
+            *(sys.executable, "-m", "fedbus.tools.cli", *words), cwd=self.folder, stdout=asyncio.subprocess.PIPE
         )
         output, _ = await process.communicate()
         if process.returncode:
@@ -98,7 +98,7 @@ class Fedbus:
         ours, theirs = pty.openpty()
         ioctl(theirs, termios.TIOCSWINSZ, struct.pack("HHHH", LINES, COLUMNS, 0, 0))
         process = await asyncio.create_subprocess_exec(
-            *(sys.executable, "-m", "fedbus.agents.tools.cli", *words),
+            *(sys.executable, "-m", "fedbus.tools.cli", *words),
             cwd=self.folder,
             env={**os.environ, "TERM": "xterm-256color", "COLORTERM": "truecolor"},
             stdin=theirs,
@@ -132,7 +132,7 @@ async def started(clients: str, **variables: str) -> AsyncIterator[Fedbus]:
             *(
                 sys.executable,
                 "-m",
-                "fedbus.agents.tools.cli",
+                "fedbus.tools.cli",
                 "up",
                 "--port",
                 "0",
@@ -171,7 +171,7 @@ async def protected_run(fedbus: Fedbus) -> None:
     """Carry out a run with the operator's helper and a second one."""
     token = (await fedbus("token", "create", "--role", "help", "--name", "north")).strip()
     helper = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "fedbus.agents.tools.cli", "helper", "--name", "north", "--token", token),
+        *(sys.executable, "-m", "fedbus.tools.cli", "helper", "--name", "north", "--token", token),
         cwd=fedbus.folder,
     )
     try:
@@ -353,7 +353,7 @@ async def consent(page: Page, fedbus: Fedbus, address: str) -> None:
     token = (await fedbus("token", "create", "--role", "help", "--name", "north")).strip()
     pin = (await fedbus("helper", "--name", "north", "--print-key")).split()[-1]
     helper = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "fedbus.agents.tools.cli", "helper", "--name", "north"),
+        *(sys.executable, "-m", "fedbus.tools.cli", "helper", "--name", "north"),
         cwd=fedbus.folder,
         env={**os.environ, "FEDBUS_HELPER_TOKEN": token},
     )
@@ -446,7 +446,7 @@ async def sites() -> None:
             (fedbus.folder / f"{name}.csv").write_text("\n".join(map(",".join, table)))
             words = (*invitation.split(), "--data", f"{name}.csv", "-o", name)
             site = await asyncio.create_subprocess_exec(
-                sys.executable, "-m", "fedbus.agents.tools.cli", *words, cwd=fedbus.folder
+                sys.executable, "-m", "fedbus.tools.cli", *words, cwd=fedbus.folder
             )
             stack.push_async_callback(stop, site)
         await page.goto((await fedbus("dashboard")).strip())

@@ -61,13 +61,6 @@ from fedbus.agents.core.views.status import RunStatus
 from fedbus.agents.core.views.user_statistics import BINS, MOST_LISTED_USERS, UserSummary
 from fedbus.agents.core.views.visitors import MOST_POOLS, POOLED_EXAMPLES
 from fedbus.agents.gateway.client_paths import ClientInfo
-from fedbus.agents.runtime.run_control.data_summary import SMALL_MODEL, DataSummary
-from fedbus.agents.tools.analysis.report.class_text import UNEVEN_RATIO
-from fedbus.agents.tools.dashboard.data_folder import ID, Entry
-from fedbus.agents.tools.dashboard.data_jobs import JobStatus
-from fedbus.agents.tools.dashboard.settings_form import Field
-from fedbus.agents.tools.experiments.state_file import SweepState
-from fedbus.agents.tools.lesson import messages as lesson
 from fedbus.artifacts.building.folder import WEIGHTS_FILE
 from fedbus.artifacts.engines import head_graphs
 from fedbus.artifacts.manifest import ORT_TRAINING, STEP, STEP_HALF, STEP_VIT, TOKENIZER, VIT_PREFIX, ArtifactManifest
@@ -79,6 +72,13 @@ from fedbus.data.image_format import Resizing
 from fedbus.data.tables.columns import NOT_WANTED
 from fedbus.data.tables.marks import GAPS, NO, NONE, YES
 from fedbus.data.tokens import BYTES, PADDING
+from fedbus.tools.analysis.report.class_text import UNEVEN_RATIO
+from fedbus.tools.dashboard.data_folder import ID, Entry
+from fedbus.tools.dashboard.data_jobs import JobStatus
+from fedbus.tools.dashboard.settings_form import Field
+from fedbus.tools.experiments.state_file import SweepState
+from fedbus.tools.lesson import messages as lesson
+from fedbus.tools.run_control.data_summary import SMALL_MODEL, DataSummary
 
 
 @dataclass(frozen=True)

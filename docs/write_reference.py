@@ -35,12 +35,12 @@ from fedbus.agents.gateway import web
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.environment_checks import settings_classes
 from fedbus.agents.runtime.settings import variable
-from fedbus.agents.tools.cli.main import app
-from fedbus.agents.tools.cli.options import option_of
-from fedbus.agents.tools.dashboard.routes import with_dashboard
 from fedbus.bus.schemas.asyncapi import document
 from fedbus.bus.schemas.payload import EVERY_ROLE, live_messages, payloads
 from fedbus.bus.schemas.values import MAX_USERS
+from fedbus.tools.cli.main import app
+from fedbus.tools.cli.options import option_of
+from fedbus.tools.dashboard.routes import with_dashboard
 
 FOLDER = Path(__file__).resolve().parent / "reference"
 ROOT = FOLDER.parents[1]

@@ -57,8 +57,6 @@ if TYPE_CHECKING:
     from fedbus import events, settings, strategies, testing
     from fedbus.agents.core.schemas.obstacles import Obstacle
     from fedbus.agents.core.schemas.run_config import RunConfig
-    from fedbus.agents.runtime.own_code.child.task import UserTask
-    from fedbus.agents.tools.analysis.replay import Difference, Replay
     from fedbus.artifacts.sources.declared_model import Images, Model, Text, Vectors
     from fedbus.bus.errors import FedbusError
     from fedbus.datasets import Dataset, SuggestedModel, prepare
@@ -71,6 +69,8 @@ if TYPE_CHECKING:
     from fedbus.run_settings import ProtectionWarning
     from fedbus.session import Fedbus, Run, connect, local
     from fedbus.simulation import Simulation, simulate
+    from fedbus.tools.analysis.replay import Difference, Replay
+    from fedbus.tools.own_code.child.task import UserTask
 
     __version__: str
 
@@ -122,10 +122,10 @@ __all__ = [
 ]
 
 _MODULES = {
-    "fedbus.agents.tools.analysis.replay": ("Difference", "Replay"),
+    "fedbus.tools.analysis.replay": ("Difference", "Replay"),
     "fedbus.agents.core.schemas.obstacles": ("Obstacle",),
     "fedbus.agents.core.schemas.run_config": ("RunConfig",),
-    "fedbus.agents.runtime.own_code.child.task": ("UserTask",),
+    "fedbus.tools.own_code.child.task": ("UserTask",),
     "fedbus.artifacts.sources.declared_model": ("Images", "Model", "Text", "Vectors"),
     "fedbus.bus.errors": ("FedbusError",),
     "fedbus.datasets": ("Dataset", "SuggestedModel", "prepare"),

@@ -20,9 +20,6 @@ from html import escape
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, Unpack
 
-from fedbus.agents.runtime.run_control.data_preparation import prepare_data
-from fedbus.agents.runtime.run_control.data_summary import DataSummary, summarise
-from fedbus.agents.runtime.run_control.default_model import ensure_artifacts
 from fedbus.artifacts.manifest import SUGGESTED_KEY, load_manifest
 from fedbus.bus.manual import with_local_pages
 from fedbus.bus.process.logs import escaped
@@ -32,6 +29,9 @@ from fedbus.data.findings import Finding
 from fedbus.data.preparing.in_memory import with_tables
 from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation, options_of
 from fedbus.data.wording import some_of
+from fedbus.tools.run_control.data_preparation import prepare_data
+from fedbus.tools.run_control.data_summary import DataSummary, summarise
+from fedbus.tools.run_control.default_model import ensure_artifacts
 
 if TYPE_CHECKING:
     from fedbus.settings import PrepareOptions

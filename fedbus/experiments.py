@@ -1,7 +1,7 @@
 """Offer experiments to Python programs: ``fedbus.sweep``, ``fedbus.compare`` and ``fedbus.cross_validate``.
 
 Each plans many runs, simulates them, and returns an object with tables and a figure. The work is done in
-``agents/tools/experiments``, which the commands of the same names use too.
+``fedbus/tools/experiments``, which the commands of the same names use too.
 
 A *user* is a simulated participant with examples of their own. A *recording* is the saved events of one run. What the
 public functions call a ``metric`` is parsed into *measures*, each of which reduces a run to one number.
@@ -22,29 +22,29 @@ import numpy as np
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.strategies.registry import name_of
-from fedbus.agents.tools.analysis.result_table import ResultTable, as_frame
-from fedbus.agents.tools.analysis.text_tables import as_html, as_latex, as_markdown
-from fedbus.agents.tools.experiments import comparison as comparisons
-from fedbus.agents.tools.experiments.cross_validation import DEFAULT_FOLDS, plan_folds, runs_of
-from fedbus.agents.tools.experiments.execution import simulate_runs
-from fedbus.agents.tools.experiments.fold_results import FoldResults
-from fedbus.agents.tools.experiments.measures import FINAL, Metrics, measures_of
-from fedbus.agents.tools.experiments.planned_run import PlannedRun, Speed
-from fedbus.agents.tools.experiments.plotted import Plotted, of_sweep
-from fedbus.agents.tools.experiments.recordings import RunRecordings
-from fedbus.agents.tools.experiments.result_files import write_tables
-from fedbus.agents.tools.experiments.results import SweepResults
-from fedbus.agents.tools.experiments.results_text import text_table
-from fedbus.agents.tools.experiments.run_notices import findings_of, notices_of
-from fedbus.agents.tools.experiments.run_progress import ExperimentProgress, RunDone
-from fedbus.agents.tools.experiments.shown import choose_measure
-from fedbus.agents.tools.experiments.sides import RUNS
-from fedbus.agents.tools.experiments.sweep_file import read_sweep_file, sweep_of, with_changes
-from fedbus.agents.tools.starting.listener import PreparationListener
-from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.results import RunFailedError
 from fedbus.run_settings import Settings, log_doubts, prepared_run, request_of, warn_of
+from fedbus.tools.analysis.result_table import ResultTable, as_frame
+from fedbus.tools.analysis.text_tables import as_html, as_latex, as_markdown
+from fedbus.tools.experiments import comparison as comparisons
+from fedbus.tools.experiments.cross_validation import DEFAULT_FOLDS, plan_folds, runs_of
+from fedbus.tools.experiments.execution import simulate_runs
+from fedbus.tools.experiments.fold_results import FoldResults
+from fedbus.tools.experiments.measures import FINAL, Metrics, measures_of
+from fedbus.tools.experiments.planned_run import PlannedRun, Speed
+from fedbus.tools.experiments.plotted import Plotted, of_sweep
+from fedbus.tools.experiments.recordings import RunRecordings
+from fedbus.tools.experiments.result_files import write_tables
+from fedbus.tools.experiments.results import SweepResults
+from fedbus.tools.experiments.results_text import text_table
+from fedbus.tools.experiments.run_notices import findings_of, notices_of
+from fedbus.tools.experiments.run_progress import ExperimentProgress, RunDone
+from fedbus.tools.experiments.shown import choose_measure
+from fedbus.tools.experiments.sides import RUNS
+from fedbus.tools.experiments.sweep_file import read_sweep_file, sweep_of, with_changes
+from fedbus.tools.starting.listener import PreparationListener
+from fedbus.tools.starting.preparer import RunPreparer
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -86,7 +86,7 @@ class _Experiment:
             FedbusError: The runs lack the metric, or the figure would have too many curves or panels.
         """
         # Imported here, because matplotlib loads slowly.
-        from fedbus.agents.tools.experiments.figure import draw
+        from fedbus.tools.experiments.figure import draw
 
         return draw(self._plotted, path, metric=metric, x=x, only=only)
 

@@ -29,8 +29,8 @@ def fedbus_system(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Instance
     """Run a complete fedbus with two native clients for all tests of the session."""
     from anyio.from_thread import start_blocking_portal
 
-    from fedbus.agents.tools.system.client_mix import ClientMix
-    from fedbus.agents.tools.system.local_system import running_system
+    from fedbus.tools.system.client_mix import ClientMix
+    from fedbus.tools.system.local_system import running_system
 
     store = tmp_path_factory.mktemp("fedbus")
     # The portal gives the system its own event loop in a thread, because the loop of a test ends with the test.

@@ -17,12 +17,12 @@ from fedbus.agents.core.strategies.strategy import Strategy
 from fedbus.agents.core.views.doubts import earlier_result
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import user_results
-from fedbus.agents.tools.analysis.replay import Replay, replay_run
-from fedbus.agents.tools.analysis.result_table import as_frame
-from fedbus.agents.tools.analysis.tables import TableName, table_of
-from fedbus.agents.tools.analysis.what_if import Influence, OtherAggregation, OtherRound, WhatIf
 from fedbus.bus.recording import files
 from fedbus.results import Event, Report, public_event, report_of
+from fedbus.tools.analysis.replay import Replay, replay_run
+from fedbus.tools.analysis.result_table import as_frame
+from fedbus.tools.analysis.tables import TableName, table_of
+from fedbus.tools.analysis.what_if import Influence, OtherAggregation, OtherRound, WhatIf
 
 if TYPE_CHECKING:
     from pandas import DataFrame

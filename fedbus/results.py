@@ -13,19 +13,19 @@ from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.views.best import name_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
-from fedbus.agents.tools.analysis import report
-from fedbus.agents.tools.analysis.fit_tables import effects_table, result_in_words
-from fedbus.agents.tools.analysis.report.agreement_text import true_accuracies_in_a_line
-from fedbus.agents.tools.analysis.report.real_text import pooled_table, real_users_table
-from fedbus.agents.tools.analysis.report.rounds_text import model_headings, model_rows
-from fedbus.agents.tools.analysis.report.text import choice_line, result_line
-from fedbus.agents.tools.analysis.report.visitor_text import visitor_lines
-from fedbus.agents.tools.analysis.text_tables import NONE, TextTable, as_html
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.manual import with_local_pages
 from fedbus.bus.process.logs import escaped
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
+from fedbus.tools.analysis import report
+from fedbus.tools.analysis.fit_tables import effects_table, result_in_words
+from fedbus.tools.analysis.report.agreement_text import true_accuracies_in_a_line
+from fedbus.tools.analysis.report.real_text import pooled_table, real_users_table
+from fedbus.tools.analysis.report.rounds_text import model_headings, model_rows
+from fedbus.tools.analysis.report.text import choice_line, result_line
+from fedbus.tools.analysis.report.visitor_text import visitor_lines
+from fedbus.tools.analysis.text_tables import NONE, TextTable, as_html
 
 if TYPE_CHECKING:
     from fedbus.simulation import Simulation

@@ -26,18 +26,18 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.sources_spec import SITE_SOURCES
 from fedbus.agents.core.strategies.registry import name_of
 from fedbus.agents.runtime.bundled_files import artifacts_folder
-from fedbus.agents.runtime.run_control.data_notices import DataNotice
-from fedbus.agents.runtime.run_control.parsing import config_names, parse_draft
-from fedbus.agents.runtime.run_control.resolving import PreparedRun
-from fedbus.agents.runtime.run_control.run_sources import RunSources
-from fedbus.agents.tools.starting.listener import PreparationListener
-from fedbus.agents.tools.starting.preparer import RunPreparer
-from fedbus.agents.tools.starting.raw_sources import is_raw
-from fedbus.agents.tools.starting.request import ARGUMENTS, RUN_FILE, RunRequest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.manual import with_local_pages
 from fedbus.bus.process.logs import escaped
 from fedbus.data.dataset import MANIFEST_NAME, USERS
+from fedbus.tools.run_control.data_notices import DataNotice
+from fedbus.tools.run_control.parsing import config_names, parse_draft
+from fedbus.tools.run_control.resolving import PreparedRun
+from fedbus.tools.run_control.run_sources import RunSources
+from fedbus.tools.starting.listener import PreparationListener
+from fedbus.tools.starting.preparer import RunPreparer
+from fedbus.tools.starting.raw_sources import is_raw
+from fedbus.tools.starting.request import ARGUMENTS, RUN_FILE, RunRequest
 
 if TYPE_CHECKING:
     from fedbus.datasets import Dataset, SuggestedModel

@@ -21,23 +21,6 @@ from fedbus.agents.core.views.refusals import refusal_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.connection import BrokerDiscovery, dashboard_url
 from fedbus.agents.runtime.retention import expired_in
-from fedbus.agents.runtime.run_control.from_run import successor_of
-from fedbus.agents.runtime.run_control.resolving import PreparedRun
-from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, cancel_run, new_run_name
-from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, events_so_far, find_run
-from fedbus.agents.runtime.run_control.site_start import adapted_to_sites
-from fedbus.agents.runtime.run_control.start_notices import start_notices
-from fedbus.agents.tools.analysis.report import read_details
-from fedbus.agents.tools.analysis.report.details import note_fit_result
-from fedbus.agents.tools.analysis.result_table import as_frame
-from fedbus.agents.tools.analysis.tables import TableName, TableUnknownError, table_of
-from fedbus.agents.tools.starting.request import RunRequest
-from fedbus.agents.tools.status.changes import ObstacleLog, report_changes
-from fedbus.agents.tools.status.diagnosis import Diagnosis, diagnosing
-from fedbus.agents.tools.system.chromium import check_clients
-from fedbus.agents.tools.system.client_mix import parse_clients
-from fedbus.agents.tools.system.local_system import GatewayNotReadyError, running_system
-from fedbus.agents.tools.system.processes import ProcessFailedError
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError, ObjectMissingError
@@ -50,6 +33,23 @@ from fedbus.bus.schemas.subjects import events_of, events_of_type, valid_token
 from fedbus.recordings import Recording, load_recording
 from fedbus.results import Event, Report, RunFailedError, public_event, report_of
 from fedbus.run_settings import Settings, config_or_settings, prepared_run, warn_of
+from fedbus.tools.analysis.report import read_details
+from fedbus.tools.analysis.report.details import note_fit_result
+from fedbus.tools.analysis.result_table import as_frame
+from fedbus.tools.analysis.tables import TableName, TableUnknownError, table_of
+from fedbus.tools.run_control.from_run import successor_of
+from fedbus.tools.run_control.resolving import PreparedRun
+from fedbus.tools.run_control.run_commands import begin_round, begin_run, cancel_run, new_run_name
+from fedbus.tools.run_control.run_lookup import CONNECT_S, events_so_far, find_run
+from fedbus.tools.run_control.site_start import adapted_to_sites
+from fedbus.tools.run_control.start_notices import start_notices
+from fedbus.tools.starting.request import RunRequest
+from fedbus.tools.status.changes import ObstacleLog, report_changes
+from fedbus.tools.status.diagnosis import Diagnosis, diagnosing
+from fedbus.tools.system.chromium import check_clients
+from fedbus.tools.system.client_mix import parse_clients
+from fedbus.tools.system.local_system import GatewayNotReadyError, running_system
+from fedbus.tools.system.processes import ProcessFailedError
 
 if TYPE_CHECKING:
     from pandas import DataFrame

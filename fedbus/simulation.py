@@ -15,25 +15,6 @@ from typing import TYPE_CHECKING, Unpack
 
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.driver import without_waiting
-from fedbus.agents.runtime.run_control.data_notices import DataNotice
-from fedbus.agents.runtime.run_control.run_commands import new_run_name
-from fedbus.agents.runtime.run_control.run_models import find_models
-from fedbus.agents.runtime.run_control.run_sources import SiteSources
-from fedbus.agents.runtime.run_control.site_lookup import with_sites
-from fedbus.agents.runtime.run_control.start_notices import start_notices
-from fedbus.agents.runtime.run_control.stored_doubts import find_doubts
-from fedbus.agents.tools.analysis.replay import Replay
-from fedbus.agents.tools.analysis.result_table import as_frame
-from fedbus.agents.tools.analysis.summary_recording import RecordedObjects, record_run
-from fedbus.agents.tools.analysis.tables import TableName, results_table
-from fedbus.agents.tools.analysis.users import measure_users
-from fedbus.agents.tools.simulation.blocking import run_to_end
-from fedbus.agents.tools.simulation.custom_training import TrainUser
-from fedbus.agents.tools.simulation.fleet import Fleet
-from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions
-from fedbus.agents.tools.simulation.simulate import simulate as simulate_run
-from fedbus.agents.tools.sites.rehearsal import rehearse
-from fedbus.agents.tools.starting.request import RunRequest
 from fedbus.bus.recording import files
 from fedbus.bus.recording.lines import Include
 from fedbus.bus.schemas.envelope import Stored
@@ -41,6 +22,25 @@ from fedbus.bus.schemas.subjects import valid_token
 from fedbus.recordings import Recording
 from fedbus.results import Event, Report, RunFailedError, public_event
 from fedbus.run_settings import Settings, WrongArgumentError, log_doubts, prepared_run, warn_of
+from fedbus.tools.analysis.replay import Replay
+from fedbus.tools.analysis.result_table import as_frame
+from fedbus.tools.analysis.summary_recording import RecordedObjects, record_run
+from fedbus.tools.analysis.tables import TableName, results_table
+from fedbus.tools.analysis.users import measure_users
+from fedbus.tools.run_control.data_notices import DataNotice
+from fedbus.tools.run_control.run_commands import new_run_name
+from fedbus.tools.run_control.run_models import find_models
+from fedbus.tools.run_control.run_sources import SiteSources
+from fedbus.tools.run_control.site_lookup import with_sites
+from fedbus.tools.run_control.start_notices import start_notices
+from fedbus.tools.run_control.stored_doubts import find_doubts
+from fedbus.tools.simulation.blocking import run_to_end
+from fedbus.tools.simulation.custom_training import TrainUser
+from fedbus.tools.simulation.fleet import Fleet
+from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions
+from fedbus.tools.simulation.simulate import simulate as simulate_run
+from fedbus.tools.sites.rehearsal import rehearse
+from fedbus.tools.starting.request import RunRequest
 
 if TYPE_CHECKING:
     from pandas import DataFrame

@@ -38,16 +38,6 @@ require_server_features(__name__)
 
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.runtime.run_control.run_data import user_name
-from fedbus.agents.runtime.run_control.run_sources import RunSources
-from fedbus.agents.tools.simulation.blocking import run_to_end
-from fedbus.agents.tools.simulation.custom_training import TrainUser
-from fedbus.agents.tools.simulation.device_faults import DeviceFault, FaultyFleet, LostUpdate, Offline, SlowDevice
-from fedbus.agents.tools.simulation.devices_by_name import open_fleet
-from fedbus.agents.tools.simulation.fleet import Device, Fleet
-from fedbus.agents.tools.simulation.run import AGENTS, Agent, Restart
-from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, SimulationRefusedError
-from fedbus.agents.tools.simulation.simulate import simulate as simulate_run
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import payloads
 from fedbus.data.dataset import load_dataset, write_dataset
@@ -56,6 +46,16 @@ from fedbus.recordings import Recording, load_recording
 from fedbus.results import Event, public_event
 from fedbus.run_settings import Settings, prepared_run
 from fedbus.simulation import Simulation
+from fedbus.tools.run_control.run_data import user_name
+from fedbus.tools.run_control.run_sources import RunSources
+from fedbus.tools.simulation.blocking import run_to_end
+from fedbus.tools.simulation.custom_training import TrainUser
+from fedbus.tools.simulation.device_faults import DeviceFault, FaultyFleet, LostUpdate, Offline, SlowDevice
+from fedbus.tools.simulation.devices_by_name import open_fleet
+from fedbus.tools.simulation.fleet import Device, Fleet
+from fedbus.tools.simulation.run import AGENTS, Agent, Restart
+from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions, SimulationRefusedError
+from fedbus.tools.simulation.simulate import simulate as simulate_run
 
 if TYPE_CHECKING:
     from fedbus.datasets import Dataset, SuggestedModel

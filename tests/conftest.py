@@ -21,13 +21,13 @@ import pytest
 import pytest_asyncio
 
 import fedbus.agents.core.schemas.events  # noqa: F401 - declares the events that all tests use
-from fedbus.agents.tools.dashboard import data_jobs
 from fedbus.artifacts.engines import why_no_training_build
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.process import logs
 from fedbus.bus.process.garbage import THRESHOLD
 from fedbus.bus.recording.files import RecordingContent, load_recording
+from fedbus.tools.dashboard import data_jobs
 from tests import shared_sessions, warm_python
 from tests.division import mark_quick_tests, may_contain_quick_tests
 from tests.matrix import mark_further_cases

@@ -10,8 +10,8 @@ import pytest
 from pydantic._internal import _fields
 
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.tools.exports.exporter import Exporter, exporter, settled
 from fedbus.bus.recording.files import RecordingContent
+from fedbus.tools.exports.exporter import Exporter, exporter, settled
 
 foreign = pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore::ResourceWarning")
 """Ignores warnings of trackers' own code."""

@@ -7,13 +7,13 @@ from pathlib import Path
 
 import numpy as np
 
-from fedbus.agents.tools.sites.budget import Account, Budget
-from fedbus.agents.tools.sites.data_files import opened_data
-from fedbus.agents.tools.sites.learner import SiteSetup
 from fedbus.data.sites.single_cells import cells_of, read_column, words_of
 from fedbus.data.tables.notation import find_notation
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, DateColumn, NumberColumn, YesNoColumn
 from fedbus.data.tables.table import Table
+from fedbus.tools.sites.budget import Account, Budget
+from fedbus.tools.sites.data_files import opened_data
+from fedbus.tools.sites.learner import SiteSetup
 from tests.table_files import WRITERS, Rows
 
 ROWS = 40

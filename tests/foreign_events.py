@@ -19,13 +19,13 @@ from pydantic import BaseModel
 
 import fedbus
 from fedbus.agents.core.schemas import events
-from fedbus.agents.tools.simulation.round_data import Vector
 from fedbus.bus.client import Bus
 from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.payload import Payload, payloads
 from fedbus.bus.schemas.subjects import address, event_subject
 from fedbus.bus.schemas.values import Ref
 from fedbus.testing import simulate
+from fedbus.tools.simulation.round_data import Vector
 from tests.builders import ref_of
 
 Json = dict[str, Any]

@@ -10,10 +10,10 @@ from pathlib import Path
 import numpy as np
 
 from fedbus.agents.core.rounds.task_specs import round_spec
-from fedbus.agents.runtime.own_code.model import write_initial
-from fedbus.agents.runtime.own_code.source import code_digest
-from fedbus.agents.tools.sites.learner import LocalTask, SiteLearner, SiteRun, SiteSetup, Vector
-from fedbus.agents.tools.sites.opening import open_learner
+from fedbus.tools.own_code.model import write_initial
+from fedbus.tools.own_code.source import code_digest
+from fedbus.tools.sites.learner import LocalTask, SiteLearner, SiteRun, SiteSetup, Vector
+from fedbus.tools.sites.opening import open_learner
 from tests.builders import BASE_REF, config, run_started
 from tests.pypi import install_from_pypi
 

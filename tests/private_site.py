@@ -19,15 +19,15 @@ from fedbus.agents.core.privacy.masks import key_stream
 from fedbus.agents.core.rounds.task_specs import round_spec
 from fedbus.agents.core.schemas.events import RunStarted, TaskAssigned
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.runtime.run_control.fit_start import write_fit
-from fedbus.agents.runtime.run_control.run_file import resolve_choices
-from fedbus.agents.tools.sites.budget import Budget
-from fedbus.agents.tools.sites.learner import SiteRun, SiteSetup
-from fedbus.agents.tools.sites.opening import open_learner, participant_with
-from fedbus.agents.tools.starting.site_model import dataset_fields
 from fedbus.bus.interface import JSON_TYPE, reference_to
 from fedbus.data.sites.schema_files import read_schema
 from fedbus.data.tables.schema import ClassLabel, NumberColumn, SchemaFile
+from fedbus.tools.run_control.fit_start import write_fit
+from fedbus.tools.run_control.run_file import resolve_choices
+from fedbus.tools.sites.budget import Budget
+from fedbus.tools.sites.learner import SiteRun, SiteSetup
+from fedbus.tools.sites.opening import open_learner, participant_with
+from fedbus.tools.starting.site_model import dataset_fields
 from tests.builders import ANY_REF
 
 AGE = NumberColumn(name="age", low=30, high=80)

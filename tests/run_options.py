@@ -6,14 +6,14 @@ from pathlib import Path
 from typing import Any
 
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.runtime.run_control.counts import convert_counts
-from fedbus.agents.runtime.run_control.resolving import PreparedRun, resolve_and_check
-from fedbus.agents.tools.cli.options import given_options
-from fedbus.agents.tools.cli.run_options import print_defaults, request_of
-from fedbus.agents.tools.starting.listener import PreparationListener
-from fedbus.agents.tools.starting.preparer import RunPreparer
-from fedbus.agents.tools.starting.request import RunRequest
 from fedbus.run_settings import prepared_run
+from fedbus.tools.cli.options import given_options
+from fedbus.tools.cli.run_options import print_defaults, request_of
+from fedbus.tools.run_control.counts import convert_counts
+from fedbus.tools.run_control.resolving import PreparedRun, resolve_and_check
+from fedbus.tools.starting.listener import PreparationListener
+from fedbus.tools.starting.preparer import RunPreparer
+from fedbus.tools.starting.request import RunRequest
 
 
 def config_of_options(**options: Any) -> RunConfig:

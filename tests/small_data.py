@@ -9,8 +9,8 @@ from functools import cache
 from pathlib import Path
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA
-from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.data.dataset import load_dataset, write_dataset
+from fedbus.tools.run_control.run_sources import RunSources
 
 EVERY = 20
 """Keep every 20th of the 2,000 shipped held-out images."""

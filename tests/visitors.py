@@ -21,10 +21,10 @@ from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.shared_model import SharedModel
 from fedbus.agents.core.schemas.task_spec import TaskSpec
-from fedbus.agents.runtime.run_control.run_commands import begin_run
-from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.bus.process.tasks import background
 from fedbus.run_settings import request_of
+from fedbus.tools.run_control.run_commands import begin_run
+from fedbus.tools.starting.preparer import RunPreparer
 
 
 async def start_visitor_run(bus, run: str, visitors, *, model=None, **settings) -> RunStarted:

@@ -26,7 +26,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import write_atomically
 
 log = logging.getLogger(__name__)
-DASHBOARD = "fedbus.agents.tools.dashboard.routes:with_dashboard"
+DASHBOARD = "fedbus.tools.dashboard.routes:with_dashboard"
 """Import path of the default ``Routing``, which adds the dashboard's routes to the gateway's. It is resolved at run
 time, so that the gateway's code does not depend on the dashboard."""
 

@@ -22,9 +22,9 @@ from benchmarks.peers.environments import BUILD, environment, python_of
 from benchmarks.peers.ours import rounds_of
 from benchmarks.peers.task import SETTINGS, Rounds
 from fedbus.agents.core.schemas.events import ModelPublished
-from fedbus.agents.runtime.run_control.run_file import resolve_settings
-from fedbus.agents.tools.simulation.simulate import SimulationOptions, simulate
 from fedbus.bus.schemas.envelope import Stored
+from fedbus.tools.run_control.run_file import resolve_settings
+from fedbus.tools.simulation.simulate import SimulationOptions, simulate
 
 CIFAR = BUILD / "tasks" / "cifar-slice"
 ROUNDS = 8

@@ -24,10 +24,10 @@ import fedbus
 from benchmarks.common import write
 from benchmarks.fits.studies import sites_in
 from benchmarks.fits.with_statsmodels import largest_difference, pooled_estimates
-from fedbus.agents.tools.sites.common_schema import merged_schema
-from fedbus.agents.tools.sites.learner import SiteSetup
-from fedbus.agents.tools.sites.summaries import summary_of
 from fedbus.bus.errors import FedbusError
+from fedbus.tools.sites.common_schema import merged_schema
+from fedbus.tools.sites.learner import SiteSetup
+from fedbus.tools.sites.summaries import summary_of
 
 WAYS: dict[str, dict[str, Any]] = {
     "default": {},

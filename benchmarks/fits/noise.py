@@ -27,15 +27,15 @@ from fedbus.agents.core.fits.registry import fit_named
 from fedbus.agents.core.fits.study import Rows, study_of
 from fedbus.agents.core.privacy.masks import RandomBytes
 from fedbus.agents.core.privacy.row_budget import cost_of, with_noise
-from fedbus.agents.tools.sites.budget import Budget
-from fedbus.agents.tools.sites.common_schema import merged_schema
-from fedbus.agents.tools.sites.learner import SiteSetup
-from fedbus.agents.tools.sites.private.summary import pay_for_summary, private_summary
 from fedbus.data.dataset import DatasetManifest
 from fedbus.data.sites.reading import open_source
 from fedbus.data.sites.schema_files import read_schema
 from fedbus.data.sites.single_cells import cells_of, values_of
 from fedbus.data.sites.split_rule import Split
+from fedbus.tools.sites.budget import Budget
+from fedbus.tools.sites.common_schema import merged_schema
+from fedbus.tools.sites.learner import SiteSetup
+from fedbus.tools.sites.private.summary import pay_for_summary, private_summary
 
 EPSILONS = (3.0, 8.0)
 

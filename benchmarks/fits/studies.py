@@ -12,10 +12,10 @@ from benchmarks.peers.environments import environment, python_of
 from fedbus.agents.core.fits.model import TableModel, read_model
 from fedbus.agents.core.schemas.events import ModelPublished
 from fedbus.agents.core.schemas.fits import FitResult
-from fedbus.agents.tools.sites.common_schema import merged_schema
-from fedbus.agents.tools.sites.learner import SiteSetup
-from fedbus.agents.tools.sites.summaries import summary_of
 from fedbus.simulation import Simulation
+from fedbus.tools.sites.common_schema import merged_schema
+from fedbus.tools.sites.learner import SiteSetup
+from fedbus.tools.sites.summaries import summary_of
 
 
 class Fitted(NamedTuple):

@@ -19,12 +19,12 @@ from fedbus.agents.core.learning.features import UserFeatures
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.engines import choose, open_remembering
-from fedbus.agents.runtime.run_control.pretrained_artifacts import build_pretrained
-from fedbus.agents.tools.simulation.simulate import SimulationOptions, simulate
-from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.data.dataset import HELD_OUT, USERS, Dataset, load_dataset
 from fedbus.run_settings import request_of
+from fedbus.tools.run_control.pretrained_artifacts import build_pretrained
+from fedbus.tools.simulation.simulate import SimulationOptions, simulate
+from fedbus.tools.starting.preparer import RunPreparer
 
 ANSWERS, TESTED = 1_500, 800
 """Examples from which answers are drawn, and further ones that measure the heads."""

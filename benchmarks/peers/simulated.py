@@ -12,8 +12,8 @@ from pathlib import Path
 import fedbus
 from benchmarks.peers.ours import rounds_of
 from benchmarks.peers.task import SETTINGS, Plan
-from fedbus.agents.tools.simulation.custom_training import UserTask
-from fedbus.agents.tools.simulation.round_data import Vector
+from fedbus.tools.simulation.custom_training import UserTask
+from fedbus.tools.simulation.round_data import Vector
 
 
 def unchanged(parameters: Vector, task: UserTask) -> Vector:

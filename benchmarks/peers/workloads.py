@@ -18,15 +18,15 @@ from benchmarks.torch_client import seed_for
 from fedbus.agents.core.labels.simulated import simulated_labels
 from fedbus.agents.core.rounds.task_specs import learning_rate_of
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.runtime.run_control.run_data import read_sources, user_name
-from fedbus.agents.runtime.run_control.run_file import resolve_settings
-from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest
 from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.artifacts.sources.image_classifier import load_base
 from fedbus.artifacts.train_mode import parse_mode
+from fedbus.tools.run_control.run_data import read_sources, user_name
+from fedbus.tools.run_control.run_file import resolve_settings
+from fedbus.tools.run_control.run_sources import RunSources
 
 
 @dataclass(frozen=True)

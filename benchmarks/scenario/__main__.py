@@ -31,14 +31,14 @@ from fedbus.agents.core.schemas.setting_tables import Settings, tables_merged
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.labeller.label_images import label_images
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, LEARNING_RATE
-from fedbus.agents.runtime.run_control.resolving import PreparedRun
-from fedbus.agents.tools.scenario.photos import example_photos
-from fedbus.agents.tools.simulation.simulate import SimulationOptions, simulate
-from fedbus.agents.tools.starting.preparer import RunPreparer
-from fedbus.agents.tools.starting.request import DEMO, RunRequest
 from fedbus.data.dataset import Dataset, load_dataset
 from fedbus.data.formats.part_names import TEST
+from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL, LEARNING_RATE
+from fedbus.tools.run_control.resolving import PreparedRun
+from fedbus.tools.scenario.photos import example_photos
+from fedbus.tools.simulation.simulate import SimulationOptions, simulate
+from fedbus.tools.starting.preparer import RunPreparer
+from fedbus.tools.starting.request import DEMO, RunRequest
 
 _PLAIN = {"strategy": "fedavg", "training": {"learning_rate": LEARNING_RATE, "learning_rate_decay": 1}}
 ROWS: dict[str, dict[str, Settings]] = {

@@ -38,10 +38,10 @@ from fedbus.agents.core.schemas.run_config import CONVNEXT, LabellingSpec
 from fedbus.agents.labeller.providers import model_labeller
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.machine import available_cores
-from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
-from fedbus.agents.tools.scenario.photos import example_photos
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
+from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
+from fedbus.tools.scenario.photos import example_photos
 
 TAB = Path(__file__).parent / "tab"
 OURS = "fedbus vit-wasm"

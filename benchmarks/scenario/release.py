@@ -27,9 +27,9 @@ from benchmarks.common import OUT, write
 from benchmarks.scenario import shop
 from fedbus.agents.core.schemas.run_config import CONVNEXT
 from fedbus.agents.labeller.convnext import NAMES_FROM
-from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
-from fedbus.agents.tools.scenario.photos import example_photos
 from fedbus.data.formats.part_names import TEST, TRAIN
+from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL
+from fedbus.tools.scenario.photos import example_photos
 
 ROOT = Path(__file__).parents[2]
 RESULTS = OUT / "release"

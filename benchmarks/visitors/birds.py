@@ -10,10 +10,10 @@ import numpy as np
 
 from benchmarks.phone_photos import photo, wallpapers
 from benchmarks.visitors.rounds import Labelled
-from fedbus.agents.tools.scenario.pictures import STAMPS, pictures_root
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.model_input import input_of
 from fedbus.data.images.decoding import read_image
+from fedbus.tools.scenario.pictures import STAMPS, pictures_root
 
 _BY_CLASS = {
     7: "rooster",

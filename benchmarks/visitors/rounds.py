@@ -23,9 +23,6 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.driver import Driver
 from fedbus.agents.runtime.engines import choose, open_remembering
-from fedbus.agents.runtime.run_control.resolving import PreparedRun
-from fedbus.agents.runtime.run_control.run_setup import start_run
-from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
@@ -33,6 +30,9 @@ from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.envelope import Event, Stored, new_event
 from fedbus.bus.schemas.payload import Payload
 from fedbus.run_settings import request_of
+from fedbus.tools.run_control.resolving import PreparedRun
+from fedbus.tools.run_control.run_setup import start_run
+from fedbus.tools.starting.preparer import RunPreparer
 
 PLACES = 5
 Labelled = tuple[NDArray[Any], NDArray[np.int64]]

@@ -20,15 +20,15 @@ from starlette.responses import HTMLResponse
 from benchmarks.common import OUT
 from benchmarks.visitors.rounds import PLACES, prepared
 from fedbus.agents.core.schemas.events import ModelPublished, RoundClosed
-from fedbus.agents.runtime.run_control.run_commands import begin_run
-from fedbus.agents.runtime.run_control.run_lookup import events_so_far
 from fedbus.agents.runtime.web import listening, serving
-from fedbus.agents.tools.analysis.verify import verify_run
-from fedbus.agents.tools.system.chromium import FLAGS, find_chromium
-from fedbus.agents.tools.system.local_system import running_system
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.tokens import new_token
+from fedbus.tools.analysis.verify import verify_run
+from fedbus.tools.run_control.run_commands import begin_run
+from fedbus.tools.run_control.run_lookup import events_so_far
+from fedbus.tools.system.chromium import FLAGS, find_chromium
+from fedbus.tools.system.local_system import running_system
 
 PAGE = """<!doctype html><meta name="viewport" content="width=device-width"><title>Birds</title>
 <body style="font-family: system-ui"><script type="module" src="{gateway}/client-element.js"></script>

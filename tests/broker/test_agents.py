@@ -31,15 +31,15 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.strategies.registry import StrategyNotAllowedError, built_in
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.heartbeats import FAILING, heartbeat_values, reasons_in
-from fedbus.agents.runtime.run_control.run_setup import start_run
-from fedbus.agents.tools.analysis.replay import replay_run
-from fedbus.agents.tools.analysis.verify import verify_run
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.tasks import background
 from fedbus.bus.recording.files import read_needed_objects
 from fedbus.bus.schemas.values import Ref
+from fedbus.tools.analysis.replay import replay_run
+from fedbus.tools.analysis.verify import verify_run
+from fedbus.tools.run_control.run_setup import start_run
 from tests import faulty_strategy
 from tests.broker.agents_at_work import (
     BODIES,

@@ -18,14 +18,14 @@ from fedbus.agents.core.schemas.events import (
     TaskAssigned,
 )
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec
-from fedbus.agents.runtime.run_control.run_setup import start_run
-from fedbus.agents.tools.analysis.replay import replay_run
-from fedbus.agents.tools.analysis.verify import verify_run
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.recording.files import read_needed_objects
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
+from fedbus.tools.analysis.replay import replay_run
+from fedbus.tools.analysis.verify import verify_run
+from fedbus.tools.run_control.run_setup import start_run
 from tests.broker.agents_at_work import BODIES, DEADLINE_S, Trainer, events, of, running, small
 from tests.builders import rounds_of
 from tests.small_data import sources

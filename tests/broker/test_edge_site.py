@@ -27,13 +27,6 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.agents.runtime.connection import InstanceInfo
 from fedbus.agents.runtime.location import EDGE_FILE
-from fedbus.agents.runtime.run_control.edge_setup import make_edge
-from fedbus.agents.runtime.run_control.run_setup import start_run
-from fedbus.agents.runtime.run_control.run_sources import RunSources
-from fedbus.agents.tools.analysis.verify import verify_run
-from fedbus.agents.tools.system.client_mix import ClientMix
-from fedbus.agents.tools.system.edge import running_edge
-from fedbus.agents.tools.system.local_system import running_system
 from fedbus.bus.broker.cluster import free_ports
 from fedbus.bus.broker.leaf import hub_url
 from fedbus.bus.broker.permissions import new_passwords
@@ -47,6 +40,13 @@ from fedbus.bus.schemas.subjects import event_subject, events_of
 from fedbus.data.dataset import load_dataset
 from fedbus.data.partition import partition
 from fedbus.data.user_dataset import decode_examples
+from fedbus.tools.analysis.verify import verify_run
+from fedbus.tools.run_control.edge_setup import make_edge
+from fedbus.tools.run_control.run_setup import start_run
+from fedbus.tools.run_control.run_sources import RunSources
+from fedbus.tools.system.client_mix import ClientMix
+from fedbus.tools.system.edge import running_edge
+from fedbus.tools.system.local_system import running_system
 from tests.builders import subject_example
 from tests.chaos.proxy import Proxy, proxy
 from tests.chaos.system import environment, small

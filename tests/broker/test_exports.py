@@ -13,12 +13,17 @@ import pytest
 
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.runtime.run_control.run_lookup import RunUnknownError
-from fedbus.agents.tools.analysis.report.content import RoundReport
-from fedbus.agents.tools.analysis.result_table import as_csv
-from fedbus.agents.tools.analysis.tables import table_of
-from fedbus.agents.tools.exports import exporter as exporter_module
-from fedbus.agents.tools.exports.exporter import (
+from fedbus.bus.client import Bus
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.installation import PackageMissingError, install_command
+from fedbus.bus.process.tasks import background
+from fedbus.bus.recording.files import RecordingContent
+from fedbus.bus.schemas.payload import Payload
+from fedbus.tools.analysis.report.content import RoundReport
+from fedbus.tools.analysis.result_table import as_csv
+from fedbus.tools.analysis.tables import table_of
+from fedbus.tools.exports import exporter as exporter_module
+from fedbus.tools.exports.exporter import (
     EXPORT_TARGETS,
     Exporter,
     ExportUnknownError,
@@ -26,15 +31,10 @@ from fedbus.agents.tools.exports.exporter import (
     export_runs,
     exporter,
 )
-from fedbus.agents.tools.exports.otel import CollectorError
-from fedbus.agents.tools.exports.tracked_settings import settings
-from fedbus.agents.tools.exports.trackers import TrackerRefusedError, TrackerUnavailableError
-from fedbus.bus.client import Bus
-from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.installation import PackageMissingError, install_command
-from fedbus.bus.process.tasks import background
-from fedbus.bus.recording.files import RecordingContent
-from fedbus.bus.schemas.payload import Payload
+from fedbus.tools.exports.otel import CollectorError
+from fedbus.tools.exports.tracked_settings import settings
+from fedbus.tools.exports.trackers import TrackerRefusedError, TrackerUnavailableError
+from fedbus.tools.run_control.run_lookup import RunUnknownError
 from tests.collector import collecting, tree
 from tests.conftest import wait_for
 from tests.exporting import foreign

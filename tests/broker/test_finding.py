@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.agents.runtime.run_control.run_lookup import RunUnknownError, find_run
 from fedbus.bus.client import Bus
+from fedbus.tools.run_control.run_lookup import RunUnknownError, find_run
 from tests.builders import config, run_started
 
 

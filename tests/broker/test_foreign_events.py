@@ -16,12 +16,12 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.retention import Retention
-from fedbus.agents.runtime.run_control.run_setup import start_run
-from fedbus.agents.tools.analysis.verify import verify_run
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import events_of_type
+from fedbus.tools.analysis.verify import verify_run
+from fedbus.tools.run_control.run_setup import start_run
 from tests.broker.agents_at_work import DEADLINE_S, answer_all, events, of, running, small
 from tests.builders import RUN, planned, run_started
 from tests.conftest import wait_for

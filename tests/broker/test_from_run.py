@@ -9,14 +9,14 @@ import pytest
 from fedbus.agents.core.rounds.settings import SettingsConflictError
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
-from fedbus.agents.runtime.run_control.data_checks import DataMismatchError
-from fedbus.agents.runtime.run_control.from_run import successor_of
-from fedbus.agents.runtime.run_control.parsing import RunFileError
-from fedbus.agents.runtime.run_control.run_commands import begin_run, cancel_run
-from fedbus.agents.runtime.run_control.run_models import BEST
-from fedbus.agents.runtime.run_control.run_sources import DataForModel
 from fedbus.bus.client import Bus
 from fedbus.data.tables.schema import Scaling
+from fedbus.tools.run_control.data_checks import DataMismatchError
+from fedbus.tools.run_control.from_run import successor_of
+from fedbus.tools.run_control.parsing import RunFileError
+from fedbus.tools.run_control.run_commands import begin_run, cancel_run
+from fedbus.tools.run_control.run_models import BEST
+from fedbus.tools.run_control.run_sources import DataForModel
 from tests.broker.test_model_export import evaluate, started
 
 

@@ -10,11 +10,11 @@ import pytest
 
 from fedbus.agents.core.learning.task_types import TaskTypeUnknownError
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.runtime.run_control.data_checks import DataMismatchError
-from fedbus.agents.runtime.run_control.run_setup import start_run
-from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.subjects import events_of_type
+from fedbus.tools.run_control.data_checks import DataMismatchError
+from fedbus.tools.run_control.run_setup import start_run
+from fedbus.tools.run_control.run_sources import RunSources
 from tests.builders import config
 from tests.small_data import sources
 

@@ -21,14 +21,14 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.evaluator import service as evaluator
-from fedbus.agents.runtime.run_control.run_setup import start_run
-from fedbus.agents.tools.analysis.replay import replay_run
-from fedbus.agents.tools.analysis.verify import verify_run
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.recording.files import read_needed_objects
 from fedbus.bus.schemas.subjects import OBJECT_STREAM
 from fedbus.bus.schemas.values import Ref
+from fedbus.tools.analysis.replay import replay_run
+from fedbus.tools.analysis.verify import verify_run
+from fedbus.tools.run_control.run_setup import start_run
 from tests.broker.agents_at_work import BODIES, DEADLINE_S, Trainer, answer_all, events, of, running, small, until_event
 from tests.builders import planned
 from tests.conftest import wait_for

@@ -14,19 +14,19 @@ from typer.testing import CliRunner
 from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, RunStarted
 from fedbus.agents.core.schemas.results import Halves, Score
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.runtime.run_control.run_models import ModelUnknownError, listed
-from fedbus.agents.runtime.run_control.run_setup import start_run
-from fedbus.agents.tools.analysis.model_comparison import compare_models
-from fedbus.agents.tools.analysis.model_export import ExportFolderError, check_folder, write_model
-from fedbus.agents.tools.analysis.run_model import ExportFormat, fetched_model
-from fedbus.agents.tools.analysis.summary_recording import record_run
-from fedbus.agents.tools.cli.main import app
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.recording.files import bus_of, load_recording
 from fedbus.data.dataset import load_dataset
 from fedbus.data.user_dataset import encode_examples
+from fedbus.tools.analysis.model_comparison import compare_models
+from fedbus.tools.analysis.model_export import ExportFolderError, check_folder, write_model
+from fedbus.tools.analysis.run_model import ExportFormat, fetched_model
+from fedbus.tools.analysis.summary_recording import record_run
+from fedbus.tools.cli.main import app
+from fedbus.tools.run_control.run_models import ModelUnknownError, listed
+from fedbus.tools.run_control.run_setup import start_run
 from tests.builders import config
 from tests.small_data import sources
 
@@ -211,7 +211,7 @@ async def test_the_command_reports_a_format_that_is_not_possible(
     complete = await asyncio.to_thread(CliRunner().invoke, app, ["model", "export", unique_run, "-o", str(out)])
     assert complete.exit_code == 0, complete.exception
     assert {path.name for path in out.iterdir()} >= {"model.safetensors", "inference.onnx", "parameters.f32"}
-    monkeypatch.setattr("fedbus.agents.tools.analysis.model_export.whole_tensors", fail)
+    monkeypatch.setattr("fedbus.tools.analysis.model_export.whole_tensors", fail)
     partial = await asyncio.to_thread(
         CliRunner().invoke, app, ["model", "export", unique_run, "-o", str(tmp_path / "partial")]
     )

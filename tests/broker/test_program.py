@@ -11,15 +11,15 @@ import pytest
 import fedbus
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.connection import InstanceInfo
-from fedbus.agents.runtime.run_control.parsing import RunFileError
-from fedbus.agents.runtime.run_control.run_commands import RoundRefusedError, RunNameTakenError
-from fedbus.agents.runtime.run_control.run_file import resolve_settings
-from fedbus.agents.runtime.run_control.run_lookup import RunUnknownError
-from fedbus.agents.tools.system.processes import ProcessFailedError
 from fedbus.bus.errors import BrokerUnavailableError
 from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.data.samples import write_images
 from fedbus.session import DisconnectedError
+from fedbus.tools.run_control.parsing import RunFileError
+from fedbus.tools.run_control.run_commands import RoundRefusedError, RunNameTakenError
+from fedbus.tools.run_control.run_file import resolve_settings
+from fedbus.tools.run_control.run_lookup import RunUnknownError
+from fedbus.tools.system.processes import ProcessFailedError
 
 SMALL = {"users": 3, "images_per_user": 2, "rounds": 1}
 pytestmark = [pytest.mark.timeout(120), pytest.mark.usefixtures("programs_with_fedbus")]
@@ -170,7 +170,7 @@ async def test_a_part_that_keeps_ending_ends_the_block_and_says_how_to_see_more(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv("FEDBUS_CRASH_AT", "no-such-place")
-    monkeypatch.setattr("fedbus.agents.tools.system.processes.MAX_QUICK_EXITS", 1)
+    monkeypatch.setattr("fedbus.tools.system.processes.MAX_QUICK_EXITS", 1)
     with pytest.raises(ProcessFailedError, match="no-such-place") as caught:
         await asyncio.wait_for(stay(), 60)
     assert "folder=" in caught.value.hint

@@ -13,21 +13,21 @@ from typer.testing import CliRunner
 from fedbus.agents.core.schemas.events import ModelPublished, RoundFailed, RoundStarted, RunFinished
 from fedbus.agents.dispatcher import service as dispatcher
 from fedbus.agents.labeller import service as labeller
-from fedbus.agents.runtime.run_control import run_commands
-from fedbus.agents.runtime.run_control.run_commands import (
-    RoundRefusedError,
-    RunNameTakenError,
-    RunRefusedError,
-    check_free,
-)
-from fedbus.agents.runtime.run_control.run_lookup import RunUnknownError
-from fedbus.agents.tools.cli import stall_diagnosis
-from fedbus.agents.tools.cli.main import app
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.stream.dead_letters import DeadLetter
+from fedbus.tools.cli import stall_diagnosis
+from fedbus.tools.cli.main import app
+from fedbus.tools.run_control import run_commands
+from fedbus.tools.run_control.run_commands import (
+    RoundRefusedError,
+    RunNameTakenError,
+    RunRefusedError,
+    check_free,
+)
+from fedbus.tools.run_control.run_lookup import RunUnknownError
 from tests.builders import ANY_REF, BASE_REF, config, planned, run_started
 from tests.conftest import wait_for
 

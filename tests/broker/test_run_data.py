@@ -14,17 +14,17 @@ from typer.testing import CliRunner
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.runtime.run_control.data_checks import DataMismatchError
-from fedbus.agents.runtime.run_control.run_data import read_sources
-from fedbus.agents.runtime.run_control.run_sources import RunSources
-from fedbus.agents.runtime.run_control.stored_sources import put_sources
-from fedbus.agents.tools.cli.main import app
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.values import MAX_CLASSES
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import DatasetError
 from fedbus.data.tokens import BYTES
 from fedbus.data.user_dataset import decode_examples
+from fedbus.tools.cli.main import app
+from fedbus.tools.run_control.data_checks import DataMismatchError
+from fedbus.tools.run_control.run_data import read_sources
+from fedbus.tools.run_control.run_sources import RunSources
+from fedbus.tools.run_control.stored_sources import put_sources
 from tests.builders import config
 
 VECTORS = {"values": 2, "classes": ["no", "yes"]}

@@ -18,15 +18,15 @@ import pytest_asyncio
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished
 from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.runtime.run_control.run_setup import start_run
-from fedbus.agents.tools.analysis.replay import ROLES
-from fedbus.agents.tools.system.client_mix import ClientMix
-from fedbus.agents.tools.system.local_system import System, running_system
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.subjects import DLQ_STREAM, EVENT_STREAM, TOKEN_STREAM, events_of_type
 from fedbus.bus.schemas.tokens import new_token
+from fedbus.tools.analysis.replay import ROLES
+from fedbus.tools.run_control.run_setup import start_run
+from fedbus.tools.system.client_mix import ClientMix
+from fedbus.tools.system.local_system import System, running_system
 from tests.broker.commands import run_module
 from tests.chaos.system import environment
 from tests.commands.program import COMMAND

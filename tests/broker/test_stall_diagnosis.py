@@ -16,11 +16,6 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime import process
 from fedbus.agents.runtime.heartbeats import DECLINED
 from fedbus.agents.runtime.location import edge_ref
-from fedbus.agents.tools.status import advice, letters
-from fedbus.agents.tools.status.diagnosis import Diagnosis
-from fedbus.agents.tools.status.pulse import QUIET_S, RECOVERED_S, SILENT_S, Pulse
-from fedbus.agents.tools.status.recent_view import RecentView
-from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
@@ -29,6 +24,11 @@ from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import event_subject, events_of_type
 from fedbus.bus.stream.dead_letters import send_to_dlq
 from fedbus.bus.workers.worker import work
+from fedbus.tools.status import advice, letters
+from fedbus.tools.status.diagnosis import Diagnosis
+from fedbus.tools.status.pulse import QUIET_S, RECOVERED_S, SILENT_S, Pulse
+from fedbus.tools.status.recent_view import RecentView
+from fedbus.tools.system import AGENTS
 from tests.builders import config, labelled, planned, run_started
 from tests.conftest import wait_for
 from tests.vectors.run_views import join, masked_round, protected_start

@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest_asyncio
 
 from fedbus.agents.core.schemas.events import Heartbeat, RoundStarted, RunFinished
-from fedbus.agents.tools.cli.stall_monitor import report_stalled_runs
-from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
+from fedbus.tools.cli.stall_monitor import report_stalled_runs
+from fedbus.tools.system import AGENTS
 from tests.builders import BASE_REF, RUN, config, labelled, planned, run_started
 from tests.conftest import wait_for
 

@@ -11,11 +11,11 @@ from websockets.asyncio.server import ServerConnection, serve
 from websockets.http11 import Request, Response
 
 from fedbus.agents.runtime.connection import InstanceInfo
-from fedbus.agents.tools.cli.started_clients import StartedClients, reason_in
-from fedbus.agents.tools.system.client_mix import ClientMix
-from fedbus.agents.tools.system.local_clients import client_commands
-from fedbus.agents.tools.system.processes import supervisor
 from fedbus.bus.process.tasks import background
+from fedbus.tools.cli.started_clients import StartedClients, reason_in
+from fedbus.tools.system.client_mix import ClientMix
+from fedbus.tools.system.local_clients import client_commands
+from fedbus.tools.system.processes import supervisor
 from tests.conftest import wait_for
 
 FAILS = "no gateway at ws://127.0.0.1:9/ws: refused"

@@ -19,12 +19,12 @@ from typer.testing import CliRunner
 from fedbus.agents.core.schemas.events import Heartbeat, ImagesLabelled, RoundStarted, RunFinished
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.runtime.connection import InstanceInfo
-from fedbus.agents.tools.cli.main import app
 from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.user_dataset import encode_examples
+from fedbus.tools.cli.main import app
 from tests.broker.bus.test_permissions import logged_in
 from tests.builders import config, labelled, run_started
 from tests.commands.conftest import ROOT, Shell, shared_forks

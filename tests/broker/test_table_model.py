@@ -12,11 +12,6 @@ from pathlib import Path
 import pytest
 import torch
 
-from fedbus.agents.runtime.run_control.data_checks import DataMismatchError
-from fedbus.agents.runtime.run_control.run_setup import start_run
-from fedbus.agents.runtime.run_control.run_sources import DataForModel, RunSources
-from fedbus.agents.tools.analysis.model_export import write_model
-from fedbus.agents.tools.analysis.run_model import fetched_model
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.exported.table_program import ROWS
 from fedbus.artifacts.options import BuildOptions
@@ -24,8 +19,13 @@ from fedbus.artifacts.sources.declared_model import Model, Vectors
 from fedbus.bus.client import Bus
 from fedbus.data.dataset import SCHEMA_NAME
 from fedbus.data.tables.schema import SchemaFile, schema_file
+from fedbus.tools.analysis.model_export import write_model
+from fedbus.tools.analysis.run_model import fetched_model
+from fedbus.tools.run_control.data_checks import DataMismatchError
+from fedbus.tools.run_control.run_setup import start_run
+from fedbus.tools.run_control.run_sources import DataForModel, RunSources
 from tests.builders import config
-from tests.unit.agents.tools.analysis.test_table_usage import CLASSES, GERMAN, predictions, prepare_table, table
+from tests.unit.tools.analysis.test_table_usage import CLASSES, GERMAN, predictions, prepare_table, table
 
 
 @pytest.mark.large

@@ -27,7 +27,6 @@ from fedbus.agents.runtime.metric_values import collect_sources
 from fedbus.agents.runtime.metrics import BROKER_S, Telemetry
 from fedbus.agents.runtime.process import Body, run_agent
 from fedbus.agents.runtime.round_gauges import RoundStatus, round_metrics
-from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
@@ -36,6 +35,7 @@ from fedbus.bus.process.tasks import background, run_until
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
 from fedbus.bus.workers.worker import work
+from fedbus.tools.system import AGENTS
 from tests.broker.bus.conftest import failed
 from tests.builders import config, run_started
 from tests.conftest import wait_for
@@ -269,7 +269,7 @@ async def test_up_serves_the_figures_of_all_agents_on_ports_in_a_row(tmp_path: P
     first = free_ports(len(AGENTS))
     command = ("up", "--store", str(tmp_path / "store"), "--port", "0", "--nats-port", "0")
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "fedbus.agents.tools.cli", *command, "--metrics-port", str(first)),
+        *(sys.executable, "-m", "fedbus.tools.cli", *command, "--metrics-port", str(first)),
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.DEVNULL,
     )

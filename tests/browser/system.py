@@ -21,11 +21,11 @@ from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.labeller import service as labeller
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.process import sending_heartbeats
-from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import events_of
+from fedbus.tools.run_control.run_setup import start_run
 from tests.builders import config as run_config
 from tests.small_data import sources
 

@@ -14,8 +14,8 @@ from playwright.async_api import Browser, Page, expect
 
 import fedbus
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.tools.analysis.report.write import render_html
 from fedbus.artifacts.manifest import load_manifest
+from fedbus.tools.analysis.report.write import render_html
 from tests.browser.conftest import CLIENT
 from tests.browser.runs_to_view import REFUSED, SLOW, SLOWEST, a_run, recording_of
 from tests.builders import ANY_REF, RUN, Stream

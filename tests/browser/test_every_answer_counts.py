@@ -28,13 +28,13 @@ from fedbus.agents.core.schemas.events import ModelPublished, RoundPlanned, Task
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.runtime.address import Address
-from fedbus.agents.runtime.run_control.data_preparation import prepare_data
-from fedbus.agents.runtime.run_control.run_commands import begin_run
-from fedbus.agents.runtime.run_control.undo import go_back
-from fedbus.agents.tools.analysis.verify import verify_run
-from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.data.preparing.options import Preparation
 from fedbus.run_settings import request_of
+from fedbus.tools.analysis.verify import verify_run
+from fedbus.tools.run_control.data_preparation import prepare_data
+from fedbus.tools.run_control.run_commands import begin_run
+from fedbus.tools.run_control.undo import go_back
+from fedbus.tools.starting.preparer import RunPreparer
 from tests.broker.gateway.test_undo import colours  # noqa: F401
 from tests.broker.gateway.test_visitors import queue_up
 from tests.browser.any_page import HELPERS, School, school_with_site

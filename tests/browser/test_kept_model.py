@@ -14,12 +14,12 @@ from playwright.async_api import Browser, expect
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA
 from fedbus.agents.runtime.engines import open_engine
-from fedbus.agents.tools.lesson import kept_model
 from fedbus.artifacts.manifest import TRAINABLE, artifact_paths, load_manifest
 from fedbus.artifacts.model_input import input_of
 from fedbus.artifacts.pixels import pixel_table, to_pixel_values
 from fedbus.data.dataset import load_dataset
 from fedbus.data.images.decoding import read_image
+from fedbus.tools.lesson import kept_model
 from tests.browser.conftest import DIST, SMALL_DEVICE, build, is_dist_current, launched
 from tests.browser.in_firefox import value_in_firefox
 from tests.browser.test_dashboard import AXE, problems_of

@@ -13,10 +13,10 @@ import pytest
 import pytest_asyncio
 from playwright.async_api import Browser, BrowserContext, Page, async_playwright
 
-from fedbus.agents.tools.system.chromium import START_PAGE, browser_clients, find_chromium
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.manifest import STEP
 from fedbus.artifacts.options import BuildOptions
+from fedbus.tools.system.chromium import START_PAGE, browser_clients, find_chromium
 from tests.browser.conftest import FLAGS, Site, serve
 from tests.browser.recorded import RecordedTask, recorded_examples, recorded_task, shallow_base
 

@@ -20,10 +20,10 @@ from playwright.async_api import Browser, Page, expect
 from benchmarks.rehearsal.school import FLAG, WAIT_MS, School, lesson_command, shown
 from benchmarks.rehearsal.steps import rehearse
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.tools.lesson import rounds
-from fedbus.agents.tools.lesson.messages import MAX_PHONES, MAX_PHOTO_BYTES
-from fedbus.agents.tools.lesson.service import serve_lessons
 from fedbus.bus.process.tasks import background
+from fedbus.tools.lesson import rounds
+from fedbus.tools.lesson.messages import MAX_PHONES, MAX_PHOTO_BYTES
+from fedbus.tools.lesson.service import serve_lessons
 from tests.browser.conftest import LIGHT_CHROMIUM, WITHOUT_GPU, launched
 from tests.browser.test_dashboard import AXE, problems_of
 from tests.conftest import BuiltOnce, wait_for

@@ -20,10 +20,10 @@ from fedbus.agents.core.privacy.client_uploads import TaskUpload
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.run_config import RunConfig, StragglerSpec
 from fedbus.agents.runtime.address import Address
-from fedbus.agents.runtime.run_control.run_setup import start_run
-from fedbus.agents.tools.simulation.simulate import SimulationOptions, simulate
 from fedbus.bus.process.tasks import background
 from fedbus.data.dataset import load_dataset
+from fedbus.tools.run_control.run_setup import start_run
+from fedbus.tools.simulation.simulate import SimulationOptions, simulate
 from tests.browser.conftest import WAIT_MS
 from tests.browser.recorded import ARTIFACTS, recorded_examples, run_natively
 from tests.browser.recorded import USERS as USERS_DATA

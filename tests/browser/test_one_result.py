@@ -14,12 +14,12 @@ from typer.testing import CliRunner
 import fedbus
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.schemas.results import Halves, Score
-from fedbus.agents.tools.cli.console import console
-from fedbus.agents.tools.cli.main import app
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.recording.files import load_recording
 from fedbus.bus.schemas.payload import Payload
+from fedbus.tools.cli.console import console
+from fedbus.tools.cli.main import app
 from tests.browser.system import TOKEN, System
 from tests.browser.test_dashboard import go
 from tests.replay.test_outputs import FOLDER

@@ -10,7 +10,7 @@ from playwright.async_api import Browser, expect
 
 import fedbus
 from fedbus.agents.core.views.privacy import BLANK_METRICS
-from fedbus.agents.tools.analysis.report.write import render_html
+from fedbus.tools.analysis.report.write import render_html
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 

@@ -10,7 +10,7 @@ import pytest
 import pytest_asyncio
 from playwright.async_api import Browser, expect
 
-from fedbus.agents.tools.analysis.report.write import render_html
+from fedbus.tools.analysis.report.write import render_html
 from tests.browser.test_dashboard import AXE, go, problems_of
 from tests.commands.conftest import Shell, shared_forks
 from tests.commands.federation import Federation

@@ -14,9 +14,9 @@ import pytest
 from playwright.async_api import Browser, Page, expect
 
 import fedbus
-from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.broker.cluster import free_ports
 from fedbus.bus.process.tasks import gather_or_cancel
+from fedbus.tools.system import AGENTS
 from tests.commands.conftest import Running, Shell, shared_forks
 from tests.conftest import wait_for
 

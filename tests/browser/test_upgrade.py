@@ -16,7 +16,7 @@ from playwright.async_api import Browser, BrowserContext, Page, Route, WebSocket
 from fedbus.agents.core.client_protocol import presence
 from fedbus.agents.core.client_protocol.messages import PROTOCOL_VERSION
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, UpdateSubmitted
-from fedbus.agents.runtime.run_control.run_setup import start_run
+from fedbus.tools.run_control.run_setup import start_run
 from tests.browser.conftest import CLIENT, WAIT_MS
 from tests.browser.system import System, whole_system
 from tests.browser.tabs import state, tab

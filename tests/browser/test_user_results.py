@@ -12,7 +12,7 @@ from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import user_results
 from fedbus.agents.core.views.user_statistics import UserResults, summary_of
-from fedbus.agents.tools.analysis.report.write import render_html
+from fedbus.tools.analysis.report.write import render_html
 from tests.browser.runs_to_view import a_run, recording_of
 from tests.builders import RUN
 

@@ -15,15 +15,15 @@ from fedbus.agents.core.schemas.events import ModelPublished, RoundStarted, RunF
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.crash_points import IN_CHUNKS
-from fedbus.agents.runtime.run_control.run_setup import start_run
-from fedbus.agents.tools.analysis.verify import Verification, verify_run
-from fedbus.agents.tools.system.client_mix import ClientMix
-from fedbus.agents.tools.system.local_system import System, running_system
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import events_of
+from fedbus.tools.analysis.verify import Verification, verify_run
+from fedbus.tools.run_control.run_setup import start_run
+from fedbus.tools.system.client_mix import ClientMix
+from fedbus.tools.system.local_system import System, running_system
 from tests.conftest import wait_for
 from tests.run_options import config_of_options
 from tests.small_data import sources

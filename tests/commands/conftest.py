@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.tools.system import local_system
+from fedbus.tools.system import local_system
 from tests import warm_python
 from tests.commands.forked import CommandForks, ForkedProcess
 from tests.commands.program import COMMAND

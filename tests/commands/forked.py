@@ -19,8 +19,8 @@ from pathlib import Path
 from queue import Queue
 from threading import Lock, Thread
 
-from fedbus.agents.tools.system.fork_server import LaunchRequest
-from fedbus.agents.tools.system.launching import Launcher
+from fedbus.tools.system.fork_server import LaunchRequest
+from fedbus.tools.system.launching import Launcher
 from tests.commands.launcher import launcher_on
 
 ROOT = Path(__file__).parents[2]
@@ -32,7 +32,7 @@ sys.path.append({str(ROOT)!r})
 gc.disable()
 import tests.warm_python.with_fedbus
 gc.enable()
-from fedbus.agents.tools.system import fork_server
+from fedbus.tools.system import fork_server
 fork_server.main()
 """
 """The checkout is last on the import path, so the server runs another version of fedbus if its Python finds one."""

@@ -17,11 +17,11 @@ import sys
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 
-from fedbus.agents.tools.system import fork_server, local_system, processes
 from fedbus.bus.process.tasks import background
+from fedbus.tools.system import fork_server, local_system, processes
 
 try:
-    from fedbus.agents.tools.system import launching
+    from fedbus.tools.system import launching
 except ImportError:
     # The upgrade tests run this module with released versions, which have these names in ``processes``.
     launching = processes

@@ -9,7 +9,7 @@ import sys
 
 from tests.warm_python.server import forget_variables
 
-COMMAND = "fedbus.agents.tools.cli"
+COMMAND = "fedbus.tools.cli"
 WITH_CHILDREN = (["up"], ["demo"], ["client"])
 """First arguments of the commands that start agents or clients."""
 

@@ -11,10 +11,10 @@ from pathlib import Path
 import httpx
 import pytest
 
-from fedbus.agents.tools.cli.nats_config import write_logins
-from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.broker.cluster import ROUTE_PORT, free_ports
 from fedbus.bus.broker.server import find_nats_server
+from fedbus.tools.cli.nats_config import write_logins
+from fedbus.tools.system import AGENTS
 from tests.commands.conftest import ROOT, Running, Shell
 from tests.conftest import wait_for
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from fedbus.agents.core.schemas.events import ModelPublished
-from fedbus.agents.tools.cli.fork import parse_changes
 from fedbus.bus.recording.files import load_recording
+from fedbus.tools.cli.fork import parse_changes
 from tests.commands.conftest import Shell
 from tests.small_data import few_held_out
 

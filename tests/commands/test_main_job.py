@@ -19,11 +19,11 @@ from playwright.async_api import async_playwright
 
 import fedbus
 from fedbus.agents.core.schemas.events import ImagesLabelled, ModelPublished, RunStarted, UpdateSubmitted
-from fedbus.agents.tools.cli.run_source import RECORDING
-from fedbus.agents.tools.starting.recommended import ENCODING
-from fedbus.agents.tools.system.chromium import find_chromium
 from fedbus.artifacts.manifest import STEP, artifact_paths, load_manifest
 from fedbus.data.dataset import HELD_OUT, USERS, load_dataset
+from fedbus.tools.cli.run_source import RECORDING
+from fedbus.tools.starting.recommended import ENCODING
+from fedbus.tools.system.chromium import find_chromium
 from tests.commands.conftest import Shell
 from tests.conftest import wait_for
 from tests.imagenet_names import imagenet_like_names

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.tools.cli.doctor import can_build_page
-from fedbus.agents.tools.system.chromium import find_chromium
+from fedbus.tools.cli.doctor import can_build_page
+from fedbus.tools.system.chromium import find_chromium
 from tests.commands.conftest import ROOT, Shell
 
 INSTALL = "install -q -y --no-install-recommends --no-upgrade --no-remove"

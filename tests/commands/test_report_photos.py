@@ -11,10 +11,10 @@ from PIL import Image
 
 from fedbus.agents.core.learning.augment import augment
 from fedbus.agents.core.schemas.events import TaskAssigned
-from fedbus.agents.runtime import photos
-from fedbus.agents.runtime.run_control.run_lookup import events_so_far
-from fedbus.agents.tools.cli.run_source import opened_run
 from fedbus.data.user_dataset import decode_examples
+from fedbus.tools.cli.run_source import opened_run
+from fedbus.tools.run_control import photos
+from fedbus.tools.run_control.run_lookup import events_so_far
 from tests.commands.conftest import Shell
 from tests.small_data import few_held_out
 

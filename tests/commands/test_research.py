@@ -12,11 +12,11 @@ import pytest
 
 from fedbus.agents.core.schemas.events import ModelPublished, RunStarted, UpdateSubmitted, UserEvaluated
 from fedbus.agents.core.schemas.research import Study
-from fedbus.agents.runtime.run_control.accountability import local_user
 from fedbus.bus.interface import JSON_TYPE
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.tokens import id_of
 from fedbus.bus.schemas.values import Ref
+from fedbus.tools.run_control.accountability import local_user
 from tests.commands.conftest import Shell, shared_forks
 from tests.commands.federation import STUDY, Federation, only
 from tests.conftest import wait_for

@@ -12,8 +12,8 @@ import fedbus
 from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, UserEvaluated, UserJoined
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.agents.runtime.connection import read_connection
-from fedbus.agents.tools.sites.seed_secret import SECRET_FILE
 from fedbus.data.dataset import load_dataset
+from fedbus.tools.sites.seed_secret import SECRET_FILE
 from tests.commands.federation import Federation, only
 
 GUIDE = Path(__file__).parents[2] / "docs/guides/simulate.md"

@@ -10,8 +10,8 @@ import time
 import pytest
 
 from fedbus.agents.runtime.connection import read_connection
-from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.process.tasks import EXIT_TIMEOUT_S
+from fedbus.tools.system import AGENTS
 from tests.commands.conftest import Running, Shell
 from tests.conftest import wait_for
 

@@ -17,13 +17,13 @@ from fedbus.agents.core.fits.interface import UNIT
 from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape
 from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, UpdateSubmitted, UserEvaluated, UserJoined
 from fedbus.agents.runtime.connection import read_connection
-from fedbus.agents.runtime.run_control.pretrained_artifacts import build_pretrained
-from fedbus.agents.tools.sites.common_schema import merged_schema
-from fedbus.agents.tools.sites.learner import SiteSetup
-from fedbus.agents.tools.sites.summaries import summary_of
 from fedbus.artifacts.manifest import FROM_NAMES_KEY, MANIFEST_NAME
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
+from fedbus.tools.run_control.pretrained_artifacts import build_pretrained
+from fedbus.tools.sites.common_schema import merged_schema
+from fedbus.tools.sites.learner import SiteSetup
+from fedbus.tools.sites.summaries import summary_of
 from tests.commands.conftest import Shell
 from tests.commands.federation import Federation, only
 from tests.commands.test_withdrawal import on_disk

@@ -12,9 +12,9 @@ from PIL import Image
 import fedbus
 from fedbus.agents.core.labels.sources import image_digest
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
-from fedbus.agents.runtime.photos import read_photos
-from fedbus.agents.tools.cli.run_source import RECORDING, opened_run
 from fedbus.data.dataset import load_dataset
+from fedbus.tools.cli.run_source import RECORDING, opened_run
+from fedbus.tools.run_control.photos import read_photos
 from tests.commands.conftest import Shell
 from tests.commands.test_main_job import text_of
 

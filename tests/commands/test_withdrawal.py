@@ -8,9 +8,9 @@ from pathlib import Path
 
 from fedbus.agents.core.schemas.events import UpdateSubmitted, UserEvaluated
 from fedbus.agents.runtime.connection import read_connection
-from fedbus.agents.runtime.run_control.run_lookup import events_so_far
-from fedbus.agents.runtime.run_control.site_lookup import site_states
 from fedbus.bus.client import Bus
+from fedbus.tools.run_control.run_lookup import events_so_far
+from fedbus.tools.run_control.site_lookup import site_states
 from tests.commands.conftest import Shell
 from tests.commands.federation import Federation
 from tests.conftest import wait_for

@@ -35,7 +35,6 @@ from fedbus.agents.core.rounds.update_checks import Expected, check_metrics, che
 from fedbus.agents.gateway.byte_ranges import UnsatisfiableRangeError, parse_range
 from fedbus.agents.labeller.label_file import read_answers, read_label_file
 from fedbus.agents.labeller.prompt import MalformedReply, Prompt
-from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.logs import escaped
@@ -55,6 +54,7 @@ from fedbus.data.preparing.table_rows import vectors_of
 from fedbus.data.splits import Splitter
 from fedbus.data.tables.table import Table
 from fedbus.data.user_dataset import decode_examples, encode_examples
+from fedbus.tools.analysis.replay import replay_run
 from tests.builders import ANY_REF, config
 from tests.decoding import decode_update
 from tests.file_pairs import ROWS, FilePair, readings_of

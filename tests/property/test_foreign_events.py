@@ -29,13 +29,13 @@ from fedbus.agents.core.schemas.events import (
     UserJoined,
 )
 from fedbus.agents.runtime.foreign_events import RunRules
-from fedbus.agents.tools.analysis.verify import verify_run
-from fedbus.agents.tools.cli.main import app
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.interface import stored_events
 from fedbus.bus.recording.files import RecordingContent, bus_of, load_recording, record
 from fedbus.bus.schemas.subjects import EVENTS, event_subject
+from fedbus.tools.analysis.verify import verify_run
+from fedbus.tools.cli.main import app
 from tests.builders import START
 from tests.conftest import SMALL_RUN, examples
 from tests.foreign_events import (

@@ -11,8 +11,8 @@ from pathlib import Path
 import numpy as np
 
 from fedbus.agents.core.schemas.events import ModelPublished
-from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.bus.recording.files import load_recording
+from fedbus.tools.analysis.replay import replay_run
 from tests.verified import problems_of
 
 

@@ -13,14 +13,14 @@ import pytest
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.schemas.results import Halves
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.runtime.run_control.run_file import resolve_settings
-from fedbus.agents.tools.analysis.replay import replay_run
-from fedbus.agents.tools.analysis.replay_evaluation import recorded_held_out
-from fedbus.agents.tools.experiments.measures import BEST, RunMeasure
-from fedbus.agents.tools.experiments.scores import read_scores
-from fedbus.agents.tools.simulation.blocking import run_to_end
-from fedbus.agents.tools.simulation.simulate import SimulationOptions, simulate
 from fedbus.bus.recording.files import RecordingContent, load_recording, record
+from fedbus.tools.analysis.replay import replay_run
+from fedbus.tools.analysis.replay_evaluation import recorded_held_out
+from fedbus.tools.experiments.measures import BEST, RunMeasure
+from fedbus.tools.experiments.scores import read_scores
+from fedbus.tools.run_control.run_file import resolve_settings
+from fedbus.tools.simulation.blocking import run_to_end
+from fedbus.tools.simulation.simulate import SimulationOptions, simulate
 from tests.small_data import sources
 
 

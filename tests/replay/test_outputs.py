@@ -19,19 +19,19 @@ from typer.testing import CliRunner
 
 import fedbus
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.tools.analysis.result_table import as_csv
-from fedbus.agents.tools.analysis.tables import TABLES, round_rows, table_of
-from fedbus.agents.tools.cli.console import console
-from fedbus.agents.tools.cli.event_lines import detailed_line
-from fedbus.agents.tools.cli.main import app
-from fedbus.agents.tools.cli.watch_view import RunPicture
-from fedbus.agents.tools.experiments.result_files import write_tables
-from fedbus.agents.tools.experiments.results import SweepResults
-from fedbus.agents.tools.experiments.scores import read_scores
-from fedbus.agents.tools.experiments.sweep_file import sweep_of
-from fedbus.agents.tools.exports.tracked_settings import settings
-from fedbus.agents.tools.exports.tracked_values import round_metrics
 from fedbus.bus.recording.files import load_recording
+from fedbus.tools.analysis.result_table import as_csv
+from fedbus.tools.analysis.tables import TABLES, round_rows, table_of
+from fedbus.tools.cli.console import console
+from fedbus.tools.cli.event_lines import detailed_line
+from fedbus.tools.cli.main import app
+from fedbus.tools.cli.watch_view import RunPicture
+from fedbus.tools.experiments.result_files import write_tables
+from fedbus.tools.experiments.results import SweepResults
+from fedbus.tools.experiments.scores import read_scores
+from fedbus.tools.experiments.sweep_file import sweep_of
+from fedbus.tools.exports.tracked_settings import settings
+from fedbus.tools.exports.tracked_values import round_metrics
 
 FOLDER = Path(__file__).with_name("outputs")
 RUNS = ("two-classes", "many-classes", "regression", "text", "protected", "no-predictions")

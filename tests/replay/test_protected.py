@@ -24,14 +24,14 @@ from fedbus.agents.core.schemas.events import (
     SealsChecked,
     UpdateSubmitted,
 )
-from fedbus.agents.tools.analysis.replay import replay_run
-from fedbus.agents.tools.cli.main import app
-from fedbus.agents.tools.simulation.helpers import SimulatedHelpers
-from fedbus.agents.tools.simulation.round_data import Vector
 from fedbus.bus.recording.files import RecordingContent, load_recording
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.testing import Trial, crash, simulate
+from fedbus.tools.analysis.replay import replay_run
+from fedbus.tools.cli.main import app
+from fedbus.tools.simulation.helpers import SimulatedHelpers
+from fedbus.tools.simulation.round_data import Vector
 from tests.builders import ref_of
 from tests.verified import problems_of
 

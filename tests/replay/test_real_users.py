@@ -16,19 +16,19 @@ from fedbus.agents.core.schemas.events import ModelEvaluated, UserEvaluated, Use
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.status import RunSummary
-from fedbus.agents.tools.analysis.replay import replay_run
-from fedbus.agents.tools.analysis.report import build_report, results_in_words
-from fedbus.agents.tools.analysis.tables import round_rows
-from fedbus.agents.tools.analysis.verify import verify_recording
-from fedbus.agents.tools.cli.event_lines import log_line
-from fedbus.agents.tools.cli.main import app
-from fedbus.agents.tools.cli.waiting_lines import waiting_line
-from fedbus.agents.tools.exports.tracked_values import round_metrics
 from fedbus.artifacts.code_manifest import CodeManifest, CodeTensor
 from fedbus.artifacts.exported.code_model import write_tensors
 from fedbus.bus.recording.files import load_recording
+from fedbus.tools.analysis.replay import replay_run
+from fedbus.tools.analysis.report import build_report, results_in_words
+from fedbus.tools.analysis.tables import round_rows
+from fedbus.tools.analysis.verify import verify_recording
+from fedbus.tools.cli.event_lines import log_line
+from fedbus.tools.cli.main import app
+from fedbus.tools.cli.waiting_lines import waiting_line
+from fedbus.tools.exports.tracked_values import round_metrics
 from tests.builders import RUN
-from tests.unit.agents.tools.cli.test_watch_view import drawn
+from tests.unit.tools.cli.test_watch_view import drawn
 from tests.vectors.run_views import at_sites
 
 CODE = """

@@ -31,12 +31,12 @@ from fedbus.agents.core.schemas.events import (
     UpdateSubmitted,
 )
 from fedbus.agents.core.schemas.results import OpenRun, Score
-from fedbus.agents.tools.analysis.replay import ROLES, Replay, Role, replay_run
-from fedbus.agents.tools.cli.main import app
 from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Frozen
+from fedbus.tools.analysis.replay import ROLES, Replay, Role, replay_run
+from fedbus.tools.cli.main import app
 from tests.conftest import SMALL_RUN
 from tests.verified import problems_of
 
@@ -92,7 +92,7 @@ def test_the_order_of_the_updates_does_not_change_the_model(recorded_run: Record
 
 def test_fedbus_replay_ends_with_the_recorded_models_digest(recorded_run: RecordingContent) -> None:
     done = subprocess.run(
-        [sys.executable, "-m", "fedbus.agents.tools.cli", "replay", str(SMALL_RUN)],
+        [sys.executable, "-m", "fedbus.tools.cli", "replay", str(SMALL_RUN)],
         capture_output=True,
         text=True,
         timeout=60,

@@ -9,15 +9,15 @@ import pytest
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.visitors import MOST_POOLS, Pool
-from fedbus.agents.tools.analysis.tables import table_of
-from fedbus.agents.tools.cli.event_lines import detailed_line, log_line
-from fedbus.agents.tools.cli.listed_runs import update_summaries
-from fedbus.agents.tools.exports.exporter import settled
-from fedbus.agents.tools.exports.tracked_values import round_metrics
-from fedbus.agents.tools.status.needs import awaited
 from fedbus.results import report_of
+from fedbus.tools.analysis.tables import table_of
+from fedbus.tools.cli.event_lines import detailed_line, log_line
+from fedbus.tools.cli.listed_runs import update_summaries
+from fedbus.tools.exports.exporter import settled
+from fedbus.tools.exports.tracked_values import round_metrics
+from fedbus.tools.status.needs import awaited
 from tests.builders import RUN, planned
-from tests.unit.agents.tools.cli.test_watch_view import drawn
+from tests.unit.tools.cli.test_watch_view import drawn
 from tests.vectors.visitor_views import KINDS, UNTRUE, model_of, visit, waiting, with_visitors
 
 

@@ -12,10 +12,10 @@ from typer.testing import CliRunner, Result
 import fedbus
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.tools.analysis.what_if import OtherAggregation, WhatIf
-from fedbus.agents.tools.cli.main import app
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.recording.files import load_recording
+from fedbus.tools.analysis.what_if import OtherAggregation, WhatIf
+from fedbus.tools.cli.main import app
 from tests.small_data import few_held_out
 
 USERS = 4

@@ -19,7 +19,7 @@ from fedbus.agents.core.views.best import best_json
 from fedbus.agents.core.views.privacy import privacy_of
 from fedbus.agents.core.views.round import RoundView, TaskState, TaskView
 from fedbus.agents.core.views.run import ClientView, LabelsView, RunView
-from fedbus.agents.tools.analysis.report.build import visitors_report
+from fedbus.tools.analysis.report.build import visitors_report
 
 Json = dict[str, Any]
 

@@ -7,10 +7,10 @@ import sys
 from importlib import import_module
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.tools.system.fork_server import PRELOADED
+from fedbus.tools.system.fork_server import PRELOADED
 from tests import shared_sessions
 
-COMMANDS = "fedbus.agents.tools.cli"
+COMMANDS = "fedbus.tools.cli"
 IMPORTED_LATE = ("anyio._backends._asyncio", "httpcore", "fedbus.agents.helper.service", "pandas")
 """Modules that many commands and agents import only when they need them."""
 

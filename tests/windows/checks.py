@@ -25,7 +25,7 @@ AT_SITES = {"helper", "site join", "site studies", "site approve", "site refuse"
 
 
 def output_of(line: str) -> tuple[object, str]:
-    from fedbus.agents.tools.cli.main import main
+    from fedbus.tools.cli.main import main
 
     sys.argv = ["fedbus", *line.split()]
     output = io.StringIO()
@@ -35,7 +35,7 @@ def output_of(line: str) -> tuple[object, str]:
 
 
 def check_each_command_works_or_names_wsl() -> None:
-    from fedbus.agents.tools.cli import main, site
+    from fedbus.tools.cli import main, site
 
     commands = {name for names in main.COMMANDS.values() for name in names} - {"site"}
     commands |= {f"site {name}" for names in site.COMMANDS.values() for name in names}
@@ -155,8 +155,8 @@ def check_an_archive_writes_only_files_in_its_folder() -> None:
 
 
 def check_own_code_ends_with_its_workers() -> None:
-    from fedbus.agents.runtime.own_code.process import CodeProcess
-    from fedbus.agents.runtime.own_code.source import read_source
+    from fedbus.tools.own_code.process import CodeProcess
+    from fedbus.tools.own_code.source import read_source
 
     Path("study.py").write_text(
         "import pathlib, subprocess, sys\n"

@@ -11,12 +11,12 @@ import pytest_asyncio
 
 from fedbus.agents.core.schemas.events import ModelPublished, RoundStarted
 from fedbus.agents.runtime.crash_points import AGGREGATOR, SHARING_POINTS
-from fedbus.agents.runtime.run_control.run_setup import start_run
-from fedbus.agents.tools.analysis.replay import replay_run
-from fedbus.agents.tools.analysis.verify import verify_run
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.recording.files import read_needed_objects
+from fedbus.tools.analysis.replay import replay_run
+from fedbus.tools.analysis.verify import verify_run
+from fedbus.tools.run_control.run_setup import start_run
 from tests.broker.agents_at_work import BODIES, DEADLINE_S, answer_all, events, of, running, small
 from tests.broker.aggregator.at_work import (
     MODULE,

@@ -28,7 +28,6 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.core.schemas.task_spec import TaskSpec
-from fedbus.agents.tools.cli.main import app
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
@@ -38,6 +37,7 @@ from fedbus.bus.objects.store import FRESH_S, ObjectStore
 from fedbus.bus.recording.files import record
 from fedbus.bus.schemas.subjects import OBJECT_STREAM
 from fedbus.bus.schemas.values import Ref
+from fedbus.tools.cli.main import app
 from tests.broker.bus.conftest import nats_client, plant
 from tests.builders import config, labelled, planned, run_started
 

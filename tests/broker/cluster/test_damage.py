@@ -11,7 +11,6 @@ from pathlib import Path
 import pytest
 
 from fedbus.agents.core.schemas.events import RoundStarted
-from fedbus.agents.tools.analysis.verify import verify_runs
 from fedbus.bus.broker.cluster import choose_members, embedded_cluster, store_of
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
@@ -19,6 +18,7 @@ from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError, ServerStar
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import EVENT_STREAM, EVENTS, OBJECT_STREAM, events_of
 from fedbus.bus.stream.event_reader import EventReader
+from fedbus.tools.analysis.verify import verify_runs
 from tests.chaos.torn import leader_of
 from tests.conftest import wait_for
 

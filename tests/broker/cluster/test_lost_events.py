@@ -13,13 +13,13 @@ from fedbus.agents.dispatcher import service as dispatcher
 from fedbus.agents.gateway.service import running_gateway
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.labeller import service as labeller
-from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import EVENT_STREAM, event_subject, events_of_type
+from fedbus.tools.run_control.run_setup import start_run
 from tests.broker.commands import run_command
 from tests.broker.test_telemetry import agent
 from tests.chaos.system import small

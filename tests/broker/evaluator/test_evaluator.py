@@ -11,12 +11,12 @@ import numpy as np
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.events import EvaluationFailed, ModelEvaluated, ModelPublished, RunStarted
 from fedbus.agents.evaluator.service import serve
-from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.bus.schemas.values import Ref
+from fedbus.tools.run_control.run_setup import start_run
 from tests.builders import ANY_REF, config
 from tests.conftest import wait_for
 from tests.small_data import sources

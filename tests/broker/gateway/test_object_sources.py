@@ -14,7 +14,6 @@ import pytest_asyncio
 from fedbus.agents.client.objects import ClientObjects
 from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.runtime.address import Address
-from fedbus.agents.tools.analysis.replay import find_object
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
@@ -22,6 +21,7 @@ from fedbus.bus.objects.bucket import CHUNK_BYTES
 from fedbus.bus.recording.files import load_recording, record
 from fedbus.bus.schemas.subjects import OBJECT_STREAM
 from fedbus.bus.schemas.values import Ref
+from fedbus.tools.analysis.replay import find_object
 from tests.broker.bus.conftest import plant
 from tests.broker.gateway.conftest import Gateway, readiness, serving
 

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 from transformers import PreTrainedModel
 
-from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.bus.client import Bus
 from fedbus.data.dataset import load_dataset
+from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL
 from tests.broker.gateway.conftest import JOIN, granted, reading, serving
 from tests.broker.gateway.test_data import prepared, upload
 from tests.unit.artifacts.conftest import CLASSES, tiny_model

@@ -44,12 +44,12 @@ from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.helper.folder import HelperFolder
 from fedbus.agents.helper.service import Helper
 from fedbus.agents.runtime.address import Address
-from fedbus.agents.runtime.run_control.run_file import resolve_settings
-from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.tokens import new_token
+from fedbus.tools.run_control.run_file import resolve_settings
+from fedbus.tools.run_control.run_setup import start_run
 from tests.broker.agents_at_work import events, of, running, until_event, until_events
 from tests.broker.gateway.conftest import JOIN
 from tests.broker.gateway.documented_protection import ProtectedClient, RunRefused, checked_statements, masked

@@ -13,10 +13,10 @@ from fedbus.agents.client.objects import ClientObjects
 from fedbus.agents.client.runner import Client
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.connection import InstanceInfo
-from fedbus.agents.tools.cli.client_list import ask_for_clients
-from fedbus.agents.tools.cli.clients import reach
-from fedbus.agents.tools.cli.gateway_address import address_of
 from fedbus.bus.process.tasks import background
+from fedbus.tools.cli.client_list import ask_for_clients
+from fedbus.tools.cli.clients import reach
+from fedbus.tools.cli.gateway_address import address_of
 from tests.broker.gateway.conftest import Gateway, granted
 from tests.conftest import wait_for
 from tests.unit.agents.client.test_verdicts import ImmediateTrainer

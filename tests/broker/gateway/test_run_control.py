@@ -14,8 +14,6 @@ from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, RunStar
 from fedbus.agents.gateway.request_body import MAX_BODY
 from fedbus.agents.gateway.service import running_gateway
 from fedbus.agents.gateway.settings import GatewaySettings
-from fedbus.agents.tools.dashboard.invitations import reachable
-from fedbus.agents.tools.dashboard.settings_form import as_command, fields, read_form
 from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.broker.settings import BusSettings
@@ -23,6 +21,8 @@ from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.bus.schemas.tokens import operators_token
+from fedbus.tools.dashboard.invitations import reachable
+from fedbus.tools.dashboard.settings_form import as_command, fields, read_form
 from tests.broker.gateway.conftest import JOIN, METRICS, Gateway, granted, reading, serving, talking, update
 from tests.builders import RUN, config, run_started
 from tests.vectors.view_case import published
@@ -209,8 +209,8 @@ async def test_an_update_from_a_clients_own_examples_is_accepted_without_predict
 def test_the_command_for_a_form_starts_the_same_run(monkeypatch: pytest.MonkeyPatch) -> None:
     from typer.testing import CliRunner
 
-    from fedbus.agents.tools.cli import runs
-    from fedbus.agents.tools.cli.main import app
+    from fedbus.tools.cli import runs
+    from fedbus.tools.cli.main import app
 
     started: list[Any] = []
 

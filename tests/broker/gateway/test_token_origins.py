@@ -12,10 +12,10 @@ from websockets.exceptions import InvalidStatus
 from fedbus.agents.core.client_protocol.messages import ErrorMessage
 from fedbus.agents.gateway.access import Access
 from fedbus.agents.gateway.settings import GatewaySettings
-from fedbus.agents.tools.cli.main import app
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.tokens import MAX_ORIGINS, id_of, new_token
+from fedbus.tools.cli.main import app
 from tests.broker.gateway.conftest import granted, reading, serving, talking
 from tests.broker.gateway.test_other_origins import ALLOW, ASKING, FROM_ELSEWHERE, FROM_SHOP, SHOP
 from tests.conftest import wait_for

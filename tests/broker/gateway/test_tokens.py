@@ -17,13 +17,13 @@ from fedbus.agents.client.handshake import GatewayRefusedError
 from fedbus.agents.client.runner import Client
 from fedbus.agents.core.client_protocol.messages import ErrorMessage, Welcome
 from fedbus.agents.runtime.address import Address
-from fedbus.agents.tools.cli.main import app
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.broker.tokens import TokenUnknownError
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.subjects import token_subject
 from fedbus.bus.schemas.tokens import Role, TokenLimits, new_token
+from fedbus.tools.cli.main import app
 from tests import builders
 from tests.broker.gateway.conftest import DEADLINE_S, JOIN, granted, id_of, reading, refused, serving, talking, update
 from tests.broker.gateway.test_client import ScriptedTrainer

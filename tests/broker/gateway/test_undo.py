@@ -31,21 +31,21 @@ from fedbus.agents.helper.folder import HelperFolder
 from fedbus.agents.helper.service import Helper
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.engines import choose, open_remembering
-from fedbus.agents.runtime.run_control.accountability import audit_entries
-from fedbus.agents.runtime.run_control.from_run import successor_of
-from fedbus.agents.runtime.run_control.parsing import RunFileError
-from fedbus.agents.runtime.run_control.run_commands import RoundRefusedError, cancel_run
-from fedbus.agents.runtime.run_control.run_models import find_models
-from fedbus.agents.runtime.run_control.undo import go_back, take_out
-from fedbus.agents.tools.analysis.what_if import OtherAggregation, WhatIf
-from fedbus.agents.tools.cli.event_lines import log_line
-from fedbus.agents.tools.cli.main import app
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.tasks import background
 from fedbus.bus.recording.documents import read_document
 from fedbus.bus.recording.files import load_recording
 from fedbus.bus.schemas.tokens import new_token
+from fedbus.tools.analysis.what_if import OtherAggregation, WhatIf
+from fedbus.tools.cli.event_lines import log_line
+from fedbus.tools.cli.main import app
+from fedbus.tools.run_control.accountability import audit_entries
+from fedbus.tools.run_control.from_run import successor_of
+from fedbus.tools.run_control.parsing import RunFileError
+from fedbus.tools.run_control.run_commands import RoundRefusedError, cancel_run
+from fedbus.tools.run_control.run_models import find_models
+from fedbus.tools.run_control.undo import go_back, take_out
 from tests.broker.commands import run_command
 from tests.broker.gateway import test_visitor_store, test_visitors
 from tests.broker.gateway.test_visitor_store import prune, replayed

@@ -21,18 +21,18 @@ from fedbus.agents.helper.folder import HelperFolder
 from fedbus.agents.helper.service import Helper
 from fedbus.agents.runtime import retention
 from fedbus.agents.runtime.address import Address
-from fedbus.agents.runtime.run_control.run_models import ModelUnknownError, find_models
-from fedbus.agents.runtime.run_control.undo import go_back
-from fedbus.agents.tools.analysis.replay import replay_run
-from fedbus.agents.tools.analysis.replay.recorded import recorded_start
-from fedbus.agents.tools.analysis.summary_recording import record_run
-from fedbus.agents.tools.analysis.what_if import OtherAggregation, WhatIf, aggregate_again
-from fedbus.agents.tools.cli.main import app
-from fedbus.agents.tools.system import pruning
 from fedbus.bus.process.tasks import background
 from fedbus.bus.recording.files import load_recording
 from fedbus.bus.schemas.payload import GC
 from fedbus.bus.schemas.tokens import new_token
+from fedbus.tools.analysis.replay import replay_run
+from fedbus.tools.analysis.replay.recorded import recorded_start
+from fedbus.tools.analysis.summary_recording import record_run
+from fedbus.tools.analysis.what_if import OtherAggregation, WhatIf, aggregate_again
+from fedbus.tools.cli.main import app
+from fedbus.tools.run_control.run_models import ModelUnknownError, find_models
+from fedbus.tools.run_control.undo import go_back
+from fedbus.tools.system import pruning
 from tests.broker.gateway import test_visitors
 from tests.chaos.system import chaos_system, events_so_far
 from tests.conftest import wait_for

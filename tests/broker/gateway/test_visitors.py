@@ -25,11 +25,11 @@ from fedbus.agents.helper.folder import HelperFolder
 from fedbus.agents.helper.service import Helper
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.bundled_files import DEFAULT_HELD_OUT_DATA
-from fedbus.agents.runtime.run_control.run_models import ModelUnknownError
-from fedbus.agents.runtime.run_control.undo import go_back
-from fedbus.agents.tools.analysis.verify import verify_run
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.tokens import new_token
+from fedbus.tools.analysis.verify import verify_run
+from fedbus.tools.run_control.run_models import ModelUnknownError
+from fedbus.tools.run_control.undo import go_back
 from tests.browser.system import System, whole_system
 from tests.conftest import wait_for
 from tests.visitors import Visitor, start_visitor_run

@@ -22,10 +22,6 @@ from fedbus.agents.labeller.label_file import write_label_file
 from fedbus.agents.labeller.service import serve
 from fedbus.agents.runtime import process
 from fedbus.agents.runtime.bundled_files import DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
-from fedbus.agents.runtime.run_control.data_checks import DataMismatchError
-from fedbus.agents.runtime.run_control.edge_setup import make_edge
-from fedbus.agents.runtime.run_control.run_setup import start_run
-from fedbus.agents.runtime.run_control.run_sources import RunObjects, RunSources
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
@@ -33,6 +29,10 @@ from fedbus.bus.schemas.subjects import events_of, events_of_type
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.dataset import DatasetManifest, ImageEntry, load_dataset, write_dataset
 from fedbus.data.user_dataset import decode_examples, encode_examples
+from fedbus.tools.run_control.data_checks import DataMismatchError
+from fedbus.tools.run_control.edge_setup import make_edge
+from fedbus.tools.run_control.run_setup import start_run
+from fedbus.tools.run_control.run_sources import RunObjects, RunSources
 from tests.builders import config
 from tests.conftest import wait_for
 from tests.small_data import sources

@@ -13,13 +13,13 @@ from fedbus.agents.core.schemas.events import OpenRunsCheckpoint, RoundStarted, 
 from fedbus.agents.core.schemas.results import OpenRun
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.dispatcher.service import Dispatcher
-from fedbus.agents.runtime.run_control.run_commands import RunNameTakenError, check_free
 from fedbus.agents.runtime.start_position import StartPosition, find_start_position, run_boundaries
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import EVENT_STREAM, EVENTS, events_of_type
+from fedbus.tools.run_control.run_commands import RunNameTakenError, check_free
 from tests.builders import config, run_started
 from tests.conftest import wait_for
 

@@ -9,10 +9,10 @@ import pytest
 import torch
 from PIL import Image
 
-from fedbus.agents.tools.scenario.pictures import STAMPS
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL
 from fedbus.artifacts.sources.mobilenet import IMAGE_SIDE, MobileNetV3, load_mobilenet, load_weights
+from fedbus.tools.scenario.pictures import STAMPS
 from tests.hub import hub_model
 
 IMAGENET_CLASSES = {

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.tools.cli.doctor import _several_builds
 from fedbus.artifacts import engines
 from fedbus.artifacts.engines import TRAINING_BUILD, why_no_training_build
+from fedbus.tools.cli.doctor import _several_builds
 from tests.installed.conftest import ROOT
 
 PIP = f"{sys.executable} -m pip"

@@ -12,12 +12,6 @@ import fedbus
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.schemas.fields import BEST_BY
-from fedbus.agents.tools.analysis.model_export import write_model
-from fedbus.agents.tools.analysis.run_model import ExportFormat, fetched_model
-from fedbus.agents.tools.sites.common_schema import merged_schema
-from fedbus.agents.tools.sites.learner import SiteSetup
-from fedbus.agents.tools.sites.summaries import summary_of
-from fedbus.agents.tools.starting.site_criterion import with_criterion
 from fedbus.artifacts.engines.sessions import InferenceSession
 from fedbus.artifacts.graph_names import INPUTS
 from fedbus.artifacts.sources.suggested_models import MANY_NUMBERS, suggest_model
@@ -33,6 +27,12 @@ from fedbus.data.tables.schema import (
     YesNoColumn,
     schema_file,
 )
+from fedbus.tools.analysis.model_export import write_model
+from fedbus.tools.analysis.run_model import ExportFormat, fetched_model
+from fedbus.tools.sites.common_schema import merged_schema
+from fedbus.tools.sites.learner import SiteSetup
+from fedbus.tools.sites.summaries import summary_of
+from fedbus.tools.starting.site_criterion import with_criterion
 
 LABEL = ClassLabel(name="ill", classes=("no", "yes"))
 YEAR = 2011.37

@@ -15,9 +15,9 @@ from PIL import Image, ImageDraw
 from typer.testing import CliRunner
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.tools.cli.data import app
 from fedbus.bus.errors import FedbusError
 from fedbus.data.dataset import load_dataset
+from fedbus.tools.cli.data import app
 
 N = 600
 

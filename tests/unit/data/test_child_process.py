@@ -21,7 +21,6 @@ import psutil
 import pytest
 from scipy.io import savemat
 
-from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.data.errors import ArchiveError, TableError
 from fedbus.data.formats import child_process
 from fedbus.data.formats.arrays import read_arrays
@@ -30,6 +29,7 @@ from fedbus.data.formats.table_files import read_table
 from fedbus.data.preparing.options import Preparation, SourceOptions
 from fedbus.data.preparing.sources import read_source
 from fedbus.data.tables.size_limits import check_shape
+from fedbus.tools.run_control.data_preparation import prepare_data
 from tests.conftest import wait_for
 
 DEEP_KEY = b"\x80\x02})" + b"\x85" * 10**6 + b"K\x01s."

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import IdxError, PreparationError
 from fedbus.data.formats.mnist import read_mnist
 from fedbus.data.preparing.options import Preparation
+from fedbus.tools.run_control.data_preparation import prepare_data
 
 
 def write(folder: Path, start: str, labels: list[int], *, ending: str = "-idx{}-ubyte.gz") -> Path:

@@ -6,13 +6,13 @@ import numpy as np
 import pytest
 
 import fedbus
-from fedbus.agents.runtime.run_control.data_defaults import users_in, without_held_out
-from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import PreparationError
 from fedbus.data.owner_groups import counts_of, folds_of
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.splits import Splitter
+from fedbus.tools.run_control.data_defaults import users_in, without_held_out
+from fedbus.tools.run_control.data_preparation import prepare_data
 from tests.unit.data.pictures import picture, save
 
 PATIENTS = [(f"patient{number}", ("no", "yes")[number % 2]) for number in range(10)]

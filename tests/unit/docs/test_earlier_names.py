@@ -15,10 +15,10 @@ from typer.testing import CliRunner
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS as ARTIFACTS
 from fedbus.agents.runtime.environment_checks import settings_classes
-from fedbus.agents.runtime.run_control.parsing import RunFileError
 from fedbus.agents.runtime.settings import variables
-from fedbus.agents.tools.cli.main import app
 from fedbus.bus.recording.files import RecordingContent
+from fedbus.tools.cli.main import app
+from fedbus.tools.run_control.parsing import RunFileError
 from tests.run_options import config_of_options, run_in_file
 
 ROOT = Path(__file__).parents[3]

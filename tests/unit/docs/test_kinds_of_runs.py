@@ -20,9 +20,9 @@ NAMES_REGRESSION = r"""REGRESSION|["']regression["']|Regression\b|_regression"""
 
 DISPLAYS = (
     "agents/core/views/",
-    "agents/tools/analysis/",
-    "agents/tools/cli/",
-    "agents/tools/exports/",
+    "fedbus/tools/analysis/",
+    "fedbus/tools/cli/",
+    "fedbus/tools/exports/",
     "browser_client/src/dashboard/",
     "browser_client/src/lesson/",
     "browser_client/src/runs/",
@@ -35,15 +35,15 @@ MAY_READ_THE_KIND = (
     "browser_client/src/runs/contents.ts",
     "browser_client/src/dashboard/wording.ts",
     # These repeat what agents compute, or load a model.
-    "agents/tools/analysis/replay/",
-    "agents/tools/analysis/replay_evaluation.py",
-    "agents/tools/analysis/run_model.py",
-    "agents/tools/analysis/verify.py",
-    "agents/tools/analysis/what_if.py",
+    "fedbus/tools/analysis/replay/",
+    "fedbus/tools/analysis/replay_evaluation.py",
+    "fedbus/tools/analysis/run_model.py",
+    "fedbus/tools/analysis/verify.py",
+    "fedbus/tools/analysis/what_if.py",
     "browser_client/src/runs/model_choice.ts",
     # These start runs, or list the settings themselves.
-    "agents/tools/cli/runs.py",
-    "agents/tools/cli/simulate.py",
+    "fedbus/tools/cli/runs.py",
+    "fedbus/tools/cli/simulate.py",
     "browser_client/src/runs/settings_table.ts",
 )
 READS_THE_KIND = re.compile(

@@ -14,8 +14,8 @@ import yaml
 
 from fedbus.agents.runtime.environment_checks import settings_classes
 from fedbus.agents.runtime.settings import variables
-from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.schemas.payload import roles
+from fedbus.tools.system import AGENTS
 
 DOCKER = Path(__file__).parents[3] / "docker"
 DEPLOYMENT = (DOCKER.parent / "docs" / "deployment.md").read_text()

@@ -4,15 +4,15 @@ import numpy as np
 import pytest
 
 import fedbus
-from fedbus.agents.runtime.run_control.data_defaults import users_in
-from fedbus.agents.runtime.run_control.resolving import PreparedRun
-from fedbus.agents.runtime.run_control.run_sources import RunSources
-from fedbus.agents.tools.experiments.cross_validation import _standardised_anew, plan_folds
 from fedbus.data.dataset import ImageEntry, load_dataset
 from fedbus.data.errors import PartitionError
 from fedbus.data.examples import Examples
 from fedbus.data.tables.schema import ClassLabel, NumberColumn, Scaling, TableSchema
 from fedbus.run_settings import WrongArgumentError, request_of
+from fedbus.tools.experiments.cross_validation import _standardised_anew, plan_folds
+from fedbus.tools.run_control.data_defaults import users_in
+from fedbus.tools.run_control.resolving import PreparedRun
+from fedbus.tools.run_control.run_sources import RunSources
 from tests.run_options import run_in_python
 
 

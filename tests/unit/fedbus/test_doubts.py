@@ -20,12 +20,12 @@ from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.views.doubts import advice_on_rounds, model_doubts
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
-from fedbus.agents.runtime.run_control.data_findings import doubtful_findings
-from fedbus.agents.tools.analysis.model_export import check_model_outputs
-from fedbus.agents.tools.cli.main import app
-from fedbus.agents.tools.cli.saved_report import save_report
 from fedbus.data.dataset import load_dataset, write_dataset
 from fedbus.data.findings import Finding
+from fedbus.tools.analysis.model_export import check_model_outputs
+from fedbus.tools.cli.main import app
+from fedbus.tools.cli.saved_report import save_report
+from fedbus.tools.run_control.data_findings import doubtful_findings
 
 FINDINGS = (
     Finding(kind="leak", evidence="<b>kind\ndecides", advice="--without kind helps", options=("--without", "kind")),

@@ -10,10 +10,10 @@ import pytest
 
 import fedbus
 from fedbus.agents.core.strategies.fedavg import FedAvg
-from fedbus.agents.tools.experiments.planned_run import PlannedRun
-from fedbus.agents.tools.experiments.run_progress import ExperimentProgress
+from fedbus.tools.experiments.planned_run import PlannedRun
+from fedbus.tools.experiments.run_progress import ExperimentProgress
 from tests.small_data import few_held_out
-from tests.unit.agents.tools.experiments.made_up import scores
+from tests.unit.tools.experiments.made_up import scores
 
 
 class Own(FedAvg):

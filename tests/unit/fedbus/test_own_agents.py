@@ -12,13 +12,13 @@ import pytest
 import fedbus
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.evaluator.service import EvaluationError
-from fedbus.agents.tools.starting.listener import PreparationListener
-from fedbus.agents.tools.starting.photo_labels import label_held_out
 from fedbus.bus.recording.files import bus_of
 from fedbus.data.dataset import load_dataset, write_labels
 from fedbus.events import ModelPublished, RunFinished
 from fedbus.own_agents.errors import AgentFunctionError, AgentResultError
 from fedbus.testing import feed, simulate
+from fedbus.tools.starting.listener import PreparationListener
+from fedbus.tools.starting.photo_labels import label_held_out
 from tests.unit.data.pictures import picture, save
 
 

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 import fedbus
-from fedbus.agents.tools.analysis.tables import TableUnknownError
 from fedbus.bus.process.installation import PackageMissingError
 from fedbus.events import ModelEvaluated
+from fedbus.tools.analysis.tables import TableUnknownError
 from tests.conftest import SMALL_RUN
 
 

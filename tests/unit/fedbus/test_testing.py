@@ -11,9 +11,9 @@ import pytest
 
 import fedbus
 from fedbus.agents.core.rounds.user_selection import random_generator, select_users
-from fedbus.agents.tools.simulation.run import AGENTS
 from fedbus.strategies import RunningMean, Step, Strategy
 from fedbus.testing import START, Device, Trial, crash, go_offline, lose_update, simulate, slow_down
+from fedbus.tools.simulation.run import AGENTS
 
 SMALL: dict[str, Any] = {"users": 4, "examples_per_user": 5, "rounds": 2, "quorum": {"fraction": 0.75}}
 

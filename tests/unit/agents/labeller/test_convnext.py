@@ -22,10 +22,10 @@ from fedbus.agents.labeller.classifiers import open_classifier
 from fedbus.agents.labeller.convnext import ConvNext, float32_graph
 from fedbus.agents.labeller.image_classifier import ImageClassifier
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.runtime.run_control.data_preparation import prepare_data
-from fedbus.agents.tools.starting.labeller_ahead import LabellingAhead, labelling_ahead
 from fedbus.data.dataset import load_dataset
 from fedbus.data.preparing.options import Preparation
+from fedbus.tools.run_control.data_preparation import prepare_data
+from fedbus.tools.starting.labeller_ahead import LabellingAhead, labelling_ahead
 from tests.dask_cluster import until
 from tests.hub import hub_model
 

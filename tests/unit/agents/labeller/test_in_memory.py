@@ -16,13 +16,13 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.labeller.service import Labeller
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.runtime.run_control.run_commands import RunNameTakenError, begin_run, cancel_run
-from fedbus.agents.runtime.run_control.run_sources import RunObjects, RunSources
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.recording.files import load_recording, record
 from fedbus.bus.schemas.envelope import Stored
+from fedbus.tools.run_control.run_commands import RunNameTakenError, begin_run, cancel_run
+from fedbus.tools.run_control.run_sources import RunObjects, RunSources
 from tests.small_data import sources
 from tests.unit.agents.labeller.label_server import label_server
 

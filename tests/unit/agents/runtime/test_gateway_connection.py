@@ -17,12 +17,12 @@ from fedbus.agents.gateway.access import refusal
 from fedbus.agents.gateway.party_responses import HelperMessageError, error_response
 from fedbus.agents.runtime.address import GatewayUnreachableError
 from fedbus.agents.runtime.gateway_connection import RequestRefusedError
-from fedbus.agents.tools.sites.connection import SiteGateway, SiteSocket
-from fedbus.agents.tools.sites.run_feed import RunFeed, RunRewoundError
 from fedbus.bus.errors import ConflictingEventError
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import new_event
 from fedbus.bus.schemas.payload import Payload
+from fedbus.tools.sites.connection import SiteGateway, SiteSocket
+from fedbus.tools.sites.run_feed import RunFeed, RunRewoundError
 
 PAGE = b"<html><body>Your token has expired [token]</body></html>"
 JOINED = UserJoined(run="heart", user="bern")

@@ -12,12 +12,12 @@ from fedbus.agents.core.schemas.events import (
     UserJoined,
 )
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.runtime.deletion.fates import Fates
-from fedbus.agents.runtime.run_control.lineage import Lineage
-from fedbus.agents.tools.cli.deletion import how_to_repeat
 from fedbus.bus.interface import reference_to
 from fedbus.bus.objects.eraser import Fate
 from fedbus.bus.schemas.payload import Payload
+from fedbus.tools.cli.deletion import how_to_repeat
+from fedbus.tools.run_control.deletion.fates import Fates
+from fedbus.tools.run_control.lineage import Lineage
 
 
 def run_of(name: str, base: int, result: int, *sites: str) -> list[Payload]:

@@ -9,16 +9,16 @@ from pydantic import TypeAdapter, ValidationError
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.agents.runtime.location import EDGE_FILE, TRUTH_FILE, EdgeUnknownError, Location, read_edge
-from fedbus.agents.runtime.run_control.data_checks import DataMismatchError
-from fedbus.agents.runtime.run_control.edge_setup import make_edge
-from fedbus.agents.runtime.run_control.run_data import read_sources
-from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.bus.broker.leaf import HubAddressError, hub_url, hub_urls
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
 from fedbus.bus.schemas.values import SiteName
 from fedbus.data.dataset import load_dataset
 from fedbus.data.user_dataset import decode_examples
+from fedbus.tools.run_control.data_checks import DataMismatchError
+from fedbus.tools.run_control.edge_setup import make_edge
+from fedbus.tools.run_control.run_data import read_sources
+from fedbus.tools.run_control.run_sources import RunSources
 from tests.builders import config
 
 OWNED = [[3, 1], [2]]

@@ -21,12 +21,6 @@ from fedbus.agents.core.schemas.events import RunStarted, UpdateSubmitted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime import privacy_audit
 from fedbus.agents.runtime.privacy_audit import AuditRefusedError, UpdateUnknownError, audit_user
-from fedbus.agents.runtime.run_control.run_file import resolve_choices
-from fedbus.agents.runtime.run_control.run_lookup import find_run
-from fedbus.agents.tools.analysis.audit_picture import audit_picture
-from fedbus.agents.tools.analysis.summary_recording import record_run
-from fedbus.agents.tools.cli.main import app
-from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_specs import VectorSpec
 from fedbus.bus.errors import FedbusError, ObjectMissingError
@@ -36,6 +30,12 @@ from fedbus.bus.recording.documents import read_document
 from fedbus.bus.recording.files import RecordingContent, bus_of
 from fedbus.bus.schemas.values import bucket_of
 from fedbus.data.dataset import load_dataset
+from fedbus.tools.analysis.audit_picture import audit_picture
+from fedbus.tools.analysis.summary_recording import record_run
+from fedbus.tools.cli.main import app
+from fedbus.tools.run_control.run_file import resolve_choices
+from fedbus.tools.run_control.run_lookup import find_run
+from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
 from tests.small_data import few_held_out
 
 USER = "user-004"

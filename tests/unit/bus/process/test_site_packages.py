@@ -14,7 +14,7 @@ from fedbus.agents.runtime.environment_checks import settings_classes
 from fedbus.bus.process.site_packages import SERVER_ONLY, SITE_PACKAGES, extras_with, package_of
 from fedbus.data.images.recognising import USUAL_SUFFIXES, image_suffixes
 
-CLI = "fedbus.agents.tools.cli"
+CLI = "fedbus.tools.cli"
 COMMANDS = [
     f"{CLI}.{name}" for name in ("main", "site", "site_join", "site_start", "site_studies", "site_audit", "helper")
 ]
@@ -76,9 +76,9 @@ def test_the_extras_cover_every_import_that_a_site_can_reach() -> None:
 @pytest.mark.parametrize(
     ("modules", "extra"),
     [
-        ([*COMMANDS, "fedbus.agents.tools.sites.answered_data"], None),
+        ([*COMMANDS, "fedbus.tools.sites.answered_data"], None),
         (
-            [f"fedbus.agents.tools.sites.{name}" for name in ("head_learner", "private.learner", "private.summary")],
+            [f"fedbus.tools.sites.{name}" for name in ("head_learner", "private.learner", "private.summary")],
             "tables",
         ),
     ],

@@ -9,9 +9,9 @@ import pytest
 
 import fedbus
 from fedbus.agents.core.schemas.events import ModelPublished
-from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.bus.errors import FedbusError
 from fedbus.run_settings import request_of
+from fedbus.tools.starting.preparer import RunPreparer
 from tests.broker.gateway import test_undo
 
 colours = test_undo.colours

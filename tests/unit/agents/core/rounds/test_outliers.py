@@ -13,10 +13,10 @@ from fedbus.agents.core.learning.limits import outliers_among
 from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.events import MAX_OUTLIERS, RoundClosed, UpdateRejected
 from fedbus.agents.core.strategies.strategy import Vector
-from fedbus.agents.tools.analysis.report import results_in_words
-from fedbus.agents.tools.analysis.report.rounds_text import model_rows
-from fedbus.agents.tools.simulation.custom_training import UserTask
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES, new_event
+from fedbus.tools.analysis.report import results_in_words
+from fedbus.tools.analysis.report.rounds_text import model_rows
+from fedbus.tools.simulation.custom_training import UserTask
 from tests.builders import config
 from tests.unit.agents.core.rounds.test_aggregation import HONEST, HUGE, Round
 from tests.vectors.view_case import closed

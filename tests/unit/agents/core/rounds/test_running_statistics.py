@@ -22,12 +22,12 @@ from fedbus.agents.core.strategies.accumulators import StoredUpdates, StoringStr
 from fedbus.agents.core.strategies.strategy import Step, Vector
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.agents.runtime.driver import without_waiting
-from fedbus.agents.runtime.run_control.start_notices import start_notices
-from fedbus.agents.tools.simulation.custom_training import UserTask
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.manifest import STEP, load_manifest
 from fedbus.artifacts.options import BuildOptions
 from fedbus.data.dataset import load_dataset
+from fedbus.tools.run_control.start_notices import start_notices
+from fedbus.tools.simulation.custom_training import UserTask
 from tests.run_options import run_in_python
 
 CHANNELS = (8, 16, 32)

@@ -13,8 +13,8 @@ from fedbus.agents.core.rounds.settings import SettingsConflictError, check_sett
 from fedbus.agents.core.rounds.task_specs import task_spec
 from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig, Steps, TrainingSpec
-from fedbus.agents.runtime.run_control.resolving import with_defaults
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
+from fedbus.tools.run_control.resolving import with_defaults
 from tests.builders import BASE_REF, RUN, run_started
 
 

@@ -21,13 +21,13 @@ from fedbus.agents.core.schemas.protection import ProtectionSpec
 from fedbus.agents.core.schemas.results import Halves, Score
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.tools.analysis.replay import replay_run
-from fedbus.agents.tools.simulation.run import Restart
-from fedbus.agents.tools.status.needs import awaited
 from fedbus.artifacts.task_type_names import REGRESSION
 from fedbus.bus.schemas.envelope import Stored, new_event
+from fedbus.tools.analysis.replay import replay_run
+from fedbus.tools.simulation.run import Restart
+from fedbus.tools.status.needs import awaited
 from tests.builders import ANY_REF, BASE_REF, RUN, START, config, labelled, planned, ref_of, run_started
-from tests.unit.agents.tools.simulation.test_simulate import events_of, simulated, small
+from tests.unit.tools.simulation.test_simulate import events_of, simulated, small
 from tests.verified import problems_of
 
 FAILS = None

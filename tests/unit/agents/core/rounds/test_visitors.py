@@ -13,12 +13,12 @@ from benchmarks.visitors.rounds import Crowd, in_groups
 from fedbus.agents.core.client_protocol.places import network_of
 from fedbus.agents.core.rounds.round_states import round_state
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA, PACKAGES
-from fedbus.agents.runtime.run_control.run_toml import as_toml
-from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.bus.errors import FedbusError
 from fedbus.data.dataset import load_dataset
 from fedbus.data.sites.schema_files import read_schema
 from fedbus.run_settings import request_of
+from fedbus.tools.run_control.run_toml import as_toml
+from fedbus.tools.starting.preparer import RunPreparer
 from tests.builders import START, Stream, assigned, planned, run_started, submitted
 
 YEARS_LATER = START + timedelta(days=1_000)

@@ -12,7 +12,7 @@ import fedbus
 from fedbus.agents.core.schemas.setting_list import settings_with_options
 from fedbus.agents.core.schemas.spelling import MENTION, as_labels, as_options
 from fedbus.agents.runtime.bundled_files import PACKAGES
-from fedbus.agents.tools.cli.main import app
+from fedbus.tools.cli.main import app
 
 
 def test_only_known_keys_are_respelled() -> None:

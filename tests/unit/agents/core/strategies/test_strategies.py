@@ -27,9 +27,9 @@ from fedbus.agents.core.strategies.median import median_of_sorted
 from fedbus.agents.core.strategies.registry import built_in, create_strategy
 from fedbus.agents.core.strategies.strategy import LocalWork, Step
 from fedbus.agents.runtime.driver import without_waiting
-from fedbus.agents.tools.analysis.replay.dry_run import DryRun
 from fedbus.bus.errors import ObjectCorruptError
 from fedbus.bus.memory.objects import MemoryObjects
+from fedbus.tools.analysis.replay.dry_run import DryRun
 from tests.builders import (
     ANY_REF,
     Stream,

@@ -10,7 +10,7 @@ from fedbus.agents.core.schemas.run_config import SCAFFOLD, AsynchronousSpec, Qu
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.views.cost import COST_EVENTS, Cost, RunCost
 from fedbus.agents.core.views.run import RunView
-from tests.unit.agents.tools.simulation.test_simulate import events_of, shifted, simulated, small
+from tests.unit.tools.simulation.test_simulate import events_of, shifted, simulated, small
 
 
 def encoded(encoding):

@@ -9,14 +9,14 @@ from rich.console import Console
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.metric import list_heading
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.tools.analysis.report import build_report, summary_table
-from fedbus.agents.tools.analysis.tables import round_rows, table_of
-from fedbus.agents.tools.cli.event_lines import log_line
-from fedbus.agents.tools.cli.listed_runs import ListedRun, result_note, update_summaries
-from fedbus.agents.tools.cli.watch_view import RunPicture
-from fedbus.agents.tools.exports.tracked_values import round_metrics
 from fedbus.bus.schemas.envelope import Stored, new_event
 from fedbus.results import report_of
+from fedbus.tools.analysis.report import build_report, summary_table
+from fedbus.tools.analysis.tables import round_rows, table_of
+from fedbus.tools.cli.event_lines import log_line
+from fedbus.tools.cli.listed_runs import ListedRun, result_note, update_summaries
+from fedbus.tools.cli.watch_view import RunPicture
+from fedbus.tools.exports.tracked_values import round_metrics
 from tests.builders import RUN, START, config, planned, run_started
 from tests.vectors.view_case import closed, evaluated, published
 

@@ -12,10 +12,10 @@ from fedbus.agents.core.learning.evaluation import details_of, evaluation_of, sc
 from fedbus.agents.core.learning.ranges import range_indices, ranges_of
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.tools.analysis.report.build import build_report
 from fedbus.artifacts.model_specs import QuantitySpec, VectorSpec
 from fedbus.artifacts.quantities import standardised_levels
 from fedbus.data.errors import UserDatasetError
+from fedbus.tools.analysis.report.build import build_report
 from tests.builders import ANY_REF, RUN, config, run_started
 from tests.unit.agents.core.learning.models import TABLE
 from tests.vectors.view_case import Case

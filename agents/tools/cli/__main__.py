@@ -1,6 +1,0 @@
-"""``python -m fedbus.agents.tools.cli`` is the same as ``fedbus``."""
-
-from fedbus.agents.tools.cli.main import main
-
-if __name__ == "__main__":
-    main()

@@ -1,0 +1,127 @@
+"""Describe an exported model for its README: where it comes from, and how good it is.
+
+A run selects its best round by a measure, the *criterion*. If possible, it uses only one half of the held-out examples
+for that, so that the score on the other half is unbiased. The exported model need not be that of the best round.
+"""
+
+from __future__ import annotations
+
+from fedbus.agents.core.schemas.criterion import Criterion
+from fedbus.agents.core.schemas.measures import AGREEMENT, LOSS, MEAN_ERROR, Measure
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.run_config import noun_for_examples
+from fedbus.agents.core.views.best import REPORT_HALF, ScoredRound
+from fedbus.agents.core.views.metric import criterion_text, means_text, measures_text, metric_of
+from fedbus.bus.manual import with_package_pages
+from fedbus.data.wording import first_of, markdown_text
+from fedbus.tools.analysis.run_model import RunModel
+
+EXPORT_MARK = "Trained by federated learning:"
+"""Words in every README.md that ``write_model`` writes. They identify a folder as an earlier export."""
+
+
+def describe_best(model: RunModel) -> str:
+    """Return a phrase with the round and the score of ``model``, which must be the best one of its run."""
+    assert model.best is not None
+    name = "the base model, since no round is better" if model.round == 0 else f"the model of round {model.round}"
+    quality = criterion_text(model.best.criterion, model.best.score, is_named=True)
+    if model.labeller and model.best.criterion == Criterion():
+        quality = _metric(model).named(model.best.score.value)
+    return f"{name}, {quality} on held-out {noun_for_examples(model.manifest.kind)}"
+
+
+def introduction(model: RunModel) -> str:
+    """Return the first paragraphs of the README as Markdown: warnings, the model's origin, score and privacy."""
+    name = f"global model after round {model.round}" if model.round else "base model"
+    # `doubts` are sentences on why the score may mean little. `privacy` describes any masking and noise.
+    doubts = map(with_package_pages, model.doubts)
+    text = "".join(f"**Warning:** {markdown_text(line)}\n\n" for line in doubts)
+    text += (
+        f"{EXPORT_MARK} this is the {name} of the fedbus run {markdown_text(model.run)}. "
+        f"The SHA-256 of its trained parameters is {model.sha256}."
+    )
+    # The caveat is about the training examples, so it does not apply to the base model (round 0).
+    if model.caveat and model.round:
+        text += f" {model.caveat}"
+        if model.score is None:
+            text += " It has no score on held-out examples."
+    own_agents = markdown_text(" ".join(model.own_agents))
+    for paragraph in (markdown_text(score_in_words(model)), own_agents, model.privacy):
+        text = f"{text}\n\n{paragraph}".rstrip()
+    return text
+
+
+def score_in_words(model: RunModel) -> str:
+    """Return the README's sentences on the score of the model and of the run's best one, if it was evaluated."""
+    if model.score is None:
+        return ""
+    # `scored_by` names the sites (institutions) that measured the score on their own examples. It is empty if the
+    # server has the held-out examples.
+    sites = first_of(model.scored_by, 10)
+    pooled = f"Scores that {sites} measured on their own held-out examples, pooled: {measures_text(model.score)}."
+    # A statistical fit, such as a linear model, has only its final result and no best round.
+    if model.fitted:
+        return pooled if model.scored_by else f"Scores on held-out examples: {measures_text(model.score)}."
+    # `best.users` names the sites that scored the best round. If they differ, so do the examples, and the two scores
+    # cannot be compared.
+    if model.best is None or model.best.users != model.scored_by:
+        return pooled if model.scored_by else ""
+    text = pooled if model.scored_by else _held_out_sentences(model.score, _metric(model))
+    if model.labeller:
+        text += f" The training examples are model-labelled, so this model can repeat mistakes of {model.labeller}."
+        text += " It gives one of its classes also to an example that shows none of them."
+    return f"{text} {_comparison_with_best(model, model.score, model.best)}"
+
+
+def _metric(model: RunModel) -> Measure:
+    return AGREEMENT if model.labeller and not model.true_classes else metric_of(model.manifest.kind)
+
+
+def _held_out_sentences(score: Score, metric: Measure) -> str:
+    """Describe a score that the server has measured on its held-out examples."""
+    text = f"{metric.name[0].upper()}{metric.name[1:]} on held-out examples: {metric.text(score.value)}"
+    if error := MEAN_ERROR.text(score.mean_absolute_error):
+        text += f", mean absolute error {error} in the unit of the label"
+    text += f", {LOSS.named(LOSS.of(score))}."
+    if means := means_text(score):
+        text += f" Means over the classes: {means}."
+    return text
+
+
+def _comparison_with_best(model: RunModel, score: Score, best: ScoredRound) -> str:
+    """Name the run's best model. If that is the exported one, say what to expect of it on new data.
+
+    ``score`` belongs to the exported model. Like ``best.score``, it is measured on all held-out examples.
+    """
+    criterion = best.criterion
+    name = criterion.metric(_metric(model)).name
+
+    def quality(of: Score) -> str:
+        # `criterion_text` names every criterion except the default `Criterion()`, which is the accuracy or R².
+        value = criterion_text(criterion, of)
+        return f"an {name} of {value}" if criterion == Criterion() else value
+
+    if best.round != model.round:
+        sentences = []
+        # Only a run with early stopping has a `result`: the model's score on the half that did not decide the stop.
+        if model.result is not None:
+            sentences.append(f"It has {quality(model.result)} on {REPORT_HALF}.")
+        which = "the base model" if best.round == 0 else f"the one after {best.name}"
+        sentences.append(f"The best model of this run is {which}, with {quality(best.score)}.")
+        # On all examples, this model can beat the one that was best on one half. That needs an explanation.
+        # A higher `merit` is better, also if the criterion is a loss.
+        seems_better = criterion.merit(score) > criterion.merit(best.score)
+        if seems_better:
+            sentences.append("It was selected on one half of these examples.")
+        return " ".join(sentences)
+    if best.halves:
+        # The examples were divided, and `reported` is the score on the half that did not select the round.
+        return (
+            "This is the best model of its run. It was selected on one half of these examples, and has "
+            f"{quality(best.reported)} on the other half. That estimates its {name} on new data, roughly if "
+            "the examples are few."
+        )
+    return (
+        f"This is the best model of its run. It was selected by its {name} on the same examples, so "
+        f"expect a slightly {'lower' if criterion.is_more_better else 'higher'} {name} on new data."
+    )

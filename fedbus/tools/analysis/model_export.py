@@ -1,0 +1,227 @@
+"""Write a run's model to files in common formats, with its classes and its preprocessing.
+
+``run_model.py`` fetches the model. Its *manifest* decides which formats are possible: an ``ArtifactManifest`` describes
+a neural network with an ONNX graph, a ``CodeManifest`` only the tensors of the sites' own code, and a ``FitManifest`` a
+statistical model of a table.
+
+A ``RunModel`` has the trained parameters as one vector in ``trained``, and the network's tensors by name in
+``weights``. For a model of a table, ``table`` is the schema of the columns. ``scaling`` standardises the inputs, and
+``fitted`` is the result of a statistical model that has converged. The *card* is the export's README.md.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from pathlib import Path
+
+from fedbus.agents.core.fits.model import read_model
+from fedbus.artifacts.code_manifest import CodeManifest
+from fedbus.artifacts.errors import ModelExportError
+from fedbus.artifacts.exported.code_model import ENCODED, USAGE, write_tensors
+from fedbus.artifacts.exported.inference import inference_pieces
+from fedbus.artifacts.exported.model_info import MODEL_INFO, MODEL_INFO_START, describe_info, model_info
+from fedbus.artifacts.exported.pretrained import (
+    CARD,
+    find_config,
+    is_own,
+    whole_tensors,
+    write_adapter,
+    write_card,
+    write_pretrained,
+    write_state,
+    write_tokenizer,
+)
+from fedbus.artifacts.exported.usage import usage_section
+from fedbus.artifacts.fit_manifest import FitManifest
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.files import replacing, write_atomically
+from fedbus.bus.process.outputs import check_output
+from fedbus.data.dataset import SCHEMA_NAME
+from fedbus.data.tables.schema import schema_file
+from fedbus.data.wording import markdown_text
+from fedbus.tools.analysis.fit_tables import write_coefficients
+from fedbus.tools.analysis.model_description import EXPORT_MARK, introduction
+from fedbus.tools.analysis.run_model import ExportFormat, RunModel
+
+INFERENCE = "inference.onnx"
+PARAMETERS = "parameters.f32"
+
+
+DEFAULT_FORMS = (ExportFormat.ONNX, ExportFormat.SAFETENSORS, ExportFormat.RAW)
+CODE_FORMS = (ExportFormat.SAFETENSORS, ExportFormat.RAW)
+"""The formats of a model that has no graph."""
+
+
+class ExportFolderError(FedbusError):
+    """`fedbus model export` writes only into an empty folder or one with an earlier export.
+
+    Choose another folder with `-o`.
+    """
+
+    code = "export_folder"
+
+
+def check_folder(out: Path) -> None:
+    """Check that ``out`` does not exist, is an empty folder, or has an earlier export.
+
+    Raises:
+        ExportFolderError: ``out`` is a file, or a folder that has files but no earlier export.
+    """
+    if out.is_dir():
+        is_export = any((out / name).is_file() for name in (INFERENCE, PARAMETERS)) or _is_ours(out / CARD)
+        if is_export or not any(out.iterdir()):
+            return
+        raise ExportFolderError(f"{out} is not empty and has no earlier export", hint="choose a new folder with -o")
+    if out.exists():
+        raise ExportFolderError(f"{out} is not a folder", hint="choose a new folder with -o")
+
+
+def check_model_outputs(out: Path) -> None:
+    """Check that the ONNX file and those that describe it can be written into ``out``, which may have other files.
+
+    Raises:
+        OutputTakenError: a file of one of these names exists, and fedbus did not write it.
+    """
+    # Each pattern matches the beginning of the file as fedbus writes it. ONNX names the producer in its first bytes.
+    check_output(out / INFERENCE, r".{0,16}fedbus")
+    check_output(out / SCHEMA_NAME, r'\{.*"columns":')
+    check_output(out / MODEL_INFO, MODEL_INFO_START)
+    check_output(out / CARD, f".*{EXPORT_MARK}")
+
+
+def _is_ours(card: Path) -> bool:
+    """Return whether ``write_model`` wrote this README.md."""
+    try:
+        return EXPORT_MARK in card.read_text(encoding="utf-8", errors="replace")
+    except OSError:
+        return False
+
+
+def possible_formats(model: RunModel) -> tuple[tuple[ExportFormat, ...], str]:
+    """Return the default formats that are possible for a model, and a message with the reason if one is not."""
+    if isinstance(model.manifest, CodeManifest):
+        return CODE_FORMS, ""
+    if isinstance(model.manifest, FitManifest):
+        return (ExportFormat.ONNX,), ""
+    try:
+        # Only the error matters here: safetensors needs all tensors of the model, including the frozen ones.
+        whole_tensors(model.manifest, model.weights)
+    except ModelExportError as error:
+        forms = tuple(form for form in DEFAULT_FORMS if form != ExportFormat.SAFETENSORS)
+        return forms, f"not exported as {ExportFormat.SAFETENSORS}: {error.message}"
+    return DEFAULT_FORMS, ""
+
+
+def write_model(
+    model: RunModel, out: Path, forms: Collection[ExportFormat] = DEFAULT_FORMS, *, bases: tuple[Path, ...] = ()
+) -> list[Path]:
+    """Write the model into ``out``, and return the paths.
+
+    Every format gets a README.md, a file with the classes and the preprocessing, and the schema or tokenizer if any.
+
+    Args:
+        model: the model to export.
+        out: folder for the files.
+        forms: formats to write.
+        bases: folders in which to look for the base model's Hugging Face configuration if the artifacts lack it.
+
+    Raises:
+        ModelExportError: the model cannot be written in one of the formats. No file of that format is left behind.
+    """
+    about = introduction(model)
+    if isinstance(model.manifest, CodeManifest):
+        return _write_code_model(model, model.manifest, out, forms, about)
+    if isinstance(model.manifest, FitManifest):
+        return _write_fit(model, model.manifest, out, forms, about)
+    onnx_file = INFERENCE if ExportFormat.ONNX in forms else ""
+    # The weights of a ``fedbus.Model`` are for ``load_state_dict``, not for Hugging Face's ``from_pretrained``.
+    is_torch_module = is_own(model.manifest)
+    is_for_hugging_face = ExportFormat.SAFETENSORS in forms and not is_torch_module
+    usage = usage_section(
+        model.manifest, pretrained=is_for_hugging_face, onnx=onnx_file, scaling=model.scaling, table=model.table
+    )
+    about = f"{about}\n\n{usage}".rstrip()
+    about = f"{about}\n\n{describe_info(model.manifest, model.scaling)}"
+    config = find_config(model.manifest, model.weights, bases) if is_for_hugging_face else {}
+    paths = []
+    # Write this format first, because it is not possible for every model. An error then leaves no other files behind.
+    if ExportFormat.SAFETENSORS in forms:
+        if is_torch_module:
+            paths += write_state(out, model.manifest, model.weights)
+        else:
+            paths += write_pretrained(out, model.manifest, model.weights, config)
+    out.mkdir(parents=True, exist_ok=True)
+    if ExportFormat.ONNX in forms:
+        pieces = inference_pieces(
+            model.manifest,
+            model.files,
+            model.weights,
+            scaling=model.scaling,
+            run=model.run,
+            round=str(model.round),
+            sha256=model.sha256,
+        )
+        with replacing(out / INFERENCE) as file:
+            file.writelines(pieces)
+        paths.append(out / INFERENCE)
+    paths += write_tokenizer(out, model.files)
+    if ExportFormat.ADAPTER in forms:
+        paths += write_adapter(out, model.manifest, model.weights)
+    paths += _write_raw_and_schema(model, out, forms)
+    write_atomically(out / MODEL_INFO, model_info(model.manifest, model.scaling))
+    return [*paths, out / MODEL_INFO, write_card(out, model.manifest, about)]
+
+
+def _write_code_model(
+    model: RunModel, manifest: CodeManifest, out: Path, forms: Collection[ExportFormat], about: str
+) -> list[Path]:
+    """Write the tensors of a model that own code defines, and a README.md that begins with ``about``."""
+    if others := sorted(set(forms) - set(CODE_FORMS)):
+        raise ModelExportError(
+            f"only the sites' own code knows this model, so it has no format {others[0]}",
+            hint="use --format safetensors or raw",
+        )
+    out.mkdir(parents=True, exist_ok=True)
+    paths = [write_tensors(out, manifest, model.trained)] if ExportFormat.SAFETENSORS in forms else []
+    sections = [f"# {markdown_text(manifest.name)}", about]
+    # These sections explain how to load the tensors, and how the rows of a table become inputs.
+    if paths:
+        sections.append(USAGE)
+    if model.table:
+        sections.append(ENCODED)
+    write_atomically(out / CARD, "\n\n".join(sections).encode() + b"\n")
+    return [*paths, *_write_raw_and_schema(model, out, forms), out / CARD]
+
+
+def _write_fit(
+    model: RunModel, manifest: FitManifest, out: Path, forms: Collection[ExportFormat], about: str
+) -> list[Path]:
+    """Write a statistical model as a graph and as a table of coefficients, with a README.md that has ``about``."""
+    # Imported here, because onnx loads slowly.
+    from fedbus.tools.analysis.fit_export import readme_of, write_graph
+
+    if model.fitted is None or model.table is None:
+        raise ModelExportError(
+            f"round {model.round} of {model.run} is only a step of a fit, and not its result",
+            hint="export the last round, once the run has converged",
+        )
+    if others := sorted(set(forms) - {ExportFormat.ONNX}):
+        raise ModelExportError(f"a model from sums has no format {others[0]}", hint="use --format onnx")
+    out.mkdir(parents=True, exist_ok=True)
+    coefficients = write_coefficients(model.fitted, out)
+    properties = {"run": model.run, "round": str(model.round), "sha256": model.sha256}
+    # In place of parameters, the bytes of ``trained`` hold the model as JSON.
+    write_graph(read_model(model.trained.tobytes()), manifest, out / INFERENCE, properties)
+    write_atomically(out / CARD, readme_of(model.fitted, model.table, about, INFERENCE).encode())
+    return [out / INFERENCE, *coefficients, *_write_raw_and_schema(model, out, forms), out / CARD]
+
+
+def _write_raw_and_schema(model: RunModel, out: Path, forms: Collection[ExportFormat]) -> list[Path]:
+    paths = []
+    if ExportFormat.RAW in forms:
+        write_atomically(out / PARAMETERS, model.trained.astype("<f4").tobytes())
+        paths.append(out / PARAMETERS)
+    if model.table is not None:
+        write_atomically(out / SCHEMA_NAME, schema_file(model.table, model.scaling).to_json())
+        paths.append(out / SCHEMA_NAME)
+    return paths

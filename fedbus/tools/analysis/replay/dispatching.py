@@ -1,0 +1,186 @@
+"""Replay the dispatcher, which starts and plans rounds, assigns their tasks, and ends the run.
+
+A replay checks a recorded run. It compares each event of the dispatcher with what the dispatcher's rules decide after
+the earlier events. In each round, the order is: the request (``RoundStarted``), the plan, and a task for each user.
+"""
+
+from __future__ import annotations
+
+from pydantic import ValidationError
+
+from fedbus.agents.core.rounds.plan import RunState
+from fedbus.agents.core.schemas.events import (
+    DISPATCHER,
+    ImagesLabelled,
+    OpenRunsCheckpoint,
+    RoundFailed,
+    RoundPlanned,
+    RoundStarted,
+    RunFinished,
+    RunStarted,
+    TaskAssigned,
+    TaskDropped,
+    UpdateSubmitted,
+)
+from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.agents.runtime.driver import without_waiting
+from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.payload import Payload
+from fedbus.tools.analysis.replay.dry_run import DryRun
+from fedbus.tools.analysis.replay.outcome import EventOrReason, Replay
+from fedbus.tools.analysis.replay.recorded import Objects
+from fedbus.tools.analysis.replay.recorded_store import RecordedStore
+
+
+class DispatcherReplay:
+    """Repeats the dispatcher's decisions with the recorded events.
+
+    Attributes:
+        state: the dispatcher's state of the run.
+    """
+
+    def __init__(self, started: RunStarted, objects: Objects) -> None:
+        self.state = RunState(started)
+        self._objects = objects
+        # A ``DryRun`` executes the real dispatcher's code, but collects its ``events`` instead of publishing them.
+        self._driver = DryRun(RecordedStore(objects))
+        self._tasks: dict[tuple[int, str], TaskAssigned] = {}
+        """The tasks that the dispatcher would have assigned so far, by round and user."""
+
+    def check(self, stored: Stored, outcome: Replay) -> EventOrReason:
+        """If the dispatcher published this event, repeat its decision, and add any difference to ``outcome``.
+
+        Call this for every event of the run in order, because it also applies the event to ``state``.
+
+        Returns:
+            The event that the rules give in its place, or the recorded one if the replay cannot tell. If the rules give
+            no such event, the result is None or a reason, which ``outcome.expect`` counts as a difference.
+        """
+        data = stored.event.data
+        expected: EventOrReason = data
+        if isinstance(data, RoundFailed) and data.code == "went_back":
+            # The dispatcher ends a round with this code if the operator has requested the next one from an earlier
+            # model, or ``without`` some contributions. Check only that such a request exists, because this round's
+            # model can arrive while the dispatcher decides.
+            following = self.state.rounds.get(data.round + 1)
+            request = following.started if following else None
+            if not (request and (request.base_model or request.without)):
+                expected = "it failed with went_back, but nobody has asked for an earlier model"
+            outcome.expect(stored, "dispatcher", f"the failure of round {data.round}", expected)
+        elif self._is_own(data) and not _is_foreign_command(stored):
+            expected = self._task(data) if isinstance(data, TaskAssigned) else self._expected(stored, outcome)
+            outcome.expect(stored, "dispatcher", f"the event {data.TYPE}", expected)
+        elif isinstance(data, RunFinished) and data.final_model is not None:
+            # An operator has cancelled the run. Its final model must be the one from which a next round would start.
+            expected = data.model_copy(update={"final_model": self.state.newest_model(data.rounds + 1)})
+        # The dispatcher may publish further events before it reads the end of the run. The end is therefore not applied
+        # to the state, which would then explain none of them.
+        if not isinstance(data, RunFinished):
+            self.state.fold(stored)
+        if isinstance(data, RoundPlanned):
+            self._assign()
+        elif isinstance(data, ImagesLabelled) and self._tasks:
+            # The round has begun during the labelling. It can fail before this user's task is published.
+            self._assign()
+        elif isinstance(data, UpdateSubmitted) and self.state.further_places.of_round(data.round):
+            # If a website's visitor sends several updates in a round, the dispatcher adds a task (a further place) for
+            # each extra one. Compute it now, because the round can end before that task is published.
+            self._assign()
+        return expected
+
+    def _is_own(self, data: Payload) -> bool:
+        """Return whether the dispatcher's rules have to explain an event. Other roles publish some types, too."""
+        match data:
+            case RunFinished(status="failed", final_model=None):
+                # Deciding sets ``state.problem`` if the run's settings are invalid. Other causes, such as a failure of
+                # the labeller or damage to the store, do not show in the events.
+                self._decide()
+                return bool(self.state.problem)
+            case RunFinished():
+                # An operator can cancel a run at any time.
+                return data.status != "cancelled"
+            case RoundStarted():
+                # An operator can start a round with special settings. The dispatcher starts rounds without settings.
+                # With a rule for early stopping, the dispatcher requests rounds later, so even a plain request may be
+                # an operator's. The round's plan is still checked.
+                is_plain = data.round > 1 and data == RoundStarted(run=data.run, round=data.round)
+                return is_plain and not self.state.started.config.has_stop_rule
+            case RoundFailed():
+                # The dispatcher fails only rounds that it cannot plan. Later failures are the aggregator's.
+                return data.round not in self.state.rounds or self.state.rounds[data.round].planned is None
+            case _:
+                # A checkpoint lists all open runs, so it does not follow from the events of this one.
+                return DISPATCHER in data.PUBLISHERS and not isinstance(data, OpenRunsCheckpoint)
+
+    def _decide(self) -> list[Payload]:
+        """Return the events of the dispatcher's next action."""
+        self._driver.events = []
+        # All objects are in memory, so the coroutine never suspends and needs no event loop.
+        without_waiting(self._driver.dispatch(self.state))
+        return self._driver.events
+
+    def _assign(self) -> None:
+        """Keep the tasks that the dispatcher would assign now, to compare later events with them."""
+        self._tasks |= {(task.round, task.user): task for task in self._decide() if isinstance(task, TaskAssigned)}
+
+    def _task(self, data: TaskAssigned) -> TaskAssigned | None:
+        """Return the task that the dispatcher would assign to this user in this round, if any."""
+        if (data.round, data.user) not in self._tasks:
+            self._assign()
+        return self._tasks.get((data.round, data.user))
+
+    def _expected(self, stored: Stored, outcome: Replay) -> Payload | None:
+        """Return the dispatcher's next event, with the recorded values of what the events do not determine."""
+        data = stored.event.data
+        if isinstance(data, TaskDropped):
+            # Labels that have arrived since the decision may have put other actions before this one.
+            return data if data in self.state.tasks_to_drop(data.round) else None
+        expected = next(iter(self._decide()), None)
+        if isinstance(expected, RoundPlanned) and isinstance(data, RoundFailed):
+            # Planning failed because of an object in the store. The events do not show that.
+            return RoundFailed(run=expected.run, round=expected.round, reason=data.reason)
+        if isinstance(expected, RoundFailed) and isinstance(data, RoundFailed):
+            # Versions of fedbus differ in the advice that follows a semicolon.
+            has_same_cause = expected.reason.partition(";")[0] == data.reason.partition(";")[0]
+            return expected.model_copy(update={"reason": data.reason}) if has_same_cause else expected
+        if isinstance(expected, RoundPlanned) and isinstance(data, RoundPlanned):
+            self._check_spec(data, stored.sequence, outcome)
+            # The deadline depends on the dispatcher's clock. Older dispatchers set no bound on the values in an update.
+            bound = expected.largest_value if data.largest_value else data.largest_value
+            return expected.model_copy(update={"spec": data.spec, "deadline": data.deadline, "largest_value": bound})
+        if isinstance(data, RunFinished) and data.reason and self.state.started.config.sites:
+            # The run may have stopped early under the rules of an older fedbus.
+            return self._end_as_released(data) or expected
+        return expected
+
+    def _end_as_released(self, recorded: RunFinished) -> RunFinished | None:
+        """Return the end of a run at sites if an earlier release would have stopped it for the recorded reason.
+
+        The rules for early stopping in those releases took no notice of absent sites (institutions with their own
+        data). ``state.stop.released_reason`` is the reason that those rules give.
+        """
+        if recorded.reason != self.state.stop.released_reason:
+            return None
+        final_model = self.state.newest_model(recorded.rounds + 1)
+        return recorded.model_copy(update={"status": "completed", "final_model": final_model})
+
+    def _check_spec(self, plan: RoundPlanned, sequence: int, outcome: Replay) -> None:
+        """Compare the settings of a round's tasks, if the recording has the object to which the plan refers."""
+        body = self._objects.get(plan.spec.sha256)
+        # The dry run has kept the settings of the round that it has just planned.
+        expected = self._driver.spec
+        if body is None or expected is None:
+            return
+        try:
+            spec: TaskSpec | None = TaskSpec.model_validate_json(body)
+        except ValidationError:
+            spec = None
+        if spec is not None:
+            # Do not compare the optimizer. Older dispatchers built its graph from artifacts, which may be missing.
+            expected = expected.model_copy(update={"optimizer": spec.optimizer})
+        outcome.compare(sequence, "dispatcher", f"the spec of round {plan.round}", spec, expected)
+
+
+def _is_foreign_command(stored: Stored) -> bool:
+    """Return whether another program has requested a round or ended the run. No rule of fedbus explains when."""
+    return isinstance(stored.event.data, RoundStarted | RunFinished) and stored.event.is_foreign

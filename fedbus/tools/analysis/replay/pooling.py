@@ -1,0 +1,130 @@
+"""Replay the evaluations of a run at sites, for ``fedbus replay`` and ``fedbus verify``.
+
+Each site measures a model on its own held-out examples, and sends *sums*, such as counts of correct predictions. Its
+score follows from its sums, and the evaluator *pools* those of all sites into the round's score. Repeating both steps
+needs no examples, but cannot show that a sum is true.
+
+For each round, the events come in this order: ``ModelPublished``, one ``UserEvaluated`` from each site, and then the
+evaluator's ``ModelEvaluated`` or ``EvaluationFailed``. Events call a site a ``user``.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+
+from fedbus.agents.core.learning.score_sums import fits_classes
+from fedbus.agents.core.schemas.events import (
+    EvaluationFailed,
+    ModelEvaluated,
+    ModelPublished,
+    RunStarted,
+    UserEvaluated,
+)
+from fedbus.agents.core.schemas.real_users import UserSums
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.runtime.pooling import pooled_evaluation, score_of_sums, scored_classes
+from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
+from fedbus.bus.interface import Objects
+from fedbus.bus.memory.objects import MemoryObjects
+from fedbus.bus.schemas.envelope import Stored
+from fedbus.tools.analysis.replay.outcome import Replay
+
+Pooled = ModelEvaluated | EvaluationFailed | str
+"""The event that the sums of a round give, or why they give none."""
+
+
+class PoolingReplay:
+    """Computes each user's score and each pooled evaluation again. It only reads from ``objects``."""
+
+    def __init__(self, started: RunStarted, classes: tuple[str, ...], objects: Objects) -> None:
+        self._started = started
+        self._classes = classes
+        self._objects = objects
+        self._models = {0: started.base_model.sha256}
+        """The digest of each round's model."""
+        self._answers = defaultdict[int, dict[str, UserEvaluated]](dict)
+        """Each site's first evaluation of a model, by round and site. Round 0 is the base model."""
+
+    async def check(self, stored: Stored, outcome: Replay) -> None:
+        """Replay the next recorded event, if it has scores or reports their lack.
+
+        ``outcome.expect`` records a difference unless the recorded event equals the replayed one.
+        """
+        match data := stored.event.data:
+            case ModelPublished():
+                self._models.setdefault(data.round, data.model.sha256)
+            case UserEvaluated():
+                what = f"the scores of {data.user} in round {data.round}"
+                outcome.expect(stored, "evaluator", what, await self._answer(data))
+            # Only a failure for lack of scores follows from the sums, and the start of its message identifies it.
+            # Other failures come from the evaluator's machine, and cannot be replayed.
+            case EvaluationFailed() if not data.reason.startswith("no scores"):
+                pass
+            case ModelEvaluated() | EvaluationFailed():
+                what = f"the pooled scores of round {data.round}"
+                expected = self._allowing_older_versions(await self._pooled(data.round), data)
+                outcome.expect(stored, "evaluator", what, expected)
+
+    def _allowing_older_versions(self, expected: Pooled, recorded: ModelEvaluated | EvaluationFailed) -> Pooled:
+        """Return the expected event, adjusted where an older evaluator would have published the recorded one."""
+        # An evaluation has the scores of the ``base`` model and of the round's (``updated``). Older evaluators reported
+        # a failure if the base model had none.
+        if isinstance(expected, ModelEvaluated) and isinstance(recorded, EvaluationFailed):
+            lacks_base = not expected.base.measures() and recorded.reason.startswith("no scores of the base model")
+            return recorded if lacks_base else expected
+        if not (isinstance(expected, ModelEvaluated) and isinstance(recorded, ModelEvaluated)):
+            return expected
+        # ``metrics`` come from the sites' own code. Older evaluators overlooked negative losses and accuracies in
+        # percent among them, and so could choose another measure for the best round (``best_by``).
+        has_named_means = expected.base.metrics or expected.updated.metrics
+        if has_named_means and recorded.best_by in (self._started.config.best_by, "loss"):
+            return expected.model_copy(update={"best_by": recorded.best_by})
+        return expected
+
+    async def _answer(self, data: UserEvaluated) -> UserEvaluated | str:
+        """Store a site's evaluation for pooling, and return it with the score that its sums give.
+
+        If the evaluation is invalid, return a text that the report shows in place of the expected event.
+        """
+        config = self._started.config
+        score = None
+        examples = 0
+        if data.user not in config.sites:
+            return "nothing: the run has no such user"
+        # ``sums`` refers to a stored object. It is None if the site could not score the model.
+        if data.sums is not None:
+            try:
+                sums = UserSums.model_validate_json(await self._objects.get(data.sums))
+            except (ObjectMissingError, ObjectCorruptError, ValueError):
+                return "nothing: its sums are missing or damaged"
+            if not fits_classes(sums, scored_classes(config.kind, self._classes)):
+                return "nothing: its sums have other classes than the run"
+            score = score_of_sums(config, self._classes, sums)
+            examples = sum(part.examples for part in sums.parts)
+        self._answers[data.round].setdefault(data.user, data)
+        if score and data.score and _agree(score, data.score):
+            # Events are compared exactly, so adopt the recorded score if it differs only by rounding.
+            score = data.score
+        return data.model_copy(update={"score": score, "examples": examples, "model": self._models.get(data.round, "")})
+
+    async def _pooled(self, number: int) -> Pooled:
+        """Pool a round's sums as the evaluator does. That needs every site's sums of the base model too."""
+        of_base = list(self._answers[0].values())
+        answers = list(self._answers[number].values())
+        if min(len(of_base), len(answers)) < len(self._started.config.sites):
+            return "nothing: the answer of a user is missing"
+        sums = {data.sums.sha256: await self._objects.get(data.sums) for data in (*of_base, *answers) if data.sums}
+        return await pooled_evaluation(MemoryObjects(sums), self._started, self._classes, of_base, answers)
+
+
+def _agree(replayed: Score, recorded: Score) -> bool:
+    """Return whether two scores differ only in their last digits, which depend on the user's version of Python."""
+    new = replayed.measures()
+    old = recorded.measures()
+    if new.keys() != old.keys():
+        return False
+    pairs = [(new[measure], old[measure]) for measure in new]
+    # ``of_class`` is set if the run selects its best round by a measure of one class, and is that measure's value.
+    pairs.append((replayed.of_class or 0, recorded.of_class or 0))
+    return all(math.isclose(first, second, abs_tol=1e-12) for first, second in pairs)

@@ -1,0 +1,101 @@
+"""Run recorded models on recorded held-out examples, so that a replay can check the run's scores.
+
+A *recording* is a file with a run's events and stored objects. ``HeldOut`` is a function that takes a model's trained
+parameters, and returns its scores on the held-out examples.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+
+from pydantic import ValidationError
+
+from fedbus.agents.core.learning.task_types import open_task_type
+from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.run_dataset import RunDataset, on_server
+from fedbus.agents.core.views.contents import contents_of
+from fedbus.agents.evaluator.scoring import HeldOutScorer
+from fedbus.agents.runtime.engines import choose, open_engine
+from fedbus.agents.runtime.fit_examples import FitScorer
+from fedbus.artifacts.fit_manifest import FitManifest
+from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.bus.errors import MalformedRecordingError
+from fedbus.bus.process.temporary_folders import temporary_folder
+from fedbus.bus.recording.files import RecordingContent
+from fedbus.bus.schemas.problems import describe_error
+from fedbus.tools.analysis.replay import HeldOut, find_object
+from fedbus.tools.analysis.replay.recorded import Objects, first_start
+
+
+@contextlib.contextmanager
+def recorded_held_out(recording: RecordingContent) -> Iterator[HeldOut | None]:
+    """Yield a function that evaluates models on the recording's held-out examples.
+
+    Yield ``None`` for a recording without all objects, which ``--include all`` records. Also do so if the server has no
+    held-out examples, or if only the user's own code can run the model.
+
+    Raises:
+        FedbusError: see ``opened_held_out``.
+    """
+    started = first_start(recording.events)
+    # ``contents_of(…).held_out`` is false if the server has no test set. ``code_digest`` is set if a user's code runs.
+    if started is None or recording.include != "all" or not contents_of(started).held_out or started.config.code_digest:
+        yield None
+        return
+    with opened_held_out(started, recording.objects) as held_out:
+        yield held_out
+
+
+@contextlib.contextmanager
+def opened_held_out(started: RunStarted, objects: Objects) -> Iterator[HeldOut]:
+    """Yield a function that evaluates models on the run's held-out examples.
+
+    Args:
+        objects: bytes by SHA-256, with the held-out examples and the files of the model.
+
+    Raises:
+        MalformedRecordingError: another version of fedbus wrote the model's manifest, or the examples have no labels.
+        ObjectMissingError: the examples or a part of the model are missing.
+        FedbusError: this machine has no engine for the model, or this version does not know its type of task.
+    """
+    dataset = RunDataset.model_validate_json(find_object(objects, started.dataset))
+    if started.config.fit:
+        # A fit is a linear or additive model of a table. Unlike a neural network, it has no ONNX graph to run.
+        of_fit = FitManifest.model_validate_json(find_object(objects, started.artifacts))
+        yield FitScorer(of_fit, dataset, find_object(objects, on_server(dataset.held_out))).scores_now
+        return
+    try:
+        manifest = ArtifactManifest.model_validate_json(find_object(objects, started.artifacts))
+    except ValidationError as error:
+        raise MalformedRecordingError(
+            f"another version of fedbus wrote the recorded model's manifest: {describe_error(error)}",
+            hint="replay only the other agents with --agent, or use the version that recorded the run",
+        ) from None
+    # The task type, such as image classification, knows how the stored examples are encoded.
+    task_type = open_task_type(started.config.kind, manifest.model)
+    examples, labels = task_type.decode(find_object(objects, on_server(dataset.held_out)))
+    if labels is None:
+        raise MalformedRecordingError(
+            "the recorded held-out examples have no labels", hint="replay only the other agents with --agent"
+        )
+    with temporary_folder("replay") as folder:
+        paths = {}
+        # An engine is a runtime for the model's ONNX files. ``choose`` picks one that this machine has, among those for
+        # which the manifest offers files. It opens them by path, so they are written out of the recording first.
+        choice = choose(offered=manifest.offered)
+        for role, file in choice.files(manifest).items():
+            paths[role] = folder / file.sha256
+            paths[role].write_bytes(find_object(objects, file.ref))
+        engine = open_engine(manifest, paths, choice=choice)
+        classes = manifest.model.classes
+        yield HeldOutScorer(
+            engine,
+            task_type,
+            examples,
+            labels,
+            classes=classes,
+            backdoor=dataset.backdoor,
+            unseen=dataset.unseen,
+            keeps_predictions=dataset.keeps_predictions,
+        ).scores_now

@@ -1,0 +1,44 @@
+"""Report on a run: report.json, a report.html that works offline, and a short table for the terminal.
+
+``build_report`` computes a ``RunReport`` from the state of a run, and ``write_report`` writes both files. The functions
+named ``…_in_words`` and ``…_table`` format parts of it as sentences and tables for the terminal.
+"""
+
+from fedbus.tools.analysis.report.build import build_report
+from fedbus.tools.analysis.report.class_changes import sides_in_a_line
+from fedbus.tools.analysis.report.class_text import baseline_in_words
+from fedbus.tools.analysis.report.content import RunReport
+from fedbus.tools.analysis.report.details import read_details
+from fedbus.tools.analysis.report.embedded_recording import recorded_to_view
+from fedbus.tools.analysis.report.rare_classes import rare_classes_summary
+from fedbus.tools.analysis.report.rounds_text import summary_table
+from fedbus.tools.analysis.report.text import (
+    best_in_words,
+    cost_in_words,
+    means_in_words,
+    privacy_in_words,
+    results_in_words,
+)
+from fedbus.tools.analysis.report.user_text import lowest_users_table, users_caption, users_table
+from fedbus.tools.analysis.report.write import check_report_outputs, write_report
+
+__all__ = [
+    "RunReport",
+    "baseline_in_words",
+    "best_in_words",
+    "build_report",
+    "check_report_outputs",
+    "cost_in_words",
+    "lowest_users_table",
+    "means_in_words",
+    "privacy_in_words",
+    "rare_classes_summary",
+    "read_details",
+    "recorded_to_view",
+    "results_in_words",
+    "sides_in_a_line",
+    "summary_table",
+    "users_caption",
+    "users_table",
+    "write_report",
+]

@@ -1,0 +1,113 @@
+"""Word the result of a run with a labeller, for ``fedbus demo`` and ``fedbus report``."""
+
+from __future__ import annotations
+
+from pathlib import PurePath
+
+from fedbus.agents.core.schemas.measures import ACCURACY
+from fedbus.agents.core.views.agreement import Agreement, Group, GroupAgreement
+from fedbus.agents.core.views.chance import change_text
+from fedbus.data.labeller_score import LabellerScore
+from fedbus.tools.analysis.report.content import RunReport
+
+_TITLES: dict[Group, str] = {
+    "own": "users' photos",
+    "held_out": "held-out photos",
+    "seen": "new photos of the same things",
+    "unseen": "things that no user had",
+}
+_ROW = "  {:<29}  {:>7}  {:>10}  {:>8}  {}"
+"""The columns of the table. The first is as wide as the longest title."""
+
+
+def agreement_in_words(report: RunReport) -> list[str]:
+    """Return the result's figures and notes, with an empty line after each paragraph. Other runs get no lines."""
+    agreement = report.agreement
+    if agreement is None:
+        score = report.labeller_score
+        return [_labeller_in_words(score), ""] if score else []
+    if report.true_classes:
+        heading = f"True accuracy on {agreement.groups['held_out'].images:,} held-out photos:"
+        figures = [_true_accuracies(report, agreement), _table(report, _further_groups(agreement))]
+    else:
+        heading = f"How often the model of round {agreement.round} agrees with the labels:"
+        figures = [_table(report, {_TITLES[name]: group for name, group in agreement.groups.items()})]
+    paragraphs = filter(None, ([heading], *figures, _notes(report)))
+    return [line for paragraph in paragraphs for line in (*paragraph, "")]
+
+
+def true_accuracies_in_a_line(report: RunReport) -> str:
+    """Return the leading figures of a completed run with true classes, or else an empty text."""
+    if not (report.true_classes and report.agreement):
+        return ""
+    rows = _true_rows(report, report.agreement)
+    return "true accuracy: " + ", ".join(f"{title} {ACCURACY.text(accuracy)}" for title, accuracy, _ in rows)
+
+
+def _labeller_in_words(score: LabellerScore) -> str:
+    return f"{_title_of(score)}: true accuracy {ACCURACY.text(score.accuracy)} on {score.images:,} held-out photos"
+
+
+def _title_of(score: LabellerScore) -> str:
+    return f"labeller ({PurePath(score.labeller).name})"
+
+
+def _true_rows(report: RunReport, agreement: Agreement) -> list[tuple[str, float, str]]:
+    """Return the title, the true accuracy and a remark for both models and the labeller."""
+    whole = agreement.groups["held_out"]
+    # A gain over an untrained head would only flatter.
+    gain = "" if report.untrained_base else f"  {_change(whole)}"
+    rows = [("base model", whole.base, ""), (f"trained model (round {agreement.round})", whole.trained, gain)]
+    if score := report.labeller_score:
+        rows.append((_title_of(score), score.accuracy, ""))
+    return rows
+
+
+def _true_accuracies(report: RunReport, agreement: Agreement) -> list[str]:
+    rows = _true_rows(report, agreement)
+    width = max(len(title) for title, _, _ in rows)
+    return [f"  {title:<{width}}  {ACCURACY.text(accuracy):>6}{remark}" for title, accuracy, remark in rows]
+
+
+def _further_groups(agreement: Agreement) -> dict[str, GroupAgreement]:
+    """Return the groups that follow the true accuracies, by their titles."""
+    groups = {_TITLES[name]: group for name, group in agreement.groups.items() if name in ("seen", "unseen")}
+    if own := agreement.groups.get("own"):
+        groups["agreement on users' photos"] = own
+    return groups
+
+
+def _table(report: RunReport, groups: dict[str, GroupAgreement]) -> list[str]:
+    if not groups:
+        return []
+    lines = [_ROW.format("", "photos", "base model", "trained", "")]
+    for title, group in groups.items():
+        shares = map(ACCURACY.text, (group.base, group.trained))
+        change = "" if report.untrained_base else _change(group)
+        lines.append(_ROW.format(title, f"{group.images:,}", *shares, change))
+    return [line.rstrip() for line in lines]
+
+
+def _change(group: GroupAgreement) -> str:
+    return change_text(ACCURACY, group.base, group.trained, group.images)
+
+
+def _notes(report: RunReport) -> list[str]:
+    notes = []
+    if report.best and report.best.round == 0:
+        notes.append("No round beats the base model on the held-out photos that choose the model.")
+    if report.untrained_base:
+        notes.append("The base model has a new head for these classes, and can only guess.")
+    score = report.labeller_score
+    if score and score.labelled < score.images:
+        right = ACCURACY.text(score.labelled_right / score.labelled)
+        notes.append(
+            f"The labeller is sure of {score.labelled:,} of the held-out photos, and right on {right} of those."
+        )
+    if report.labels and report.labels.dropped:
+        unlabelled = sum(report.labels.dropped.values())
+        effect = "are not trained on" if report.true_classes else "do not count"
+        notes.append(f"Photos without a label {effect}; the users have {unlabelled:,} of them.")
+        if report.untrained_base:
+            notes.append("If many of those show your classes, describe these in a CSV file: name,description.")
+    return notes

@@ -1,0 +1,328 @@
+"""Build the report on a run from its view, which is the state that follows from its events.
+
+``content.py`` describes the fields. Those named ``images`` count examples of any kind. The flags in ``view.has`` say
+which figures the server can know in this kind of run, and the other figures become null.
+
+A run's users are simulated, or are *sites* such as hospitals (``real_users``), or are the *visitors* of a website. The
+*base* model is that of round 0, and each evaluation scores it beside the round's ``updated`` model.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+
+from fedbus.agents.core.learning.evaluation import EvaluationDetails
+from fedbus.agents.core.schemas.criterion import Criterion
+from fedbus.agents.core.schemas.engine_kinds import KINDS
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.views.agreement import agreement_of
+from fedbus.agents.core.views.classes import ClassResults, rare_classes
+from fedbus.agents.core.views.cost import MEGABYTE
+from fedbus.agents.core.views.doubts import run_doubts
+from fedbus.agents.core.views.metric import leading_measure
+from fedbus.agents.core.views.privacy import privacy_of
+from fedbus.agents.core.views.real_user import RealUserView
+from fedbus.agents.core.views.round import RoundView, TaskView, seconds_between
+from fedbus.agents.core.views.run import RunView
+from fedbus.agents.core.views.user_statistics import UserResults, summary_of
+from fedbus.bus.errors import FedbusError
+from fedbus.tools.analysis.report.content import (
+    BestModel,
+    ClassReport,
+    ClientCounts,
+    Confusion,
+    CostReport,
+    FinalModel,
+    LabelsReport,
+    RealUserReport,
+    RoundReport,
+    RunReport,
+    TimeReport,
+    VisitorsReport,
+)
+
+MOST_LEFT_OUT = 10
+"""Most rejected updates that the report of a round names."""
+
+
+class NoSuchRunError(FedbusError):
+    """The events do not include the run's start."""
+
+    code = "run_unknown"
+
+
+def build_report(
+    view: RunView,
+    details: EvaluationDetails | None,
+    *,
+    clients: Mapping[str, int] | None = None,
+    users: UserResults | None = None,
+) -> RunReport:
+    """Return the report of a finished or open run.
+
+    Args:
+        view: the state of the run, computed from all its events so far.
+        details: the confusion matrices to which ``view.newest_evaluation`` refers. They add the results per class.
+        clients: number of started clients by kind (``browser``, ``native``). By default, clients that have sent an
+            update are counted.
+        users: the accuracy for each user, if known.
+
+    Raises:
+        NoSuchRunError: the run has not started.
+    """
+    if view.started is None or view.started_at is None or view.last_at is None:
+        raise NoSuchRunError("the events of this run do not begin with run.started", hint="check the run's name")
+    config = view.started.config
+    finished = view.finished
+    criterion = view.criterion
+    rounds = [round_view for _, round_view in sorted(view.rounds.items())]
+    if finished is not None and finished.status == "completed":
+        # Early stopping can complete the run after another round was requested. That round never took place.
+        rounds = [round_view for round_view in rounds if round_view.phase != "asked"]
+    counts = ClientCounts.model_validate(clients) if clients is not None else _client_counts(view)
+    wall_s = (view.last_at - view.started_at).total_seconds()
+    newest = view.newest_evaluation
+    # This is the accuracy on the users' training examples, by round.
+    own_accuracy = view.own_accuracy
+    by_class = details if view.has.classes else None
+    # ``steps`` are the settings of local training. They do not apply to custom training code (``code_digest``).
+    steps = config.steps if config.code_digest is None else None
+    return RunReport(
+        run=view.run,
+        status=finished.status if finished else "running",
+        reason=finished.reason if finished else "",
+        warnings=run_doubts(view, details),
+        agreement=agreement_of(view),
+        true_classes=view.has.true_classes,
+        labeller_score=view.started.labeller_score,
+        untrained_base=view.has.untrained_base,
+        seed=config.seed,
+        users=view.users,
+        # The server has the labelled examples only of simulated users.
+        images_per_user=config.images_per_user if view.has.labels else None,
+        kind=config.kind,
+        select=steps.select if steps else None,
+        batch_size=steps.batch_size if steps else None,
+        augmentations=steps.augmentations if steps else None,
+        held_out_images=newest.images if newest else None,
+        clients=counts,
+        base=_with_means(view, 0, view.base) if view.base else None,
+        base_own_accuracy=own_accuracy.get(0),
+        rounds=tuple(round_report(view, round_view, own_accuracy.get(round_view.number)) for round_view in rounds),
+        result=view.result,
+        evaluator=(newest.evaluator or "") if newest else "",
+        final=_final(view, rounds),
+        # At sites, the criterion in effect can depend on the metrics that their code returns.
+        best_by=str(view.criterion) if view.real_users else config.best_by,
+        best=_best(view),
+        wall_seconds=wall_s,
+        labels=_labels(view),
+        per_class=class_reports(by_class) if by_class else (),
+        confusion=Confusion(base=by_class.base.confusion, final=by_class.updated.confusion) if by_class else None,
+        user_results=summary_of(users) if users else None,
+        time=_time(view, rounds, counts.total, wall_s),
+        cost=_cost(view),
+        privacy=privacy_of(view),
+        base_scored_by=view.base_evaluation.users if view.base_evaluation else (),
+        real_users=tuple(_real_user(user, criterion, view.base) for user in view.real_users.values()),
+        visitors=visitors_report(view),
+        fit=view.fit_result,
+    )
+
+
+def _cost(view: RunView) -> CostReport:
+    total = view.cost.total
+    return CostReport(
+        megabytes_up=total.bytes_up / MEGABYTE,
+        megabytes_down=total.bytes_down / MEGABYTE,
+        seconds=total.seconds,
+        is_virtual=view.cost.is_virtual,
+    )
+
+
+def visitors_report(view: RunView) -> VisitorsReport | None:
+    """Return what the visitors have reported, or None for another kind of run."""
+    if (visitors := view.visitors) is None:
+        return None
+    choice = visitors.choice
+    # The website uses the *shared* model, that of ``choice.round``. ``held_back`` says by round why a model was not
+    # shared. "worse" means that it scored clearly worse than the best shared one.
+    is_newest_worse = choice.held_back.get(choice.newest) == "worse"
+    return VisitorsReport(
+        count=len(visitors.totals),
+        # Visitors label ``examples`` themselves, and ``corrections`` counts those that the model had got wrong.
+        new_examples=visitors.examples.total() if view.has.user_figures else None,
+        corrections=visitors.corrections.total() if view.has.user_figures and view.has.classes else None,
+        # A pool combines the accuracy that visitors report over neighbouring rounds.
+        pools=visitors.pools,
+        shared_round=choice.round,
+        held_back=choice.newest if is_newest_worse else None,
+        # For a linear head that is solved from sums, this counts the examples in it.
+        head=choice.models[choice.round].head,
+    )
+
+
+def _real_user(user: RealUserView, criterion: Criterion, pooled: Score | None) -> RealUserReport:
+    """Return the report of one site. ``pooled`` is the base model's score over all sites."""
+    scores = user.scores
+    newest_round = max(scores, default=0)
+    best = None
+    if scores:
+        # For comparison, the site also trains a model on its data alone. Find that model's best round, by a measure
+        # that the run's scores contain.
+        typical = pooled if pooled and pooled.measures() else scores[newest_round]
+        best = user.best_alone(leading_measure(criterion, typical))
+    return RealUserReport(
+        user=user.user,
+        examples=user.examples,
+        held_out=user.held_out,
+        problem=user.problem,
+        why_no_scores=user.why_no_scores,
+        excused=user.excused,
+        base=scores.get(0),
+        round=newest_round or None,
+        together=scores[newest_round] if newest_round else None,
+        alone_round=best,
+        alone=user.evaluations[best].alone if best else None,
+    )
+
+
+def _accepted_tasks(view: RoundView) -> list[TaskView]:
+    """Return the tasks whose updates count for the round's model, sorted by user."""
+    return [task for _, task in sorted(view.tasks.items()) if task.counts]
+
+
+def round_report(run: RunView, view: RoundView, own_accuracy: float | None = None) -> RoundReport:
+    """Return the report of one round."""
+    # ``user_figures`` is false with secure aggregation, where updates report neither counts nor times.
+    visitors = run.visitors if run.has.user_figures else None
+    accepted = view.counted
+    cost = run.cost.rounds.get(view.number)
+    # ``rules`` is the round's state machine. It keeps the events that have closed, published or failed the round.
+    published = view.rules.published
+    failed = view.rules.failed
+    figures = _with_means(run, view.number, view.evaluation.updated).figures() if view.evaluation else {}
+    rejected = [task for _, task in sorted(view.tasks.items()) if task.state == "rejected"]
+    if view.rules.closed:
+        # A site is excused if the round goes on without it. The closing event does not count it as missing.
+        missing = view.rules.closed.missing + view.counts["excused"]
+    else:
+        # No closing event has counted the missing users, so they are all who have no accepted or rejected update.
+        missing = max(0, view.users - accepted - view.refused)
+    return RoundReport(
+        round=view.number,
+        own_accuracy=own_accuracy,
+        **figures,
+        # These are the users' examples that the model got wrong, which is known only if updates report predictions.
+        mismatched_images=view.mismatched_images if view.has.user_predictions else None,
+        # ``user_counts`` holds for simulated users without secure aggregation.
+        trained_images=view.trained_images if view.has.user_counts else None,
+        updates_accepted=accepted,
+        updates_missing=missing,
+        updates_rejected=view.refused,
+        left_out=tuple(f"{task.user} (client {task.client}): {task.reason}" for task in rejected[:MOST_LEFT_OUT]),
+        seconds=view.seconds,
+        evaluation_seconds=view.evaluation_seconds,
+        megabytes_up=cost.bytes_up / MEGABYTE if cost else None,
+        megabytes_down=cost.bytes_down / MEGABYTE if cost else None,
+        model_sha256=published.model.sha256 if published else None,
+        failed=failed.reason if failed else None,
+        code=failed.code if failed else None,
+        privacy=view.privacy,
+        scored_by=view.evaluation.users if view.evaluation else (),
+        new_examples=visitors.examples[view.number] if visitors else None,
+        corrections=visitors.corrections[view.number] if visitors and run.has.classes else None,
+        # The operator can make a round start from the model of an earlier one.
+        went_back_to=run.visitors.went_back.get(view.number) if run.visitors else None,
+    )
+
+
+def _final(view: RunView, rounds: Sequence[RoundView]) -> FinalModel:
+    """Return the newest model, or with visitors the shared one, with its scores if it was evaluated."""
+    assert view.started is not None
+    digest = view.started.base_model.sha256
+    for round_view in rounds:
+        # ``is_kept`` is false for models after the shared one: those not yet evaluated, clearly worse, or undone.
+        if round_view.rules.published and view.is_kept(round_view.number):
+            digest = round_view.rules.published.model.sha256
+    newest = view.newest_evaluation
+    if newest is None or newest.model != digest:
+        return FinalModel(model_sha256=digest)
+    # Early stopping decides on one half of the held-out examples, so only the other half gives an unbiased score.
+    if (result := view.independent_result) is not None:
+        return FinalModel(**result.reported.figures(), model_sha256=digest, is_independent=True)
+    return FinalModel(**_with_means(view, newest.round, newest.updated).figures(), model_sha256=digest)
+
+
+def _best(view: RunView) -> BestModel | None:
+    """Return the best model. If one half of the held-out examples has chosen it, report its score on the other half."""
+    best = view.best
+    if best is None or view.started is None:
+        return None
+    published = view.rounds[best.round].rules.published if best.round else None
+    model = published.model if published else view.started.base_model
+    score = best.reported if best.halves else _with_means(view, best.round, best.score)
+    return BestModel(round=best.round, **score.figures(), model_sha256=model.sha256, is_independent=bool(best.halves))
+
+
+def _with_means(view: RunView, number: int, score: Score) -> Score:
+    """Add the means over the classes to a score on all examples, if an earlier version recorded it without them."""
+    results = view.by_class.get(number)
+    return score.model_copy(update=results.measures.means()) if results and score.recall is None else score
+
+
+def _client_counts(view: RunView) -> ClientCounts:
+    kinds = Counter(client.kind for client in view.clients.values() if client.updates)
+    return ClientCounts(**{kind: kinds[kind] for kind in KINDS})
+
+
+def _labels(view: RunView) -> LabelsReport | None:
+    labels = view.labels
+    if labels is None or view.started is None:
+        return None
+    return LabelsReport(
+        provider=labels.provider,
+        model=labels.model,
+        error_rate=view.started.config.labelling.error_rate if labels.provider == "truth" else 0.0,
+        images=labels.images,
+        dropped=dict(sorted(labels.dropped.items())),
+        prompt_tokens=labels.prompt_tokens,
+        completion_tokens=labels.completion_tokens,
+    )
+
+
+def class_reports(details: EvaluationDetails) -> tuple[ClassReport, ...]:
+    """Return the results by class of an evaluated model, beside those of the base model."""
+    results = ClassResults.of(details.classes, details.updated)
+    rare = set(rare_classes(results.examples))
+    rows = zip(details.classes, details.base.per_class, details.updated.per_class, strict=True)
+    return tuple(
+        ClassReport(
+            name=name,
+            images=results.examples[index],
+            base=base,
+            final=final,
+            **results.values(index),
+            is_rare=index in rare,
+        )
+        for index, (name, base, final) in enumerate(rows)
+    )
+
+
+def _time(view: RunView, rounds: Sequence[RoundView], clients: int, wall_s: float) -> TimeReport:
+    """Return the seconds of each phase. Overhead is the clients' time in which they neither predict nor train."""
+    tasks = [task for round_view in rounds for task in _accepted_tasks(round_view)]
+    predict_s = sum(task.predict_s for task in tasks)
+    train_s = sum(task.train_s for task in tasks)
+    started = min((round_view.started_at for round_view in rounds if round_view.started_at), default=None)
+    published = max((round_view.published_at for round_view in rounds if round_view.published_at), default=None)
+    available_s = wall_s * clients if view.has.user_counts else 0
+    return TimeReport(
+        labelling=seconds_between(view.started_at, view.labels.last_at if view.labels else None),
+        rounds=seconds_between(started, published) or 0.0,
+        predict=predict_s if view.has.user_counts else None,
+        train=train_s if view.has.user_figures else None,
+        evaluation=sum(round_view.evaluation_seconds or 0.0 for round_view in rounds),
+        overhead_share=max(0.0, 1 - (predict_s + train_s) / available_s) if available_s > 0 else None,
+    )

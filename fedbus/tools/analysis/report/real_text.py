@@ -1,0 +1,180 @@
+"""Format the report of a run whose users keep their examples, for the terminal and for notebooks.
+
+Such *real users* are sites (institutions with their own data), or the visitors of a website, whose texts are in
+``visitor_text.py``. Each site scores every model on its own held-out examples, and the server *pools* these scores.
+One table has a row for each round, with the pooled scores. Another has a row for each site.
+
+A ``Measure`` is a kind of score, such as accuracy, and ``report.metric`` is the run's main one. ``measure.of(scores)``
+reads its value or gives None. ``measure.text(value, NONE)`` formats it, with the placeholder ``NONE`` if it is missing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from fedbus.agents.core.schemas.criterion import Criterion
+from fedbus.agents.core.schemas.measures import LOSS, Measure
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.views.contents import RunContents
+from fedbus.agents.core.views.metric import epsilon_text
+from fedbus.data.wording import first_of
+from fedbus.tools.analysis.report.content import RealUserReport, RoundReport, RunReport
+from fedbus.tools.analysis.report.visitor_text import MAX_ROUNDS, visitor_rounds
+from fedbus.tools.analysis.text_tables import NONE, TextTable
+
+MAX_MEASURES = 3
+"""Most measures in the table of rounds. report.json has all."""
+SHOWN_ABSENCES = 10
+"""Most rounds that the line about an excused site names."""
+
+
+def pooled_table(report: RunReport) -> TextTable:
+    """Return the pooled scores of each model, with the numbers of users who have scored and trained it."""
+    base = []
+    if report.base:
+        # The model before round 1 gets a row as round 0.
+        base.append(RoundReport(round=0, **report.base.figures(), scored_by=report.base_scored_by))
+    if report.visitors:
+        return visitor_rounds([*base, *report.rounds[-MAX_ROUNDS:]], report.metric, report.users)
+    return _site_rounds(report, [*base, *report.rounds])
+
+
+def _site_rounds(report: RunReport, models: Sequence[RoundReport]) -> TextTable:
+    """Return a table with a row for each of these models. ``report.users`` is the number of sites."""
+    # ``compared`` is false while only the base model has a score. No model is marked as the best then.
+    marks = report.marks
+    columns = [("round", [_round_cell(model, marks) for model in models])]
+    criterion = Criterion.parse(report.best_by)
+    if criterion.class_name:
+        # The best round is selected by a single class, as in ``recall:fraud``. That score gets a column of its own.
+        of_class = criterion.metric()
+        columns.append((of_class.name, [of_class.text(criterion.value(model), NONE) for model in models]))
+    for measure in _shown_measures(report, models):
+        columns.append((measure.name, [measure.text(measure.of(model), NONE) for model in models]))
+    columns.append(("scored by", [_scored_by_cell(model, report.users) for model in models]))
+    columns.append(("updates", [_updates_cell(model, report.users) for model in models]))
+    has_noise = report.privacy is not None and report.privacy.epsilon is not None
+    if has_noise:
+        columns.append(("ε", [epsilon_text(model.privacy.epsilon) if model.privacy else NONE for model in models]))
+    columns.append(("seconds", [NONE if model.seconds is None else f"{model.seconds:.1f}" for model in models]))
+
+    headings, cells = zip(*columns, strict=True)
+    rows = list(zip(*cells, strict=True))
+    return TextTable(f"{report.run}: {report.status}", headings, rows)
+
+
+def _shown_measures(report: RunReport, models: Sequence[RoundReport]) -> list[Measure]:
+    """Return the first ``MAX_MEASURES`` that any model has: the run's main measure, the loss, and then others."""
+    others = list(dict.fromkeys(measure for model in models for measure in model.measures()))
+    has_class_means = report.base is not None and report.base.recall is not None
+    if has_class_means:
+        # The report prints precision, recall and the other means over the classes in a line below the table.
+        others = [measure for measure in others if not measure.is_per_class]
+    # Measures with the same displayed name share one column.
+    by_name = {measure.name: measure for measure in (report.metric, LOSS, *others)}
+
+    def has_values(measure: Measure) -> bool:
+        return any(measure.of(model) is not None for model in models)
+
+    return list(filter(has_values, by_name.values()))[:MAX_MEASURES]
+
+
+def _round_cell(model: RoundReport, marks: dict[int, str]) -> str:
+    name = str(model.round) if model.round else "base"
+    return marks.get(model.round, "") + name
+
+
+def _scored_by_cell(model: RoundReport, sites: int) -> str:
+    return f"{len(model.scored_by)}/{sites}" if model.scored_by else NONE
+
+
+def _updates_cell(model: RoundReport, sites: int) -> str:
+    if model.failed:
+        return "failed"
+    return f"{model.updates_accepted}/{sites}" if model.round else NONE
+
+
+def sites_table(report: RunReport, has: RunContents) -> TextTable:
+    """Return a row for each site.
+
+    ``has.interim_models`` is false for a statistical fit, such as a regression. Its rounds are only iterations towards
+    one result, so its table mentions no rounds.
+    """
+    return real_users_table(report) if has.interim_models else fitting_sites_table(report)
+
+
+def real_users_table(report: RunReport) -> TextTable:
+    """Return a row for each site, with its scores of three models.
+
+    These are the base model, the newest one that all sites have trained ``together``, and the best one that the site
+    has trained ``alone`` for comparison. ``site.round`` is the newest round that the site has scored.
+    """
+    sites = report.real_users
+    measure = report.metric
+    newest_round = max(site.round or 0 for site in sites)
+    rows = [(*_site_cells(site), *_score_cells(site, measure, newest_round)) for site in sites]
+    # ``is_criterion`` is false for a measure that the sites' own code invents. It is unknown whether more is better,
+    # so the report has the newest model that was trained alone, instead of the best.
+    which = "best" if measure.is_criterion else "newest"
+    caption = ""
+    if any(site.base or site.round for site in sites):
+        caption += f"{measure.name} on each site's held-out examples."
+    if newest_round:
+        caption += f" Together: the model of round {newest_round}."
+    if any(site.alone for site in sites):
+        caption += f" Alone: a model that the site trains by itself, without the server's step, at its {which} round."
+    return TextTable(caption, ("site", "examples", "held out", "base", "together", f"{which} alone"), rows)
+
+
+def _site_cells(site: RealUserReport) -> list[str]:
+    """Return a site's name, and its numbers of training and held-out examples."""
+    counts = [NONE if count is None else f"{count:,}" for count in (site.examples, site.held_out)]
+    return [site.user, *counts]
+
+
+def _score_cells(site: RealUserReport, measure: Measure, newest_round: int) -> list[str]:
+    """Return a site's three scores. If it has not scored the newest model, name the round of the one that it has."""
+    base = measure.text(measure.of(site.base), NONE)
+    together = measure.text(measure.of(site.together), NONE)
+    if site.round and site.round < newest_round:
+        together += f" (round {site.round})"
+    alone = NONE
+    if site.alone:
+        alone = f"{measure.text(measure.of(site.alone))} (round {site.alone_round})"
+    return [base, together, alone]
+
+
+def fitting_sites_table(report: RunReport) -> TextTable:
+    """Return a row for each site of a statistical fit, with its score of the joint model and of its own one."""
+    criterion = Criterion.parse(report.best_by)
+    # Show the measure that the run's criterion names. The argument stands in for the default criterion.
+    measure = criterion.metric(report.metric)
+
+    def cell(score: Score | None) -> str:
+        return measure.text(criterion.value(score), NONE) if score else NONE
+
+    rows = []
+    for site in report.real_users:
+        # A site that has left has only scored an iteration on the way, and not the result.
+        together = None if site.why_no_scores else site.together
+        rows.append((*_site_cells(site), cell(together), cell(site.alone)))
+    caption = f"{measure.name} on each site's held-out rows. Alone: the same model from the site's training rows only."
+    return TextTable(caption, ("site", "rows", "held out", "together", "alone"), rows)
+
+
+def absences(report: RunReport) -> Iterator[str]:
+    """Yield a line for each site that has a problem or no scores, and one for each reason for which it was excused.
+
+    A site is excused if a round goes on without its update.
+    """
+    for site in report.real_users:
+        if site.problem:
+            yield f"{site.user} does not take part: {site.problem}"
+        elif site.why_no_scores:
+            yield f"{site.user} has no scores: {site.why_no_scores}"
+        rounds_by_reason: dict[str, list[str]] = {}
+        for number, reason in site.excused.items():
+            rounds_by_reason.setdefault(reason, []).append(str(number))
+        for reason, rounds in rounds_by_reason.items():
+            noun = "rounds" if len(rounds) > 1 else "round"
+            yield f"{site.user} was excused in {noun} {first_of(rounds, SHOWN_ABSENCES)}: {reason}"

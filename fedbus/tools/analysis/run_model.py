@@ -1,0 +1,214 @@
+"""Fetch one of a run's models from a bus or a recording, with all that an export says about it.
+
+A round's model has only the trained parameters. The frozen weights and the graph come from the run's *artifacts*, whose
+*manifest* lists their files by role. A *fit* is a statistical model of a table, which needs no artifacts.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Iterable, Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+from pathlib import Path, PurePath
+
+import numpy as np
+from numpy.typing import NDArray
+from pydantic import ValidationError
+
+from fedbus.agents.core.schemas.events import ImagesLabelled, ModelEvaluated, ModelPublished, RunStarted
+from fedbus.agents.core.schemas.fits import FitResult
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.views.best import ScoredRound
+from fedbus.agents.core.views.contents import contents_of
+from fedbus.agents.core.views.own_labeller import own_labeller_of
+from fedbus.agents.core.views.privacy import model_privacy_in_words
+from fedbus.agents.core.views.wording import wording_of
+from fedbus.artifacts.code_manifest import AnyManifest, CodeManifest, parse_manifest
+from fedbus.artifacts.errors import ManifestError
+from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
+from fedbus.artifacts.weights import Weights, read_weights, whole_model_roles
+from fedbus.bus.interface import EventBus
+from fedbus.bus.process.digests import sha256_of
+from fedbus.bus.process.temporary_folders import temporary_folder
+from fedbus.bus.schemas.problems import describe_error
+from fedbus.bus.schemas.subjects import filter_of
+from fedbus.data.tables.schema import Scaling, TableSchema
+from fedbus.tools.analysis.fit_result import read_result
+from fedbus.tools.run_control.run_lookup import events_so_far
+from fedbus.tools.run_control.run_models import RoundChoice, find_models
+from fedbus.tools.run_control.stored_doubts import find_doubts
+
+
+class ExportFormat(StrEnum):
+    """File formats of an exported model.
+
+    ``onnx`` is for inference, ``safetensors`` a complete Hugging Face model or the weights of a user-defined PyTorch
+    module, ``adapter`` only the LoRA adapter, and ``raw`` the trained parameters as float32.
+    """
+
+    ONNX = "onnx"
+    SAFETENSORS = "safetensors"
+    ADAPTER = "adapter"
+    RAW = "raw"
+
+
+@dataclass(frozen=True)
+class RunModel:
+    """A run's model after a round.
+
+    Attributes:
+        round: the round; 0 is the base model.
+        sha256: digest of the trained parameters.
+        manifest: description of the run's training artifacts.
+        files: the artifacts' files that make up the whole model, by their key in the manifest's ``files``.
+        weights: all weights of the model by name, trained and frozen. Empty for a fit, and for a model that the
+            operator's own training code defines.
+        trained: the trained parameters in the order of the manifest.
+        scaling: how the run's data were standardised, if they were.
+        table: schema of the table with the run's data, if they came from one.
+        score: score of this model, if it was evaluated.
+        best: the run's best round, if any was evaluated.
+        warning: a sentence for the operator if this model is clearly worse than the best one.
+        privacy: sentences on the run's secure aggregation and noise, if it had any.
+        result: the unbiased score of a run that can stop early. Such a run decides on one half of the held-out
+            examples when to stop, and this is the score on the other half.
+        labeller: name of the model that labelled the users' examples, if one did.
+        true_classes: whether ``score`` was measured against true classes, despite a labeller.
+        scored_by: the sites that measured ``score`` on their own data. Empty if the server measured it.
+        run_shares_model: whether web pages use one of the run's models. That one is then the default of an export.
+        caveat: a sentence on the examples that trained it, if they deserve a warning.
+        doubts: sentences on why its score may mean little.
+        own_agents: sentences on the own agents that have labelled its examples or scored it.
+        fitted: the result of a fit, if this is its last model.
+    """
+
+    run: str
+    round: int
+    sha256: str
+    manifest: AnyManifest
+    files: Mapping[str, Path]
+    weights: Weights
+    trained: NDArray[np.float32]
+    scaling: Scaling | None = None
+    table: TableSchema | None = None
+    score: Score | None = None
+    best: ScoredRound | None = None
+    warning: str = ""
+    privacy: str = ""
+    result: Score | None = None
+    labeller: str = ""
+    true_classes: bool = False
+    scored_by: tuple[str, ...] = ()
+    run_shares_model: bool = False
+    caveat: str = ""
+    doubts: tuple[str, ...] = ()
+    own_agents: tuple[str, ...] = ()
+    fitted: FitResult | None = None
+
+    @property
+    def main_format(self) -> ExportFormat:
+        """The format to export if only one is wanted. A model of the operator's own code has no graph for ONNX."""
+        return ExportFormat.SAFETENSORS if isinstance(self.manifest, CodeManifest) else ExportFormat.ONNX
+
+
+@contextlib.asynccontextmanager
+async def fetched_model(
+    bus: EventBus, started: RunStarted, choice: RoundChoice, *, artifacts: Iterable[Path] = ()
+) -> AsyncIterator[RunModel]:
+    """Yield the chosen model of a run, with its files in a temporary folder.
+
+    Args:
+        choice: the model's round: its number, ``best``, or None for the default, which is usually the newest.
+        artifacts: folders of artifacts on this machine. Recordings lack the frozen weights, which one of them may have.
+
+    Raises:
+        ModelUnknownError: the run has no model of this round.
+        ManifestError: another version of fedbus wrote the run's artifacts or dataset.
+        ModelExportError: the run's artifacts do not contain the whole model.
+        FedbusError: an object is missing or damaged.
+    """
+    candidates = await find_models(bus, started)
+    number = candidates.pick(choice)
+    model = candidates.models[number]
+    try:
+        manifest = parse_manifest(started.config.kind, await bus.objects.get(started.artifacts), started.config.fit)
+        dataset = RunDataset.model_validate_json(await bus.objects.get(started.dataset))
+    except ValidationError as error:
+        raise ManifestError(
+            f"another version of fedbus wrote the run's artifacts or dataset: {describe_error(error)}"
+        ) from None
+    # Only a model with an ONNX graph has further files to fetch. Fits and own code have just their parameters.
+    graph = manifest if isinstance(manifest, ArtifactManifest) else None
+    roles = whole_model_roles(graph) if graph else ()
+    labelling = started.config.labelling
+    has = contents_of(started)
+    scored = candidates.scores.get(number)
+    trained = np.frombuffer(await bus.objects.get(model), "<f4").astype(np.float32)
+    fitted = None
+    # Only a fit has coefficients, and they describe its last model, which ``pick(None)`` returns.
+    if has.coefficients and number == candidates.pick(None):
+        fitted = await read_result(bus.objects, await events_so_far(bus, started.run, ModelPublished))
+    with temporary_folder("export") as folder:
+        files = {role: folder / role for role in roles}
+        local_files = _files_in(artifacts)
+        for role in roles:
+            file = manifest.files[role]
+            local = local_files.get(file.sha256)
+            if local and await asyncio.to_thread(sha256_of, local) == file.sha256:
+                files[role] = local
+            else:
+                await bus.objects.fetch_to(file.ref, files[role])
+        weights = read_weights(graph, files, trained) if graph else {}
+        yield RunModel(
+            run=started.run,
+            round=number,
+            sha256=model.sha256,
+            manifest=manifest,
+            files=files,
+            weights=weights,
+            trained=trained,
+            scaling=dataset.scaling,
+            table=dataset.table,
+            score=scored.score if scored else None,
+            result=scored.reported if scored and scored.halves and started.config.has_stop_rule else None,
+            best=candidates.best,
+            warning=candidates.warning(number),
+            privacy=model_privacy_in_words(started),
+            labeller=PurePath(labelling.model).name if labelling.provider in ("model", "openai") else "",
+            true_classes=has.true_classes,
+            scored_by=scored.users if scored else (),
+            run_shares_model=has.shared_model,
+            caveat=wording_of(started).training_caveat,
+            doubts=await find_doubts(bus, started, number),
+            own_agents=await _describe_own_agents(bus, started.run, number),
+            fitted=fitted,
+        )
+
+
+async def _describe_own_agents(bus: EventBus, run: str, number: int) -> tuple[str, ...]:
+    sentences = []
+    for subjects in (filter_of(ImagesLabelled, run=run), filter_of(ModelEvaluated, run=run, round=str(number))):
+        stored = await bus.newest(subjects)
+        data = stored.event.data if stored else None
+        if isinstance(data, ImagesLabelled) and (name := own_labeller_of(data)):
+            sentences.append(
+                f"The program {name} labelled the training examples, so the model can repeat its mistakes."
+            )
+        if isinstance(data, ModelEvaluated) and data.evaluator:
+            sentences.append(
+                f"The program {data.evaluator} measured the scores, on {data.images:,} examples of its choice."
+            )
+    return tuple(sentences)
+
+
+def _files_in(artifacts: Iterable[Path]) -> dict[str, Path]:
+    """Return the files of artifact folders by SHA-256. Folders without a readable manifest are left out."""
+    files: dict[str, Path] = {}
+    for folder in artifacts:
+        with contextlib.suppress(ManifestError):
+            manifest = load_manifest(folder, verify=False)
+            files |= {file.sha256: folder / file.path for file in manifest.files.values()}
+    return {digest: path for digest, path in files.items() if path.is_file()}

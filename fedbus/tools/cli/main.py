@@ -1,0 +1,247 @@
+"""The entry point of the ``fedbus`` command. It runs the command that is named, and turns errors into exit codes.
+
+Commands are listed by their import paths, so that only the module of the one that runs is loaded.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import sys
+from typing import Annotated
+
+import typer
+
+from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.garbage import collect_rarely
+from fedbus.bus.process.installation import installed_version, missing_module_error
+from fedbus.bus.process.server_features import has_server_features
+from fedbus.bus.process.site_packages import extras_with, package_of
+from fedbus.bus.process.systems import prepare_output
+from fedbus.tools.cli.command_groups import lazy
+from fedbus.tools.cli.console import errors, escape_unprintable, print_notice
+
+COMMANDS = {
+    "Main commands": {
+        "demo": "fedbus.tools.cli.demo:demo",
+        "up": "fedbus.tools.cli.serve:up",
+        "broker": "fedbus.tools.cli.serve:broker",
+        "agent": "fedbus.tools.cli.local_instance:agent",
+        "client": "fedbus.tools.cli.clients:client",
+        "run": "fedbus.tools.cli.main:run_app",
+        "round": "fedbus.tools.cli.runs:round_app",
+        "watch": "fedbus.tools.cli.watch:watch",
+        "replay": "fedbus.tools.cli.replay:replay",
+        "simulate": "fedbus.tools.cli.simulate:simulate_command",
+    },
+    "Data and models": {
+        "data": "fedbus.tools.cli.data:app",
+        "artifacts": "fedbus.tools.cli.artifacts:app",
+        "model": "fedbus.tools.cli.model:app",
+        "evaluate": "fedbus.tools.cli.evaluate:evaluate",
+    },
+    "Results": {
+        "report": "fedbus.tools.cli.report:report",
+        "users": "fedbus.tools.cli.user_accuracy:users",
+        "plot": "fedbus.tools.cli.plot:plot",
+        "export": "fedbus.tools.cli.export:export",
+        "record": "fedbus.tools.cli.record:record",
+    },
+    "Experiments": {
+        "compare": "fedbus.tools.cli.compare:compare",
+        "sweep": "fedbus.tools.cli.sweep:sweep",
+        "cross-validate": "fedbus.tools.cli.cross_validate:cross_validate",
+        "fork": "fedbus.tools.cli.fork:fork",
+    },
+    "Participants": {
+        "token": "fedbus.tools.cli.token:app",
+        "lesson": "fedbus.tools.cli.lesson:lesson",
+        "site": "fedbus.tools.cli.site:app",
+        "client-package": "fedbus.tools.cli.client_package:client_package",
+    },
+    "Privacy": {
+        "helper": "fedbus.tools.cli.helper:helper",
+        "audit-privacy": "fedbus.tools.cli.audit_privacy:audit_privacy",
+    },
+    "Monitoring": {
+        "dashboard": "fedbus.tools.cli.local_instance:dashboard",
+        "top": "fedbus.tools.cli.top:top",
+        "clients": "fedbus.tools.cli.client_list:list_clients",
+        "profile": "fedbus.tools.cli.profile:profile",
+    },
+    "Operation": {
+        "doctor": "fedbus.tools.cli.doctor:doctor",
+        "env": "fedbus.tools.cli.local_instance:env",
+        "verify": "fedbus.tools.cli.verification:verify",
+        "dlq": "fedbus.tools.cli.dlq:app",
+        "gc": "fedbus.tools.cli.maintenance:gc",
+        "streams": "fedbus.tools.cli.nats_config:streams",
+        "nats-config": "fedbus.tools.cli.nats_config:nats_config",
+    },
+}
+"""Import paths of the commands, by their heading in the help."""
+OVERVIEW = {
+    "Main commands": {
+        "demo": "Train once on this machine, and write a report. Start here.",
+        "up": "Run broker, agents and dashboard together.",
+        "broker": "Run only the broker.",
+        "agent": "Run one agent, such as the labeller or the aggregator.",
+        "client": "Run clients that train.",
+        "run": "Start, list, show and cancel runs.",
+        "round": "Start a round of a run.",
+        "watch": "Follow the progress of a run.",
+        "replay": "Repeat a recorded run, and compare its decisions.",
+        "simulate": "Simulate a run in one process, without broker and clients.",
+    },
+    # The first heading of ``COMMANDS`` has its descriptions above. Each other one gets a line with only the names.
+    "More commands": {topic: ", ".join(names) for topic, names in list(COMMANDS.items())[1:]},
+    "Terms": {
+        "user": "one participant's dataset, which FL papers usually call a client",
+        "client": "a process or browser tab that trains for users",
+        "site": "an organisation that keeps its data, and trains as one user",
+        "run": "trains one model in rounds, with one task per selected user",
+    },
+    "Options": {"--version": "Print the version.", "--install-completion": "Install completion for the current shell."},
+}
+"""The rows of ``fedbus --help``, which has at most 40 lines."""
+SITE_OVERVIEW = {
+    "Commands": {
+        "site": "Train on your own data, and decide about studies. Start with: fedbus site join",
+        "helper": "Help to hide the updates of sites from their coordinator.",
+    },
+    "Options": OVERVIEW["Options"],
+}
+"""The rows of that help where only sites and helpers run."""
+RUN_COMMANDS = {
+    "start": "fedbus.tools.cli.runs:run_start",
+    "list": "fedbus.tools.cli.run_list:run_list",
+    "show": "fedbus.tools.cli.run_show:run_show",
+    "cancel": "fedbus.tools.cli.run_cancel:run_cancel",
+    "delete": "fedbus.tools.cli.deletion:run_delete",
+}
+
+
+LOGIN_VARIABLES = frozenset(
+    f"NATS_{name}" for name in ("URL", "USER", "PASSWORD", "TOKEN", "CREDS", "CA", "CERT", "KEY")
+)
+"""Variables that are often set. If no other variable of fedbus is set, the check for misspelt names is skipped.
+
+This saves about a second."""
+
+_TyperError: type[Exception] = next(base for base in typer.BadParameter.__mro__ if base.__base__ is Exception)
+"""The base of typer's errors. Older versions of typer take it from click, and do not export it."""
+_WITH_TRACEBACKS = ("own_code", "site_problem")
+"""Codes of the errors that can quote a traceback of the user's code, and so keep their line breaks."""
+
+
+class FileProblemError(FedbusError):
+    """The operating system does not let the command read or write a file.
+
+    Check the path, its permissions and the free disk space.
+    """
+
+    code = "file_unusable"
+
+
+run_app = typer.Typer(
+    cls=lazy({"Commands": RUN_COMMANDS}), no_args_is_help=True, help="Start, list, show and cancel runs."
+)
+app = typer.Typer(
+    cls=lazy(COMMANDS, OVERVIEW if has_server_features() else SITE_OVERVIEW),
+    name="fedbus",
+    no_args_is_help=True,
+    pretty_exceptions_enable=False,
+    context_settings={"help_option_names": ["-h", "--help"]},
+)
+
+
+def _print_version(wanted: bool) -> None:
+    if wanted:
+        typer.echo(f"fedbus {installed_version()}")
+        raise typer.Exit
+
+
+@app.callback()
+def _fedbus(
+    _: Annotated[
+        bool, typer.Option("--version", callback=_print_version, is_eager=True, help="Print the version and exit.")
+    ] = False,
+) -> None:
+    """Federated learning on an event bus (NATS), with training in browser tabs."""
+
+
+def main() -> None:
+    """Run the command line. Exit with 2 after a usage error, 130 if Ctrl-C aborts it, and 1 after other errors.
+
+    Errors that an operator can correct are printed briefly: wrong usage, invalid settings, unusable files, and
+    each ``FedbusError``. Others keep their traceback.
+    """
+    # Run the garbage collector less often, and escape characters that the output's encoding lacks.
+    collect_rarely()
+    prepare_output()
+    escape_unprintable()
+    try:
+        _check_variables()
+        sys.exit(app(prog_name="fedbus", standalone_mode=False))
+    except typer.Abort:
+        sys.exit(130)
+    except _TyperError as error:
+        message = getattr(error, "format_message", lambda: "")()
+        context = getattr(error, "ctx", None)
+        if message:
+            command = context.command_path if context else "fedbus"
+            _print_error(WrongUsageError(message.removesuffix("."), hint=f"see {command} --help"))
+        sys.exit(2)
+    except FedbusError as error:
+        _print_error(error)
+        sys.exit(1)
+    except ModuleNotFoundError as error:
+        if not extras_with(package_of(error.name or "")):
+            raise
+        _print_error(missing_module_error(str(error.name)))
+        sys.exit(1)
+    except ValueError as error:
+        # Import it here, because it loads pydantic, which some commands do not need.
+        from fedbus.agents.runtime.environment_checks import wrong_setting
+
+        invalid = wrong_setting(error)
+        if invalid is None:
+            raise
+        _print_error(invalid)
+        sys.exit(1)
+    except OSError as error:
+        if error.filename is None and error.errno not in (errno.ENOSPC, errno.EDQUOT):
+            # This is not a mistyped path. Finding the cause takes the whole traceback.
+            raise
+        message = f"{error.filename or 'cannot write'}: {error.strerror}"
+        _print_error(FileProblemError(message, hint="check the path, its permissions and the free disk space"))
+        sys.exit(1)
+
+
+def _check_variables() -> None:
+    """Warn of environment variables that look like misspelt settings of fedbus."""
+    # Loading the settings takes long. Skip it for shell completion, and if no variable can be misspelt.
+    variables = {name for name in os.environ if name.upper().startswith(("FEDBUS_", "NATS_"))}
+    if "_FEDBUS_COMPLETE" in os.environ or variables <= LOGIN_VARIABLES:
+        return
+    from fedbus.agents.runtime.environment_checks import warn_of_misspelled
+
+    warn_of_misspelled(lambda line: print_notice(f"fedbus: {line}"))
+
+
+def _print_error(error: FedbusError) -> None:
+    """Print what went wrong with its code, and below it what to do."""
+    text = f"fedbus: {error.message} [{error.code}]"
+    lines = [text]
+    if error.code in _WITH_TRACEBACKS:
+        # With the indent, quoted text cannot pose as another message.
+        lines = text.replace("\n", "\n  ").split("\n")
+    if error.hint:
+        lines.append(f"  {error.hint}")
+    for line in lines:
+        errors.print(line, soft_wrap=True)
+
+
+if __name__ == "__main__":
+    main()

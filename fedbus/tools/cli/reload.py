@@ -1,0 +1,71 @@
+"""``fedbus up --reload``: restart agents when their source files change, and rebuild the dashboard."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import shutil
+from collections.abc import Iterable
+from pathlib import Path
+
+from watchfiles import awatch
+
+from fedbus.agents.runtime.bundled_files import PACKAGES
+from fedbus.tools.system import AGENTS
+from fedbus.tools.system.local_system import System, role_of
+
+PYTHON_FOLDERS = ("bus", "agents", "artifacts", "data")
+DASHBOARD_FOLDER = PACKAGES / "browser_client"
+log = logging.getLogger(__name__)
+
+
+async def reload_on_change(system: System) -> None:
+    """Restart agents and rebuild the dashboard after changes of their sources, until cancelled."""
+    folders = [PACKAGES / name for name in PYTHON_FOLDERS]
+    sources = DASHBOARD_FOLDER / "src"
+    if sources.is_dir():
+        folders.append(sources)
+    async for changes in awatch(*folders):
+        changed = [Path(path) for _, path in changes]
+        roles = agents_to_restart(changed)
+        # Stop forking agents from the process that has imported the old sources, or they would run the old code.
+        system.processes.children.forget_imports()
+        for name in [agent for agent in system.agents if role_of(agent) in roles]:
+            log.info("%s changed: restarting", name)
+            await system.processes.stop(name)
+            system.processes.start(system.agent(name))
+        if any(path.is_relative_to(DASHBOARD_FOLDER) for path in changed):
+            await _build_dashboard()
+
+
+def agents_to_restart(changed: Iterable[Path]) -> list[str]:
+    """Return the roles of the agents to restart after these files changed.
+
+    A file in an agent's own package concerns only this agent. The packages ``tools``, ``client`` and ``helper``
+    concern no agent, and any other Python file concerns all.
+    """
+    names: set[str] = set()
+    for path in changed:
+        if path.suffix != ".py" or not path.is_relative_to(PACKAGES):
+            continue
+        parts = path.relative_to(PACKAGES).parts
+        if parts[:2] in (("agents", "tools"), ("agents", "client"), ("agents", "helper")):
+            continue
+        package = Path(parts[1]).stem if parts[0] == "agents" and len(parts) > 1 else ""
+        names |= {package} if package in AGENTS else set(AGENTS)
+    return sorted(names)
+
+
+async def _build_dashboard() -> None:
+    npm = shutil.which("npm")
+    if npm is None:
+        log.warning("the dashboard changed, but npm is missing to build it: install Node 22.12 or later")
+        return
+    process = await asyncio.create_subprocess_exec(
+        npm, "run", "build", cwd=DASHBOARD_FOLDER, stdout=asyncio.subprocess.DEVNULL, stderr=asyncio.subprocess.PIPE
+    )
+    _, problem = await process.communicate()
+    if process.returncode:
+        log.error("building the dashboard failed:\n%s", problem.decode(errors="replace").strip())
+    else:
+        log.info("the dashboard was rebuilt: reload it in the browser")

@@ -1,0 +1,139 @@
+"""Read a run from a bus or a recording, and save its report in a folder.
+
+Commands and the dashboard's downloads share this. The files are report.json and report.html. A *fit*, which is a
+statistical model such as a regression, also gets coefficients.csv.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.views.photos import Photos
+from fedbus.agents.core.views.run import RunView
+from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
+from fedbus.agents.core.views.user_statistics import UserResults
+from fedbus.agents.runtime.bundled_files import missing_page_hint
+from fedbus.bus.interface import EventBus
+from fedbus.tools.analysis.fit_tables import write_coefficients
+from fedbus.tools.analysis.report import (
+    RunReport,
+    build_report,
+    read_details,
+    recorded_to_view,
+    write_report,
+)
+from fedbus.tools.analysis.result_table import as_csv
+from fedbus.tools.analysis.tables import table_of
+from fedbus.tools.cli.run_source import RECORDING, RunSource
+from fedbus.tools.run_control.photos import read_photos
+from fedbus.tools.run_control.run_lookup import events_so_far
+from fedbus.tools.system.client_mix import ClientMix
+
+
+@dataclass(frozen=True)
+class SavedReport:
+    """A report and its files.
+
+    Attributes:
+        report: the content of report.json.
+        view: the run's state after its events.
+        paths: the written files. report.html is the last one, but is missing if the dashboard is not built.
+        why_no_users: why the report lacks the accuracy for each user, if the operator can change that.
+        photos: the photos of report.html, if they were requested for a run with images.
+    """
+
+    report: RunReport
+    view: RunView
+    paths: Sequence[Path]
+    why_no_users: str
+    photos: Photos | None
+
+    @property
+    def lines(self) -> list[str]:
+        """The lines that a command prints about the files."""
+        lines = [str(path) for path in self.paths]
+        contained = _contained(self.photos) if self.photos else ""
+        if self.paths and self.paths[-1].suffix != ".html":
+            lines.append(f"report.html was not written, because the dashboard is not built ({missing_page_hint()})")
+        elif self.photos is not None and self.photos.missing:
+            lines.append(f"report.html has no photos, because {self.photos.missing}")
+        elif contained:
+            folder = self.paths[-1].parent
+            # The command writes the report again: from the folder's recording if there is one, or else from the bus.
+            again = ["fedbus", "report", str(folder) if (folder / RECORDING).exists() else self.report.run]
+            lines[-1] += f" contains {contained}. To remove them:"
+            lines.append(f"  {shlex.join([*again, '--no-photos', '-o', str(folder)])}")
+        return lines
+
+
+def _contained(photos: Photos) -> str:
+    """Say whose photos a report contains, or return "" if it has none."""
+    in_groups = [photo for group in photos.groups for photo in group.photos]
+    held_out = sum(not photo.user for photo in in_groups)
+    of_users = [photo.image for photo in in_groups if photo.user]
+    if photos.correction and photos.correction.photo.image not in of_users:
+        of_users.append(photos.correction.photo.image)
+    parts = []
+    if held_out:
+        parts.append(number_of(held_out, "held-out photos"))
+    if of_users:
+        parts.append(f"{len(of_users)} of the users' photos")
+    return " and ".join(parts)
+
+
+async def save_report(
+    bus: EventBus,
+    run: str,
+    out: Path | None,
+    *,
+    clients: ClientMix | None = None,
+    others: Sequence[RunSource] = (),
+    users: UserResults | None = None,
+    photos: bool = False,
+) -> SavedReport:
+    """Build the report of a run, and write it into ``out``. Print nothing.
+
+    Args:
+        out: folder for the report. Without one, no file is written.
+        clients: number of started clients of each kind. Without it, the report counts clients that submitted updates.
+        others: runs that report.html shows in the same charts.
+        users: the accuracy for each user, if the events do not suffice for it.
+        photos: embed some of the users' photos in report.html, if the run has images.
+    """
+    events = await events_so_far(bus, run)
+    view = RunView.of(events)
+    details = await read_details(bus, view)
+    counts = {"browser": clients.browser, "native": clients.native} if clients else None
+    why_no_users = ""
+    is_measured = users is not None
+    if users is None:
+        try:
+            users = user_results(events, details)
+        except NoUserResultsError as error:
+            # An error without a hint is nothing that the operator could change, so it is not shown.
+            why_no_users = f"{error.message}: {error.hint}" if error.hint else ""
+    result = build_report(view, details, clients=counts, users=users)
+    paths = []
+    shown_photos = None
+    if out is not None:
+        if photos and view.started is not None and view.has.images:
+            shown_photos = await read_photos(bus, view.started)
+        # report.html embeds a recording of each run, and computes its charts from these.
+        runs = [await recorded_to_view(bus, events)]
+        for other in others:
+            runs.append(await recorded_to_view(other.bus, await events_so_far(other.bus, other.started.run)))
+        # The page needs the users' accuracies only if the caller has measured them. It derives others from the events.
+        measured = result.user_results if is_measured else None
+        paths = write_report(result, runs, out, measured, shown_photos, rounds_csv(view))
+        if view.fit_result:
+            paths[:0] = write_coefficients(view.fit_result, out)
+    return SavedReport(result, view, paths, why_no_users, shown_photos)
+
+
+def rounds_csv(view: RunView) -> bytes:
+    """Return the table that a run's page offers for download."""
+    return as_csv(table_of(view, "rounds")).encode()

@@ -1,0 +1,61 @@
+"""Write a file that somebody downloads from the dashboard: a zipped model, the rounds as CSV, or the report.
+
+``dashboard/downloads.py`` starts this program as a process, and sends it the request as JSON on standard input. A
+failure is one line on standard output, and an exit code.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import sys
+from pathlib import Path
+from zipfile import ZipFile
+
+from fedbus.bus.broker.settings import BusSettings
+from fedbus.bus.client import Bus
+from fedbus.bus.errors import FedbusError
+from fedbus.tools.analysis.model_export import write_model
+from fedbus.tools.analysis.run_model import fetched_model
+from fedbus.tools.cli.saved_report import rounds_csv, save_report
+from fedbus.tools.dashboard.downloads import EXIT_REFUSED, EXIT_UNKNOWN
+from fedbus.tools.run_control.run_lookup import CONNECT_S, RunUnknownError, find_run
+from fedbus.tools.run_control.run_models import ModelUnknownError
+
+
+async def write(broker: BusSettings, run: str, number: int | None, file: Path) -> None:
+    """Write the download that the name of ``file`` selects.
+
+    Args:
+        number: the round of the model, which only ``model.zip`` needs.
+        file: ``model.zip``, ``rounds.csv``, ``report.html`` or ``report-with-photos.html``. Other files may be written
+            into its folder too.
+    """
+    async with Bus.connect(broker, name="download", wait_s=CONNECT_S, create_streams=False) as bus:
+        started = await find_run(bus, run)
+        if file.suffix == ".zip":
+            async with fetched_model(bus, started, number) as model:
+                paths = await asyncio.to_thread(write_model, model, file.parent, (model.main_format,))
+            with ZipFile(file, "w") as archive:
+                for path in paths:
+                    archive.write(path, path.name)
+                    path.unlink()
+        elif file.suffix == ".csv":
+            # Without a folder, ``save_report`` only reads the run.
+            saved = await save_report(bus, run, out=None)
+            await asyncio.to_thread(file.write_bytes, rounds_csv(saved.view))
+        else:
+            saved = await save_report(bus, run, file.parent, photos=file.name == "report-with-photos.html")
+            # report.html is the last path. It is missing if the dashboard is not built, which the last line then says.
+            if saved.paths[-1].suffix != file.suffix:
+                raise FedbusError(saved.lines[-1])
+            saved.paths[-1].rename(file)
+
+
+if __name__ == "__main__":
+    request = json.load(sys.stdin)
+    try:
+        asyncio.run(write(BusSettings(**request["broker"]), request["run"], request["round"], Path(request["file"])))
+    except FedbusError as error:
+        sys.stdout.write(f"{error.with_hint} [{error.code}]\n")
+        sys.exit(EXIT_UNKNOWN if isinstance(error, RunUnknownError | ModelUnknownError) else EXIT_REFUSED)

@@ -1,0 +1,175 @@
+"""Serve the dashboard's page for own data, on which administrators upload files for runs.
+
+The page announces an upload (``begin``), sends its files in parts (``receive``), asks for their conversion into
+datasets (``prepare``), and polls ``state`` until it can show the ``summary``. ``DataFolder`` stores the files, and
+``DataJobs`` converts them in another process.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import AbstractAsyncContextManager
+from typing import Any
+from weakref import WeakValueDictionary
+
+from pydantic import Field
+from starlette.requests import Request
+from starlette.responses import FileResponse, JSONResponse, Response
+
+from fedbus.agents.gateway.request_body import Body, read_body, read_bytes
+from fedbus.agents.gateway.settings import GatewaySettings
+from fedbus.artifacts.manifest import SUGGESTED_KEY, load_manifest
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.tasks import background
+from fedbus.tools.dashboard.data_folder import DataFolder, DataUnknownError, Entry
+from fedbus.tools.dashboard.data_jobs import SUMMARY_FILE, UNLABELLED_FILE, DataJobs, JobRequest, JobStatus
+from fedbus.tools.dashboard.run_control import MayNotManageError
+
+MAX_PARTS = 4 << 20
+"""Maximum bytes of a request with parts of files. The dashboard sends about 1 MiB in each, because that is the
+default limit of nginx, which may be the gateway's reverse proxy."""
+
+
+class NewUpload(Body):
+    """Files that will be uploaded: the name of the file or folder, and the number of files and of bytes."""
+
+    name: str = Field(min_length=1, max_length=255)
+    files: int = Field(ge=1)
+    size: int = Field(ge=0)
+
+
+class NewPreparation(Body):
+    """Options to prepare uploaded data, by the names of the fields of ``SourceOptions``."""
+
+    options: dict[str, Any] = Field(default_factory=dict, max_length=64)
+
+
+class DataControl:
+    """The HTTP endpoints for uploaded data. All of them require the role ``admin``."""
+
+    def __init__(self, settings: GatewaySettings, *, may_manage_runs: bool) -> None:
+        self.folder = DataFolder(settings)
+        self._may_manage_runs = may_manage_runs
+        self._settings = settings
+        self.jobs = DataJobs()
+        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        """A lock for each upload in use, because calls of ``DataFolder`` for the same upload must not overlap."""
+
+    def running(self) -> AbstractAsyncContextManager[object]:
+        """Return a context in which the queued preparations are carried out in the background."""
+        return background(self.jobs.run())
+
+    async def listing(self, _: Request) -> Response:
+        """Return the stored data, the limits, and why no files can be stored, if that is so."""
+        problem = ""
+        try:
+            await self._check()
+        except FedbusError as error:
+            problem = f"{error.message}; {error.hint}"
+        entries = [] if problem else await asyncio.to_thread(self.folder.entries)
+        limits = {"max_files": self._settings.max_data_files, "max_bytes": self._settings.max_data_bytes}
+        return JSONResponse({"problem": problem, **limits, "entries": [self._state(entry) for entry in entries]})
+
+    async def begin(self, request: Request) -> Response:
+        """Create an upload."""
+        body = await read_body(request, NewUpload)
+        await self._check()
+        entry = await asyncio.to_thread(self.folder.begin, body.name, body.files, body.size)
+        return JSONResponse(self._state(entry), 201)
+
+    async def receive(self, request: Request) -> Response:
+        """Store parts of files."""
+        body = await read_bytes(request, "application/octet-stream", MAX_PARTS)
+        entry = await self._entry(request)
+        async with self._locks.setdefault(entry.id, asyncio.Lock()):
+            await asyncio.to_thread(self.folder.write, entry.id, body)
+        return JSONResponse({})
+
+    async def state(self, request: Request) -> Response:
+        """Return the state of an upload and its preparation."""
+        entry = await self._entry(request)
+        state = self._state(entry)
+        # During a preparation, the folder may still contain the model of an earlier one, which must not be shown.
+        is_over = state["phase"] == "over" and state["is_prepared"]
+        model = await asyncio.to_thread(self._model, entry) if is_over else None
+        return JSONResponse({**state, "model": model})
+
+    async def summary(self, request: Request) -> Response:
+        """Return what was understood of the prepared data."""
+        entry = await self._entry(request)
+        path = self.folder.folder(entry.id) / SUMMARY_FILE
+        if not path.exists():
+            raise DataUnknownError("these data are not prepared", hint="prepare them first")
+        return FileResponse(path, media_type="application/json")
+
+    async def prepare(self, request: Request) -> Response:
+        """Prepare an upload whose files have all arrived. This stops an earlier preparation of the same data."""
+        body = await read_body(request, NewPreparation)
+        entry = await self._entry(request)
+        async with self._locks.setdefault(entry.id, asyncio.Lock()):
+            if not entry.is_complete:
+                entry = await asyncio.to_thread(self.folder.complete, entry.id)
+            entry = await asyncio.to_thread(self.folder.update, entry, options=body.options)
+            folder = self.folder.folder(entry.id)
+            await self.jobs.add(entry.id, JobRequest(folder=folder, name=entry.name, options=body.options))
+        return JSONResponse(self._state(entry), 202)
+
+    async def delete(self, request: Request) -> Response:
+        """Delete an upload and everything that was made from it. Runs keep their own copy of the data."""
+        await read_body(request, Body)
+        entry = await self._entry(request)
+        async with self._locks.setdefault(entry.id, asyncio.Lock()):
+            await self.jobs.stop(entry.id)
+            await asyncio.to_thread(self.folder.delete, entry.id)
+        return JSONResponse({})
+
+    async def _check(self) -> None:
+        """Check that runs can use uploaded data.
+
+        Raises:
+            MayNotManageError: the gateway cannot start runs.
+            UploadsUnavailableError: the gateway cannot store files.
+        """
+        if not self._may_manage_runs:
+            raise MayNotManageError
+        await asyncio.to_thread(self.folder.check)
+
+    async def _entry(self, request: Request) -> Entry:
+        return await asyncio.to_thread(self.folder.entry, request.path_params["id"])
+
+    def _state(self, entry: Entry) -> dict[str, Any]:
+        """Return what the dashboard shows of an upload.
+
+        The phase is "uploading", "waiting" for its turn, "preparing" or "over". "over" means only that all files have
+        arrived and no preparation is in progress. ``is_prepared`` and ``problem`` tell how the last one ended.
+        """
+        job = self.jobs.find(entry.id)
+        # Jobs are forgotten when the gateway restarts, but their summary stays.
+        report = job.report if job else JobStatus(is_prepared=(self.folder.folder(entry.id) / SUMMARY_FILE).exists())
+        phase = "over" if entry.is_complete else "uploading"
+        if job is not None and not job.is_over and job.report.problem is None:
+            phase = "waiting" if job.process is None else "preparing"
+        return {
+            **entry.model_dump(mode="json"),
+            "expires": self.folder.expiry(entry).isoformat(),
+            "phase": phase,
+            "ahead": 0 if job is None else self.jobs.ahead_of(job),
+            **report.model_dump(mode="json"),
+        }
+
+    def _model(self, entry: Entry) -> dict[str, Any] | None:
+        """Describe the model that was built for an upload, with the reason why fedbus has suggested it.
+
+        Return None if there is no model, or if the held-out photos still need labels.
+        """
+        if (self.folder.folder(entry.id) / UNLABELLED_FILE).exists():
+            return None
+        try:
+            manifest = load_manifest(self.folder.sources(entry.id).artifacts, verify=False)
+        except FedbusError:
+            return None
+        return {
+            "name": manifest.model.architecture,
+            "reason": manifest.base.get(SUGGESTED_KEY, ""),
+            "parameters": manifest.trainable_count,
+        }

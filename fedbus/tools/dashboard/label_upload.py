@@ -1,0 +1,61 @@
+"""The process that labels held-out photos of an upload: ``python -m fedbus.tools.dashboard.label_upload``.
+
+If uploaded photos have no labels, a model (the *labeller*) provides them. The gateway starts this process after
+``data_worker.py`` has prepared the photos. It reads a ``JobRequest`` from standard input, and writes ``JobStatus``
+lines to standard output. It may hold an API key, so it reads only the prepared dataset, and no untrusted uploaded file.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from fedbus.agents.core.schemas.run_config import LabellingSpec
+from fedbus.agents.labeller.settings import LabellerSettings
+from fedbus.artifacts.class_texts import class_descriptions
+from fedbus.artifacts.manifest import load_manifest
+from fedbus.bus.errors import FedbusError
+from fedbus.data.dataset import HELD_OUT
+from fedbus.tools.dashboard.data_jobs import (
+    MODEL,
+    PREPARED_FOLDER,
+    SUMMARY_FILE,
+    UNLABELLED_FILE,
+    JobRequest,
+    JobStatus,
+)
+from fedbus.tools.dashboard.photo_choices import LABELLER_OPTION, asking_again
+from fedbus.tools.dashboard.upload_listener import UploadListener
+from fedbus.tools.dashboard.worker_process import problem_of, serve
+from fedbus.tools.run_control.data_summary import DataSummary
+from fedbus.tools.starting.photo_labels import label_held_out
+
+_KEY_BELONGS = " where you start fedbus up or the gateway, or choose another model for the labels"
+"""End of the hint for a missing API key."""
+
+
+def label(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
+    """Label the held-out photos with the labeller of the run. Photos without a usable answer are removed."""
+    photos = DataSummary.model_validate_json((request.folder / SUMMARY_FILE).read_bytes()).photos
+    assert photos is not None
+    spec = LabellingSpec.model_validate({"provider": photos.labeller})
+    report(JobStatus(is_prepared=True, stage=f"loading {spec.model}"))
+    try:
+        if spec.provider == "openai":
+            # This only raises an error if the key is missing, with a hint that suits the dashboard.
+            LabellerSettings().api_key(other_labeller=_KEY_BELONGS)
+        descriptions = {}
+        if photos.has_own_classes:
+            descriptions = class_descriptions(load_manifest(request.folder / MODEL, verify=False))
+        held_out = request.folder / PREPARED_FOLDER / HELD_OUT
+        label_held_out(held_out, spec, UploadListener(report, spec.model), descriptions=descriptions)
+    except FedbusError as error:
+        # The dashboard shows the error at its option for the labeller, together with the other choices.
+        question = asking_again(error, LABELLER_OPTION, photos.labellers)
+        report(JobStatus(is_prepared=True, problem=problem_of(question, request)))
+    else:
+        # This empty file has marked the upload as waiting for labels.
+        (request.folder / UNLABELLED_FILE).unlink()
+
+
+if __name__ == "__main__":
+    serve(label)

@@ -1,0 +1,101 @@
+"""Let administrators start a run with visitors in the dashboard.
+
+Such a run learns from the people who open a web page. Building its model can take minutes. So a job in another process
+builds it and then starts the run, even if the dashboard is closed. The dashboard polls ``state`` meanwhile.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+
+from starlette.requests import Request
+from starlette.responses import JSONResponse, Response
+
+from fedbus.agents.core.schemas.spelling import as_labels
+from fedbus.agents.gateway.core_driver import CoreDriver
+from fedbus.agents.gateway.request_body import InvalidRequestError, read_body
+from fedbus.agents.runtime.machine import cache_folder
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.schemas.subjects import valid_token
+from fedbus.tools.dashboard.data_jobs import DataJobs, JobRequest, run_process
+from fedbus.tools.dashboard.run_control import RunControl
+from fedbus.tools.dashboard.visitor_form import VisitorForm
+from fedbus.tools.run_control.run_commands import check_free, new_run_name
+from fedbus.tools.run_control.run_lookup import RunUnknownError
+
+START_PROGRAM = "fedbus.tools.dashboard.visitor_worker"
+MAX_OPEN_JOBS = 8
+"""Unfinished preparations at which the gateway refuses another run."""
+
+
+class VisitorRuns:
+    """The HTTP endpoints. They need the role ``admin``. Uploads share ``jobs``, so one model is built at a time."""
+
+    def __init__(self, driver: CoreDriver, runs: RunControl, jobs: DataJobs) -> None:
+        self._driver = driver
+        self._runs = runs
+        self._jobs = jobs
+
+    async def check(self, request: Request) -> Response:
+        """Return the problems of a filled-in form, and the equivalent command."""
+        form = await read_body(request, VisitorForm)
+        problems = self._problems(form)
+        return JSONResponse({"problems": problems, "command": "" if problems else form.command()})
+
+    async def start(self, request: Request) -> Response:
+        """Add the job that builds the model, and starts the run and its first round."""
+        form = await read_body(request, VisitorForm)
+        form.name = form.name or new_run_name()
+        # A gateway without the operator's login fails here, before the slow work.
+        await self._runs.as_operator(lambda bus: check_free(bus, valid_token(form.name)))
+        for field, problem in self._problems(form).items():
+            raise InvalidRequestError(f"{field}: {problem}", hint="correct it in the form")
+        if len(self._jobs.unfinished()) >= MAX_OPEN_JOBS:
+            raise InvalidRequestError(f"the gateway is preparing {MAX_OPEN_JOBS} other runs", hint="try again later")
+        await self._jobs.add(_job_id(form.name), self._job_request(form), partial(run_process, program=START_PROGRAM))
+        return JSONResponse({"run": form.name}, 202)
+
+    async def state(self, request: Request) -> Response:
+        """Return the ``phase`` of a requested run, and as ``detail`` the stage of its build or why it failed."""
+        phase, detail = self._phase(request.path_params["run"])
+        return JSONResponse({"phase": phase, "detail": detail})
+
+    def _phase(self, run: str) -> tuple[str, str]:
+        """Return one of the phases building, starting, started and failed, and a detail that can be empty."""
+        job = self._jobs.find(_job_id(run))
+        if job is None:
+            if run in self._driver.runs:
+                return "started", ""
+            raise RunUnknownError(f"this gateway is not preparing {run}", hint="it may have restarted; start again")
+        problem = job.report.problem
+        if job.is_over and problem:
+            # ``as_labels`` replaces the names of settings by their labels in the form.
+            return "failed", as_labels(FedbusError(problem.message, hint=problem.hint).with_hint)
+        if job.is_over:
+            return "started", ""
+        if job.report.is_prepared:
+            return "starting", ""
+        if self._jobs.ahead_of(job):
+            return "building", "waiting for another preparation"
+        return "building", job.report.stage
+
+    def _problems(self, form: VisitorForm) -> dict[str, str]:
+        """Return the problems of a form by field, including a name that a run or an unfinished job has taken."""
+        problems = form.problems()
+        if problem := self._runs.problem_of_name(form.name):
+            problems["name"] = problem
+        elif self._jobs.find(_job_id(form.name)) in self._jobs.unfinished():
+            problems["name"] = "a run with this name is being prepared"
+        return problems
+
+    def _job_request(self, form: VisitorForm) -> JobRequest:
+        """Return the input of the job's process: the form, and the broker's login with which it starts the run."""
+        settings = self._runs.operators_login()
+        # ``model_dump`` replaces the token and the password by asterisks, so put the real ones back.
+        broker = settings.model_dump(mode="json") | {key: settings.login[key] for key in ("token", "password")}
+        return JobRequest(folder=cache_folder(), name=form.name, options={"form": form.model_dump(), "broker": broker})
+
+
+def _job_id(run: str) -> str:
+    """Return the ID of a run's job. The prefix keeps it apart from the jobs of uploads, which share the queue."""
+    return f"run/{run}"

@@ -1,0 +1,49 @@
+"""The process that carries out the dashboard's form "Learn from visitors". ``visitor_runs.py`` queues it as a job.
+
+The form starts a run in which the visitors of a website train a model in their browsers. This process builds the model.
+It also starts the run, because that loads the model and would block the gateway for seconds. ``serve`` reads the
+request from standard input, and writes each reported status to standard output.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import AbstractContextManager, closing, nullcontext
+
+from fedbus.bus.broker.settings import BusSettings
+from fedbus.bus.client import Bus
+from fedbus.tools.dashboard.data_jobs import JobRequest, JobStatus
+from fedbus.tools.dashboard.upload_listener import UploadListener
+from fedbus.tools.dashboard.visitor_form import VisitorForm
+from fedbus.tools.dashboard.worker_process import serve
+from fedbus.tools.run_control.resolving import PreparedRun
+from fedbus.tools.run_control.run_commands import begin_run
+from fedbus.tools.run_control.run_lookup import CONNECT_S
+from fedbus.tools.starting.preparer import RunPreparer
+
+
+class _StageListener(UploadListener):
+    """Reports the stages of the build without the name of the model, which the form does not ask for."""
+
+    def building(self) -> AbstractContextManager[Callable[[str], None]]:
+        """Provide the function that receives each stage. ``RunPreparer`` enters this context to build the model."""
+        return nullcontext(lambda stage: self._report(JobStatus(stage=stage)))
+
+
+def start(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
+    """Start a run and its first round. The option ``form`` has the form's fields, and ``broker`` the login for NATS."""
+    form = VisitorForm.model_validate(request.options["form"])
+    with closing(RunPreparer(_StageListener(report))) as preparer:
+        run = preparer.prepare(form.request())
+        report(JobStatus(is_prepared=True))
+        asyncio.run(_begin(BusSettings(**request.options["broker"]), form.name, run))
+
+
+async def _begin(login: BusSettings, name: str, run: PreparedRun) -> None:
+    async with Bus.connect(login, name="dashboard", wait_s=CONNECT_S) as bus:
+        await begin_run(bus, name, run.config, run.sources, first_round=True)
+
+
+if __name__ == "__main__":
+    serve(start)

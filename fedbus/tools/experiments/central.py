@@ -1,0 +1,124 @@
+"""Train the central baseline of a run: the same model, on the examples of all its users in one place.
+
+The baseline is a simulation with one user. This user has exactly the examples that the run's users train on, with the
+same labels, also the wrong ones. It takes ``epochs`` passes over them in each round, so it trains as much as the run
+does if every user takes part in every round.
+
+It trains on all examples in batches, also if the run's users train only on misclassified images. A single learner that
+saw only its mistakes for a whole round would forget everything else.
+
+``central_run`` derives the baseline's settings when an experiment is planned, and ``simulate_central`` runs it later.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any
+
+import numpy as np
+
+from fedbus.agents.core.learning.task_type import DecodedDataset
+from fedbus.agents.core.rounds.task_labels import with_task_labels
+from fedbus.agents.core.schemas.events import ImagesLabelled, ModelPublished, RoundPlanned, RunStarted
+from fedbus.agents.core.schemas.results import Simulated
+from fedbus.agents.core.schemas.run_config import DEFAULT_BATCH_SIZE, RunConfig, Steps
+from fedbus.agents.core.schemas.run_dataset import CENTRAL, RunDataset, UserShard
+from fedbus.bus.interface import JSON_TYPE
+from fedbus.bus.memory.bus import MemoryBus
+from fedbus.bus.memory.log import EventLog
+from fedbus.bus.memory.objects import MemoryObjects
+from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
+from fedbus.data.user_dataset import MEDIA_TYPE, decode_examples
+from fedbus.tools.experiments.planned_run import PlannedRun, with_digest
+from fedbus.tools.run_control.parsing import RunFileError
+from fedbus.tools.run_control.run_sources import objects_of
+from fedbus.tools.simulation.arrivals import InOrder
+from fedbus.tools.simulation.blocking import run_to_end
+from fedbus.tools.simulation.copied_sources import CopiedSources
+from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate, start_and_label
+
+_FEDERATED_SETTINGS: dict[str, Any] = {
+    **dict.fromkeys(("fraction", "quorum", "asynchronous", "strategy", "strategy_settings", "equal_weights"), True),
+    **dict.fromkeys(("max_update_norm", "over_norm", "clip_to_median", "attack", "protection"), True),
+    "training": {"proximal", "personal", "ditto", "encoding", "time_limit_s", "stragglers"},
+}
+"""Settings that only federated training has, in the form of pydantic's ``exclude``. A baseline has their defaults."""
+
+
+def central_run(run: PlannedRun, label: str = CENTRAL) -> PlannedRun:
+    """Return the baseline of a run.
+
+    A run's digest is a hash of all that decides its result. Runs that differ only in federated settings get baselines
+    with the same digest, so one simulation serves them all.
+    """
+    if not run.sources.datasets:
+        # The researcher's own code reads the data, with its function ``load``.
+        raise RunFileError(
+            "a central baseline pools the examples, which only the code's load reads", hint="omit central"
+        )
+    settings = run.config.model_dump(exclude=_FEDERATED_SETTINGS)
+    steps = Steps(select="all", batch_size=run.config.steps.batch_size or DEFAULT_BATCH_SIZE, augmentations=0)
+    settings["training"] |= steps._asdict()
+    config = RunConfig.model_validate(settings)
+    # ``together`` trains many users in one call, which has no meaning for a single one.
+    speed = run.speed._replace(together=False)
+    # Empty ``devices`` switch off the simulation of slow and failing devices.
+    return with_digest(replace(run, label=label, config=config, devices="", speed=speed, is_central=True))
+
+
+def simulate_central(name: str, run: PlannedRun, options: SimulationOptions) -> tuple[SimulatedBus, Sequence[Stored]]:
+    """Simulate a baseline, and return the simulation with the events from which to measure each user's accuracy.
+
+    These events have the users of the federated run and the models of the baseline.
+    """
+    # 1. Start the federated run on a bus in memory, only to divide and label its examples. ``InOrder`` supplies the
+    # wall clock, and ``Simulated()`` marks the run as a simulation with default settings.
+    objects = MemoryObjects()
+    bus = MemoryBus(EventLog(InOrder().clock), objects)
+    started = run_to_end(start_and_label(bus, name, run.config, run.sources, Simulated(), options.labels))
+    events = list(bus.log)
+    pooled = _pooled(started, events, objects)
+    # 2. Describe a run with one user. Its stored examples (shard) are empty, because the option ``pooled`` has them.
+    one_user = {
+        "users": (UserShard(user=CENTRAL, shard=objects.add(b"", MEDIA_TYPE)),),
+        # The stored true labels belong to the original users.
+        "truth": None,
+        "partition": CENTRAL,
+    }
+    dataset = RunDataset.model_validate_json(objects.read(started.dataset)).model_copy(update=one_user)
+    stored = objects.add(dataset.model_dump_json().encode(), JSON_TYPE)
+    changes = {
+        "users": 1,
+        # ``pooled`` already lacks the examples that the users keep out of training for their own evaluation.
+        "held_back": 0.0,
+        # The one user can have more examples than ``images_per_user`` allows as a weight, so give it the weight 1.
+        # A fit, which is a regression that is solved from sums, does not take this setting.
+        "equal_weights": not run.config.fit,
+        "images_per_user": min(len(pooled.examples), MAX_IMAGES_PER_USER),
+    }
+    config = run.config.model_copy(update=changes)
+    # 3. Simulate that run. ``sources`` names its dataset and model as stored objects, which ``copies`` provides.
+    sources = objects_of(started.model_copy(update={"dataset": stored}))
+    copies = CopiedSources(objects, run.sources.artifacts, run.sources.code)
+    # ``predictions=False`` skips predicting the examples before training, since all of them are trained on.
+    simulated = simulate(name, config, sources, replace(options, pooled=pooled, predictions=False), copies)
+    models = [entry for entry in simulated.bus.log if isinstance(entry.event.data, RoundPlanned | ModelPublished)]
+    return simulated, [*events, *models]
+
+
+def _pooled(started: RunStarted, events: Sequence[Stored], objects: MemoryObjects) -> DecodedDataset:
+    """Return the examples that the users train on, with their labels."""
+    parts = []
+    labels: list[int] = []
+    for stored in events:
+        data = stored.event.data
+        if isinstance(data, ImagesLabelled):
+            # An example that the user does not train on has the label None here.
+            task_labels = with_task_labels(started, data).labels
+            labels_by_row = {row: label for row, label in enumerate(task_labels) if label is not None}
+            examples, _ = decode_examples(objects.read(data.shard), None)
+            parts.append(examples[list(labels_by_row)])
+            labels += labels_by_row.values()
+    return DecodedDataset(np.concatenate(parts), np.array(labels, np.int64))

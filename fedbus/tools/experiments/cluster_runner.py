@@ -1,0 +1,141 @@
+"""Simulate the runs of an experiment on a Dask cluster, each as one job.
+
+The workers share no files with this machine. So a job carries the run's files (``Parcels``), its strategy and its
+labels, and returns the recording, which this process then writes.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import queue
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from fedbus.agents.core.schemas.results import Simulated
+from fedbus.agents.core.strategies.registry import AnyStrategy, create_strategy, name_of
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.memory.bus import MemoryBus
+from fedbus.bus.memory.log import EventLog
+from fedbus.bus.memory.objects import MemoryObjects
+from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.temporary_folders import temporary_folder
+from fedbus.bus.schemas.payload import Payload
+from fedbus.tools.experiments.planned_run import PlannedRun
+from fedbus.tools.experiments.recordings import run_name
+from fedbus.tools.experiments.runner import STOP_CHECK_S, Step, problem_of, record
+from fedbus.tools.experiments.user_scores import users_file
+from fedbus.tools.simulation.arrivals import InOrder
+from fedbus.tools.simulation.blocking import run_to_end
+from fedbus.tools.simulation.cluster.connection import Cluster
+from fedbus.tools.simulation.cluster.parcels import ClusterError, Parcels, pickled
+from fedbus.tools.simulation.devices_by_name import with_files
+from fedbus.tools.simulation.processes import WorkerFailedError
+from fedbus.tools.simulation.simulate import SimulationOptions, start_and_label
+
+_News = Step | str | Future[Any]
+"""A run's latest score, the reason why it could not start, or its ended job."""
+
+
+class ClusterRunner:
+    """A ``Runner`` that gives each run one *place* on a cluster, which is a worker's capacity for one job.
+
+    The experiment calls ``share`` to ask whether another run can begin, then ``start``, and polls ``steps`` for news.
+    """
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._paths: dict[str, Path] = {}
+        """The file for the recording of each run that is on the cluster, by the run's digest."""
+        self._news = queue.SimpleQueue[tuple[PlannedRun, _News]]()
+
+    def share(self, waiting: int) -> int:
+        """Return the number of workers for the next run: 1 if a place is free, and 0 if the run has to wait."""
+        return 1 if len(self._paths) < self._cluster.places else 0
+
+    def start(self, run: PlannedRun, path: Path, workers: int) -> None:
+        """Submit a run with its files, its strategy and its labels. ``steps`` writes its recording to ``path``."""
+        parcels = Parcels()
+        files: dict[str, Path] = {}
+
+        def pack(name: str) -> str:
+            """Add a file to the job, and note its path on the worker. Other names are ignored."""
+            if Path(name).is_file():
+                files[name] = parcels.file(Path(name))
+            return name
+
+        def report(news: _News) -> None:
+            self._news.put((run, news))
+
+        # The description of the simulated devices can name files. This calls ``pack`` for each part that may be one.
+        with_files(run.devices, pack)
+        remote_run = replace(run, sources=parcels.sources(run.sources))
+        try:
+            options = SimulationOptions(workers=1, labels=_labels_of(run), files=files)
+        except FedbusError as error:
+            report(problem_of(error))
+            return
+        strategy = type(create_strategy(run.config.strategy, run.config.strategy_settings))
+        # If a function has defined the class, pydantic keeps that function's variables, which would be pickled too.
+        strategy.__pydantic_parent_namespace__ = None
+        self._paths[run.digest] = path
+        job = pickled(partial(_simulate, remote_run, path.name, options, strategy), "the strategy")
+        # ``report`` gets each score while the job runs, and the job's future when it has ended.
+        self._cluster.submit(job, parcels, run.speed.device, report).add_done_callback(report)
+
+    def steps(self) -> Iterator[tuple[PlannedRun, Step | str]]:
+        """Wait briefly, and yield a run with its news, if there is any.
+
+        A ``Step`` is a round with its score. A text ends the run: it says why the run failed, or is empty on success.
+        """
+        with contextlib.suppress(queue.Empty):
+            run, news = self._news.get(timeout=STOP_CHECK_S)
+            if isinstance(news, Future):
+                yield run, _write(news, self._paths.pop(run.digest))
+            else:
+                yield run, news
+
+
+def _labels_of(run: PlannedRun) -> list[Payload]:
+    """Label a run's examples on this machine, and return the events that follow the run's start.
+
+    A labeller needs this machine's files or API key, and the cache here ensures that each photo is paid for only once.
+    """
+    if run.config.labelling.provider == "truth":
+        # The run uses the dataset's own labels, which the worker can read itself.
+        return []
+    bus = MemoryBus(EventLog(InOrder().clock), MemoryObjects())
+    run_to_end(start_and_label(bus, run_name(run), run.config, run.sources, Simulated()))
+    _start, *labelled = bus.log.without_envelopes()
+    return [stored.event.data for stored in labelled]
+
+
+def _simulate(
+    run: PlannedRun, name: str, options: SimulationOptions, strategy: type[AnyStrategy], report: Callable[[Step], None]
+) -> dict[str, bytes]:
+    """Simulate a run on a worker, and return its files. Raise WorkerFailedError if it fails."""
+    # This registers the class under the name that the run's settings use.
+    name_of(strategy, run.config.strategy)
+    with temporary_folder("run") as folder:
+        if problem := record(run, folder / name, options, report):
+            raise WorkerFailedError(problem)
+        return {path.name: path.read_bytes() for path in folder.iterdir()}
+
+
+def _write(ended: Future[Any], recording: Path) -> str:
+    """Write the files of an ended job. Return why the run failed, or an empty text."""
+    try:
+        files = ended.result()
+    except ClusterError:
+        # A failure of the cluster ends the whole experiment, while any other one concerns only this run.
+        raise
+    except FedbusError as error:
+        return problem_of(error)
+    # The file with the users' accuracies comes first, so that a recording never exists without it.
+    for path in (users_file(recording), recording):
+        if path.name in files:
+            write_atomically(path, files[path.name])
+    return ""

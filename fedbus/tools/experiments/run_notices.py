@@ -1,0 +1,63 @@
+"""Collect the notices about data and privacy that an experiment prints for its runs, without repeating them.
+
+A run's label names the settings in which it differs from the others. Runs with the same label differ only in the seed.
+A *protected* run uses secure aggregation, usually with noise. Other runs have no notices about privacy.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING
+
+from fedbus.agents.core.rounds.protection_notices import Notice, protection_notices
+from fedbus.artifacts.manifest import load_manifest
+from fedbus.data.wording import some_of
+from fedbus.tools.run_control.data_findings import doubtful_findings
+from fedbus.tools.run_control.data_notices import data_notices
+from fedbus.tools.run_control.manifest_cache import manifest_in
+
+if TYPE_CHECKING:
+    from fedbus.tools.experiments.planned_run import PlannedRun
+
+
+def notices_of(runs: Sequence[PlannedRun]) -> list[Notice]:
+    """Return the notices that all runs or all protected runs share, and the other warnings with the runs' labels."""
+    runs_by_label = {run.label: run for run in runs}
+    # A model without an ONNX graph, such as one of the user's own code, has no known size yet. It counts as 0.
+    models = {run.sources.artifacts for run in runs if run.config.has_graph}
+    parameters = {folder: load_manifest(folder, verify=False).trainable_count for folder in models}
+    of_protection = {}
+    for label, run in runs_by_label.items():
+        model_size = parameters.get(run.sources.artifacts, 0)
+        if notices := protection_notices(run.config, model_size, is_simulated=True):
+            of_protection[label] = notices
+    of_data = {label: data_notices(run.config, run.sources) for label, run in runs_by_label.items()}
+    return [*_merged(of_data), *_merged(of_protection)]
+
+
+def findings_of(runs: Sequence[PlannedRun]) -> list[str]:
+    """Return the findings in the data that make scores doubtful, such as a leaked label.
+
+    Each is listed once, with the labels of its runs unless all runs have it.
+    """
+    warnings = {}
+    for run in runs:
+        if run.sources.datasets:
+            findings = doubtful_findings(run.config, *map(manifest_in, run.sources.datasets))
+            warnings[run.label] = [Notice(finding, is_warning=True) for finding in findings]
+    return [notice.text for notice in _merged(warnings)]
+
+
+def _merged(by_label: Mapping[str, Sequence[Notice]]) -> list[Notice]:
+    """Return each notice once. One that only some labels have is kept only if it is a warning, and then names them."""
+    labels: dict[Notice, list[str]] = {}
+    for label, notices in by_label.items():
+        for notice in notices:
+            labels.setdefault(notice, []).append(label)
+    merged = []
+    for notice, affected in labels.items():
+        if len(affected) == len(by_label):
+            merged.append(notice)
+        elif notice.is_warning:
+            merged.append(notice._replace(text=f"{some_of(affected, 3)}: {notice.text}"))
+    return merged

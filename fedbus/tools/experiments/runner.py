@@ -1,0 +1,92 @@
+"""Define how the runs of an experiment are simulated, wherever that happens.
+
+``execution.py`` hands each run to a ``Runner``, which calls ``record`` in a local process (``local_runner.py``) or on a
+worker of a cluster (``cluster_runner.py``).
+"""
+
+from __future__ import annotations
+
+import traceback
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Protocol
+
+from fedbus.agents.core.schemas.events import ModelEvaluated
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.schemas.envelope import Stored
+from fedbus.tools.analysis.summary_recording import record_run
+from fedbus.tools.experiments.central import simulate_central
+from fedbus.tools.experiments.planned_run import STARTS_AT, PlannedRun
+from fedbus.tools.experiments.recordings import run_name
+from fedbus.tools.experiments.user_scores import write_users
+from fedbus.tools.simulation.blocking import run_to_end
+from fedbus.tools.simulation.simulate import SimulationOptions, simulate
+
+STOP_CHECK_S = 0.2
+"""Seconds between checks whether to stop, so that Ctrl-C seems immediate."""
+Step = tuple[int, float | None]
+"""The round of a model, and its score."""
+
+
+class Runner(Protocol):
+    """Simulates several runs at a time."""
+
+    def share(self, waiting: int) -> int:
+        """Return how many workers the next run gets while ``waiting`` runs are left to start, or 0 if none is free."""
+
+    def start(self, run: PlannedRun, path: Path, workers: int) -> None:
+        """Start a run that writes its recording to ``path``."""
+
+    def steps(self) -> Iterator[tuple[PlannedRun, Step | str]]:
+        """Wait at most ``STOP_CHECK_S``, and yield runs with their new steps.
+
+        A text in place of a step means that the run has ended. It says why the run failed, or is empty on success.
+        """
+
+
+def record(run: PlannedRun, path: Path, options: SimulationOptions, report: Callable[[Step], object]) -> str:
+    """Simulate a run, and write its recording without the updates to ``path``. Return why it failed, or an empty text.
+
+    ``report`` gets a step after each evaluation.
+    """
+    name = run_name(run)
+
+    def watch(stored: Stored) -> None:
+        data = stored.event.data
+        if isinstance(data, ModelEvaluated):
+            report((data.round, data.updated.value))
+
+    # Predictions cost time. They are needed if users keep examples out of training (``held_back``), because the
+    # dashboard computes the accuracy on these from them. ``speed`` has the experiment's choices, such as the engine.
+    choices = {"predictions": run.config.held_back > 0, **run.speed.given()}
+    # All runs start at the same virtual time, because that decides which simulated devices are online.
+    options = replace(options, devices=run.devices or None, starts_at=STARTS_AT, watch=watch, **choices)
+    try:
+        events: Iterable[Stored]
+        if run.is_central:
+            # This baseline trains on the examples of all users in one place.
+            simulated, events = simulate_central(name, run, options)
+        else:
+            simulated = simulate(name, run.config, run.sources, options)
+            events = simulated.bus.log
+        if simulated.finished.status != "completed":
+            return simulated.finished.reason or "it failed"
+        if run.config.held_back:
+            workers = options.workers or 1
+            if run.speed.engine:
+                # The run has used the torch engine, whose threads do not survive the fork of a worker.
+                workers = 1
+            # The users' accuracies are written first, so that no recording of such a run is ever without them.
+            write_users(simulated.bus, list(events), path, workers)
+        run_to_end(record_run(simulated.bus, name, path, include="summary"))
+    except FedbusError as error:
+        return problem_of(error)
+    except Exception:
+        return traceback.format_exc()
+    return ""
+
+
+def problem_of(error: FedbusError) -> str:
+    """Return the text for a run that has failed with this error."""
+    return error.with_hint

@@ -1,0 +1,55 @@
+"""Keep the accuracy of each user of an experiment's run in a CSV file beside its recording.
+
+With the setting ``held_back``, each user keeps some examples out of training. A recording has neither these examples
+nor the users' personal models, so the accuracies are measured right after the simulation.
+"""
+
+from __future__ import annotations
+
+import csv
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from fedbus.agents.core.views.user_results import NoUserResultsError
+from fedbus.bus.errors import MalformedRecordingError
+from fedbus.bus.interface import EventBus
+from fedbus.bus.process.files import write_atomically
+from fedbus.bus.schemas.envelope import Stored
+from fedbus.tools.analysis.result_table import as_csv
+from fedbus.tools.analysis.tables import results_table
+from fedbus.tools.analysis.users import measure_users
+from fedbus.tools.simulation.blocking import run_to_end
+
+
+def users_file(recording: Path) -> Path:
+    """Return the file with the accuracy for each user of a recorded run."""
+    return recording.with_name(recording.name.removesuffix(".gz").removesuffix(".jsonl") + ".users.csv")
+
+
+def write_users(bus: EventBus, events: Sequence[Stored], recording: Path, workers: int) -> None:
+    """Measure the users on their held-back examples, and write a row for each. The file is empty if none has any."""
+    text = ""
+    with suppress(NoUserResultsError):
+        # ``alone`` would also train a model on each user's examples only, for comparison.
+        results = run_to_end(measure_users(bus, events, alone=False, workers=workers))
+        text = as_csv(results_table(results))
+    recording.parent.mkdir(parents=True, exist_ok=True)
+    write_atomically(users_file(recording), text.encode())
+
+
+def read_users(recording: Path) -> list[float]:
+    """Return the accuracy of each user after a recorded run, if it was measured.
+
+    Raises:
+        MalformedRecordingError: the file is damaged.
+    """
+    path = users_file(recording)
+    if not path.is_file():
+        return []
+    try:
+        with path.open(encoding="utf-8", newline="") as file:
+            # The column "after" has the accuracy at the end of the training.
+            return [float(row["after"]) for row in csv.DictReader(file)]
+    except (KeyError, TypeError, ValueError) as error:
+        raise MalformedRecordingError(f"{path.name} is damaged: {error}", hint="simulate the run again") from None

@@ -1,0 +1,39 @@
+"""Export a run as Parquet: the same tables as the CSV export, with typed columns and suited to millions of rows."""
+
+from __future__ import annotations
+
+import io
+from pathlib import Path
+
+from fedbus.bus.process.installation import import_package
+from fedbus.tools.analysis.result_table import ResultTable, as_polars
+from fedbus.tools.exports.files import TableFiles
+
+EXTRA = "fedbus[parquet]"
+
+
+class Export(TableFiles):
+    """Writes ``rounds.parquet``, ``users.parquet``, ``clients.parquet`` and ``classes.parquet``.
+
+    ``TableFiles`` calls ``encode`` whenever it rewrites a table. Before the first time, it calls ``columns_of`` to
+    check that an existing file is an earlier export, which it may replace.
+    """
+
+    ENDING = ".parquet"
+
+    def __init__(self, run: str, folder: Path) -> None:
+        self._polars = import_package("polars", EXTRA)
+        super().__init__(run, folder)
+
+    def encode(self, table: ResultTable) -> bytes:
+        """Return the table as Parquet."""
+        file = io.BytesIO()
+        as_polars(table).write_parquet(file)
+        return file.getvalue()
+
+    def columns_of(self, path: Path) -> list[str]:
+        """Return the names of the file's columns, or an empty list if it is not valid Parquet."""
+        try:
+            return list(self._polars.read_parquet_schema(path))
+        except (self._polars.exceptions.PolarsError, ValueError):
+            return []

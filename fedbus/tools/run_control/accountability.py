@@ -1,0 +1,125 @@
+"""Keep the audit trail: who has invited, revoked or withdrawn a site, and who has started or deleted a run at sites.
+
+A *site* is an institution that trains on its own data. Inviting it creates its access token, and withdrawing it also
+erases what it has sent.
+
+A run's own events say who started and cancelled it. They are copied to the trail before the run is deleted.
+"""
+
+from __future__ import annotations
+
+import os
+import pwd
+from collections.abc import Iterator
+
+from fedbus.agents.core.schemas.events import RunFinished, RunStarted
+from fedbus.bus.broker.audit import AuditTrail
+from fedbus.bus.client import Bus
+from fedbus.bus.interface import stored_events
+from fedbus.bus.schemas.audit import MAX_PERSON, Action, AuditEntry
+from fedbus.bus.schemas.subjects import events_of_type, filter_of
+from fedbus.bus.schemas.tokens import TokenRecord
+from fedbus.tools.run_control.removals import Removal, note_removal
+
+
+def local_user() -> str:
+    """Return the operating system's name for the user of this process. Environment variables do not change it."""
+    try:
+        return pwd.getpwuid(os.getuid()).pw_name[:MAX_PERSON]
+    except KeyError:
+        return f"user {os.getuid()}"
+
+
+async def store_token(bus: Bus, record: TokenRecord, by: str = "") -> None:
+    """Store a new token, and record who has created it: ``by``, or else the local user."""
+    await bus.tokens.put(record)
+    await AuditTrail(bus.connection).add(_of_token("invited", record, by or local_user()))
+
+
+async def revoke_token(bus: Bus, name: str) -> TokenRecord:
+    """Revoke the token with this ID, and record that the local user did. Raise TokenUnknownError if there is none."""
+    before = await bus.tokens.find(name)
+    record = await bus.tokens.revoke(name)
+    if record != before:
+        await _record_removal(bus, _of_token("revoked", record, local_user()), record.id)
+    return record
+
+
+async def record_withdrawal(bus: Bus, site: str) -> None:
+    """Record that the local user withdraws a site."""
+    first_token = next((record.id for record in await bus.tokens.all() if record.site == site), "")
+    await _record_removal(bus, AuditEntry(action="withdrew", by=local_user(), sites=(site,)), first_token)
+
+
+async def record_deletion(bus: Bus, run: str) -> None:
+    """Record that the local user deletes a run. Call this while the run still has its first and its last event."""
+    start = await bus.find(filter_of(RunStarted, run=run))
+    started = start.event.data if start else None
+    if start is None or not isinstance(started, RunStarted):
+        return
+    for entry in await _of_runs(bus, run):
+        await AuditTrail(bus.connection).add(entry)
+    deleted = AuditEntry(action="deleted", by=local_user(), run=run, sites=started.config.sites)
+    await _record_removal(bus, deleted, start.event.id)
+
+
+async def audit_entries(bus: Bus) -> list[AuditEntry]:
+    """Return the whole trail in order of time.
+
+    Earlier versions stored no entries, so entries are also derived from the tokens and the events of runs. A stored
+    entry replaces the derived one with the same ID.
+    """
+    derived = [*_of_tokens(await bus.tokens.all()), *await _of_runs(bus, "*")]
+    entries = {entry.id: entry for entry in (*derived, *await AuditTrail(bus.connection).entries())}
+    return sorted(entries.values(), key=lambda entry: entry.time)
+
+
+async def _record_removal(bus: Bus, entry: AuditEntry, anchor: str) -> None:
+    """Add an entry to the trail, and to a file in the operator's home folder.
+
+    That file shows if restoring the broker from a backup has undone the removal. It serves all brokers of the operator,
+    so ``anchor`` is the random ID of a token or an event that only this broker has.
+    """
+    note_removal(Removal(entry=entry, anchor=anchor))
+    await AuditTrail(bus.connection).add(entry)
+
+
+def _of_tokens(records: list[TokenRecord]) -> Iterator[AuditEntry]:
+    """Derive entries without a person from the tokens, except from those that commands created for themselves."""
+    for record in records:
+        if not record.is_of_command:
+            yield _of_token("invited", record)
+            if record.revoked:
+                yield _of_token("revoked", record)
+
+
+def _of_token(action: Action, record: TokenRecord, by: str = "") -> AuditEntry:
+    return AuditEntry(
+        id=f"{action}-{record.id}",
+        time=record.revoked if action == "revoked" and record.revoked else record.created,
+        action=action,
+        by=by,
+        sites=(record.site,) if record.site else (),
+        token=record.id,
+        detail=record.holder,
+    )
+
+
+async def _of_runs(bus: Bus, run: str) -> list[AuditEntry]:
+    """Return the starts and cancellations of runs at sites. ``run`` is a name, or ``*`` for all."""
+    entries = []
+    sites: dict[str, tuple[str, ...]] = {}
+    async for stored in stored_events(bus, [events_of_type(kind.TYPE, run) for kind in (RunStarted, RunFinished)]):
+        action: Action
+        match data := stored.event.data:
+            case RunStarted() if data.config.sites:
+                sites[data.run] = data.config.sites
+                action = "started"
+            case RunFinished(status="cancelled") if data.run in sites:
+                action = "cancelled"
+            case _:
+                continue
+        name = f"event-{stored.sequence}"
+        entry = AuditEntry(id=name, time=stored.time, action=action, by=data.by, run=data.run, sites=sites[data.run])
+        entries.append(entry)
+    return entries

@@ -1,0 +1,140 @@
+"""Warn the person who starts a run if the run will change, leave out or share some of their data.
+
+Such cases are unused rows, label noise, and extra files that their own training code opens. The sample that is bundled
+with fedbus needs no such warnings. ``start_notices.py`` collects these notices with the others.
+
+An *edge*, or edge site, is another location that keeps the examples of some of the run's users.
+The other users get theirs from the dataset folder ``sources.users``, and ``sources.evaluated_on`` is the folder of the
+held-out examples. ``sources.datasets`` is empty if the person's own code reads the data itself.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from contextlib import suppress
+
+from fedbus.agents.core.labels.image_size import small_images_warning
+from fedbus.agents.core.rounds.protection_notices import Notice
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.runtime.bundled_files import DEFAULT_HELD_OUT_DATA, is_sample
+from fedbus.agents.runtime.location import SEEN_BY_EDGES, read_edge
+from fedbus.artifacts.task_type_names import OWN_CODE
+from fedbus.bus.errors import FedbusError
+from fedbus.data.wording import count_of, listed
+from fedbus.tools.own_code.source import Source
+from fedbus.tools.run_control.code_notices import code_notices
+from fedbus.tools.run_control.data_defaults import UserExamples
+from fedbus.tools.run_control.manifest_cache import manifest_in
+from fedbus.tools.run_control.run_sources import RunSources
+from fedbus.tools.run_control.unused_examples import unused_in
+
+_SHOWN_FILES = 3
+"""Files that a sentence names, so that it stays short."""
+_FILE_NAME = re.compile(r"""["']([\w./-]{1,200}\.\w{1,12})["']""")
+"""Matches what looks like a file's name in quotes, in source code."""
+
+
+class DataNotice(Notice):
+    """A notice about a person's data, and not about the protection of a run."""
+
+
+def data_notices(config: RunConfig, sources: RunSources) -> list[Notice]:
+    """Return the notices about a run's own code and its data."""
+    notices: list[Notice] = []
+    if sources.code:
+        notices += [DataNotice(line, is_warning=True) for line in _about_simulated_code(config, sources.code.source)]
+    if sources.datasets:
+        notices += _file_notices(config, sources)
+    return notices
+
+
+def _about_simulated_code(config: RunConfig, source: Source) -> list[str]:
+    """Return the warnings about own code that a simulation runs."""
+    lines = code_notices(config, source)
+    if files := _further_files(source):
+        lines.append(
+            f"{source.name} names {listed(files, _SHOWN_FILES)}. Workers of a cluster do not get such files, and a "
+            "sweep reuses its runs after they change. Pass settings as params, or choose a new --out."
+        )
+    # The kind is OWN_CODE only if the code brings its own model. A function `evaluate` suggests that this was meant.
+    if config.kind != OWN_CODE and "evaluate" in source.functions:
+        lines.append(f"{source.name} has no function initial, so it trains a model of fedbus.")
+    return lines
+
+
+def _further_files(source: Source) -> list[str]:
+    """Return the existing files that the code names in quotes, and that are not part of it."""
+
+    def exists(name: str) -> bool:
+        return os.path.isfile(name) or os.path.isfile(source.folder / name)
+
+    text = b"\n".join(source.files.values()).decode(errors="replace")
+    names = set(_FILE_NAME.findall(text)) - source.files.keys()
+    return sorted(filter(exists, names))
+
+
+def _file_notices(config: RunConfig, sources: RunSources) -> list[Notice]:
+    """Return the notices of a run with these files.
+
+    Return none if the files are unusable, because starting the run then reports the error.
+    """
+    with suppress(FedbusError, OSError):
+        edges = [read_edge(path) for path in sources.edges]
+        # The run's number of users includes those at edges.
+        local_users = config.users - sum(len(edge.users) for edge in edges)
+        lines = [
+            f"Site {edge.site} uses {edge.examples:,} of its {edge.examples + edge.unused:,} examples; to use more, "
+            "run fedbus site prepare there with other --users and --examples."
+            for edge in edges
+            if edge.unused
+        ]
+        if not is_sample(sources.users):
+            chosen = UserExamples(local_users, config.images_per_user, sources.partition)
+            about_unused = unused_in(sources.users, chosen, config.seed)
+            lines += [_skipped_in(sources), about_unused]
+            if config.labelling.provider == "openai":
+                lines.append(small_images_warning(manifest_in(sources.users).image))
+        elif not edges:
+            return []
+        elif local_users > 0:
+            lines.append(
+                f"The bundled sample adds {count_of(local_users, 'user')} to those of the sites; --users 0 "
+                f"(users = {config.users - local_users} in files and programs) trains only at the sites."
+            )
+        if sources.evaluated_on.resolve() == DEFAULT_HELD_OUT_DATA.resolve():
+            lines.append("The models are evaluated on the bundled sample; `sources.held_out` names your own.")
+        warnings = [DataNotice(line, is_warning=True) for line in lines if line]
+        return [*warnings, *_label_and_edge_notices(config, has_edges=bool(edges))]
+    return []
+
+
+def stored_data_notices(config: RunConfig, dataset: RunDataset) -> list[Notice]:
+    """Return the notices of a run that reuses a stored dataset. That dataset has no record of unused examples."""
+    # A stored dataset does not name its source, so the sample is recognised by its classes.
+    is_own = dataset.has_edges or dataset.classes != manifest_in(DEFAULT_HELD_OUT_DATA).classes
+    return _label_and_edge_notices(config, dataset.has_edges) if is_own else []
+
+
+def _skipped_in(sources: RunSources) -> str:
+    """Return a sentence on the rows and files that gave no example, or an empty text if there are none."""
+    folders = dict.fromkeys(folder for folder in (sources.users, sources.evaluated_on) if folder.is_dir())
+    skipped = [entry for folder in folders for entry in manifest_in(folder).skipped]
+    if not skipped:
+        return ""
+    return (
+        f"Preparing {manifest_in(sources.users).name} skipped {len(skipped):,} of its rows or files, such as "
+        f"{skipped[0].source} ({skipped[0].reason})."
+    )
+
+
+def _label_and_edge_notices(config: RunConfig, has_edges: bool) -> list[Notice]:
+    """Return the warnings that edges can read other users' labels and updates, and that labels get noise."""
+    notices: list[Notice] = [DataNotice(SEEN_BY_EDGES, is_warning=True)] if has_edges else []
+    rate = config.labelling.error_rate
+    # The provider "truth" takes the labels from the dataset, and falsifies this share of them on purpose.
+    if config.labelling.provider == "truth" and rate:
+        text = f"The run replaces {100 * rate:.3g}% of the labels by wrong ones; `labelling.error_rate=0`"
+        notices.append(DataNotice(f"{text} keeps them.", is_warning=True))
+    return notices

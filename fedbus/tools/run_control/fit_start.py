@@ -1,0 +1,65 @@
+"""Write what a fit starts from: its base model and its manifest. Both follow from the schema of a table.
+
+A fit is a linear or additive model that the server solves from sums over the users' rows. It needs no training
+artifacts. Its *study* describes the inputs and the outcome, and its base model says which sums round 1 asks for.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from pathlib import Path
+
+from fedbus.agents.core.fits.interface import Solved
+from fedbus.agents.core.fits.registry import fit_named
+from fedbus.agents.core.fits.study import Study, study_of
+from fedbus.agents.core.schemas.fits import FitName
+from fedbus.artifacts.fit_manifest import FitManifest
+from fedbus.artifacts.label_scale import quantity_of
+from fedbus.artifacts.manifest import TRAINABLE, ArtifactFile
+from fedbus.artifacts.model_specs import VectorSpec
+from fedbus.artifacts.task_type_names import TASK_TYPES_OF_FITS
+from fedbus.bus.interface import JSON_TYPE
+from fedbus.data.dataset import DatasetManifest
+from fedbus.tools.run_control.data_checks import DataMismatchError
+
+
+def planned_fit(name: FitName, dataset: DatasetManifest) -> tuple[Study, Solved]:
+    """Return the study of a dataset and its base model. Raise FedbusError if the fit cannot take such data.
+
+    ``Solved`` contains the model as JSON (``model``), and the number of values that each user sends for it (``sums``).
+    """
+    if dataset.table is None:
+        raise DataMismatchError(
+            f"the {name} model needs a table, and the data are {dataset.form}",
+            hint="name a table, or leave `sources.model` out",
+        )
+    study = study_of(dataset.table, dataset.scaling)
+    return study, fit_named(name).start(study)
+
+
+def write_fit(name: FitName, dataset: DatasetManifest, folder: Path) -> FitManifest:
+    """Write the base model into a folder, and return its manifest. Raise as ``planned_fit`` does."""
+    fit = fit_named(name)
+    study, base = planned_fit(name, dataset)
+    # The rows can add coefficients, such as the knots of curves. So the manifest has those that the schema demands.
+    coefficients = fit.fewest_coefficients(study)
+    digest = hashlib.sha256(base.model).hexdigest()
+    file = ArtifactFile(path="model.json", size=len(base.model), sha256=digest, media_type=JSON_TYPE)
+    folder.mkdir(parents=True, exist_ok=True)
+    (folder / file.path).write_bytes(base.model)
+    model = VectorSpec(
+        architecture=name,
+        values=dataset.form.shape[0],
+        classes=dataset.classes,
+        parameters_total=coefficients,
+        licence="unknown",
+        quantity=quantity_of(dataset),
+    )
+    return FitManifest(
+        name=fit.title(study),
+        kind=TASK_TYPES_OF_FITS[study.family],
+        model=model,
+        sums=base.sums,
+        trainable_count=coefficients,
+        files={TRAINABLE: file},
+    )

@@ -1,0 +1,285 @@
+"""Prepare a run that starts from a model of an earlier run, with its artifacts, data and settings.
+
+Such a *successor* (``fedbus run start --from``) takes only the model, and begins like any new run. The requester names
+only the *changes* to the earlier run's settings. ``forking.py`` builds on this to continue a run exactly.
+
+``started`` is always the earlier run's first event, and its round 0 is its base model. A successor is made in three
+steps: the changes are parsed, ``with_sites_of`` adds the participants, and ``successor_with`` adds model and data.
+The participants are simulated users, *sites* (institutions that keep their data), or the *visitors* of a website.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from fedbus.agents.core.rounds.visitor_settings import with_places
+from fedbus.agents.core.schemas import fields
+from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
+from fedbus.agents.core.schemas.draft import Draft
+from fedbus.agents.core.schemas.events import (
+    RunStarted,
+)
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_dataset import DataAtSitesError
+from fedbus.agents.core.schemas.setting_tables import Settings
+from fedbus.agents.core.schemas.sources_spec import SITE_SOURCES
+from fedbus.agents.core.views.best import ScoredRound, name_of
+from fedbus.agents.core.views.metric import criterion_text
+from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest
+from fedbus.bus.client import Bus
+from fedbus.bus.interface import EventBus
+from fedbus.bus.recording.documents import read_document
+from fedbus.bus.schemas.values import Ref
+from fedbus.tools.own_code.source import code_digest
+from fedbus.tools.run_control.data_defaults import PARTITION_PATHS
+from fedbus.tools.run_control.lineage import withdrawn_sites_in
+from fedbus.tools.run_control.parsing import RunFileError, config_names
+from fedbus.tools.run_control.resolving import STORED_OBJECTS, PreparedRun, resolve_and_check
+from fedbus.tools.run_control.run_models import RoundChoice, find_models
+from fedbus.tools.run_control.run_sources import DataForModel, objects_of
+from fedbus.tools.run_control.site_lookup import SiteDirectory, with_invited
+from fedbus.tools.run_control.site_restart import what_begins_anew, withdrawal_warning
+
+
+@dataclass(frozen=True)
+class Successor:
+    """A new run that starts from the model of round ``round`` of ``run``.
+
+    Attributes:
+        scored: that model's round with its score, or ``None`` if it was not evaluated.
+        warning: a sentence if no round was chosen and the newest model is clearly worse than the best, else empty.
+        file: settings of the new run, and the sources of its data and model.
+        notes: sentences on what the sites do not take over, and on sites that have trained the model but withdrawn.
+    """
+
+    run: str
+    round: int
+    scored: ScoredRound | None
+    warning: str
+    file: PreparedRun
+    notes: tuple[str, ...] = ()
+
+    def __str__(self) -> str:
+        score = ""
+        if self.scored:
+            score = f" ({criterion_text(self.scored.criterion, self.scored.score, is_named=True)})"
+        model = name_of(0) if self.round == 0 else f"the model of {name_of(self.round)}"
+        return f"{model} of {self.run}{score}"
+
+
+async def successor_of(bus: EventBus, started: RunStarted, choice: RoundChoice, changes: Settings) -> Successor:
+    """Return the settings and sources of a run that starts from a model of another run.
+
+    Args:
+        started: start event of the other run, which may still be running.
+        choice: the round whose model to use: its number, ``best``, or ``None`` for the newest.
+        changes: settings that differ from the other run's, structured like a run file. ``sources`` names new data.
+
+    Raises:
+        ModelUnknownError: the other run has no such model.
+        RunFileError: a setting in ``changes`` is unknown, has an invalid value, or cannot differ from the other run's.
+        SettingsConflictError: the settings contradict each other.
+        FedbusError: the strategy, one of its settings or the encoding is unknown.
+    """
+    draft = await with_sites_of(bus, started, _parse_changes(started.config, changes))
+    return await successor_with(bus, started, choice, draft)
+
+
+def _parse_changes(earlier: RunConfig, changes: Settings) -> Draft:
+    """Return the changes as a ``Draft``, which holds only the chosen settings, under their names in ``RunConfig``.
+
+    ``fields.X`` names a setting in a draft, and ``changed(fields.X.to(value))`` returns a copy that sets it.
+    """
+    tables = config_names(changes)
+    if earlier.sites:
+        # The Python API takes these as plain arguments, such as ``code=``. A draft has them under ``sources``.
+        arguments = {name: tables.pop(name) for name in SITE_SOURCES if name in tables}
+        tables["sources"] = tables.get("sources", {}) | arguments
+    return Draft(tables)
+
+
+async def successor_with(bus: EventBus, started: RunStarted, choice: RoundChoice, changes: Draft) -> Successor:
+    """Return the successor as ``successor_of`` does, for changes that ``with_sites_of`` has returned."""
+    earlier = started.config
+    run_models = await find_models(bus, started)
+    choice = _round_to_continue(started, choice, changes)
+    number = run_models.pick(choice)
+    model = run_models.models[number]
+
+    _check_same_model(started, changes)
+    if earlier.sites and (number or earlier.skip_alone):
+        # For comparison, each site also trains a model on its data alone. If ``number`` is above 0, that model would
+        # start from what all sites have learned together, so the comparison is skipped.
+        changes = changes.changed(fields.SKIP_ALONE.to(True))
+    if fields.DATA in changes:
+        run = _with_new_data(started, model, changes)
+    else:
+        run = await _with_same_data(bus, started, model, changes)
+
+    warning = run_models.warning(number) if choice is None else ""
+    notes = what_begins_anew(earlier, run.config)
+    notes += map(withdrawal_warning, sorted(await withdrawn_sites_in(bus, started, number)))
+    return Successor(started.run, number, run_models.scores.get(number), warning, run, tuple(notes))
+
+
+def _round_to_continue(started: RunStarted, choice: RoundChoice, changes: Draft) -> RoundChoice:
+    """Return the chosen round, or 0 for a model that is solved from sums, because that cannot be trained further."""
+    strategy = changes.get(fields.STRATEGY) if fields.STRATEGY in changes else started.config.strategy
+    # This strategy solves a linear head from each class's summed features.
+    has_class_sums = strategy == CLASS_SUMS
+    if started.config.visitors and has_class_sums != started.config.has_class_sums:
+        raise RunFileError(
+            f"the limits for the visitors of {started.run} do not fit the other strategy: only one has class sums",
+            hint="start a new run, without --from",
+        )
+    if has_class_sums:
+        _check_new_sums(started, choice)
+        return 0
+    # A fit is a statistical model of a table. It depends only on the rows, so its successor solves it from the start.
+    return 0 if started.config.fit else choice
+
+
+def _with_new_data(started: RunStarted, model: Ref, changes: Draft) -> PreparedRun:
+    """Return a run that trains the stored model on the files of ``sources.data``."""
+    if fit := started.config.fit:
+        raise RunFileError(
+            f"a fit of other data takes nothing from {started.run}", hint=f"start it with `sources.model={fit}`"
+        )
+    # This completes the changes with the earlier run's settings, and validates the result.
+    run = resolve_and_check(changes, earlier=started.config)
+    return replace(run, sources=DataForModel(run.files, started.artifacts, model, started.dataset))
+
+
+async def _with_same_data(bus: EventBus, started: RunStarted, model: Ref, changes: Draft) -> PreparedRun:
+    """Return a run that reuses the earlier run's stored dataset and artifacts, with ``model`` as its base model."""
+    _check_same_partition(started, changes)
+    # A run on stored objects names them in a setting, in place of the paths of files.
+    objects = objects_of(started).model_copy(update={"base_model": model.name})
+    run = resolve_and_check(changes.changed(STORED_OBJECTS.to(objects)), earlier=started.config)
+    await check_held_back(bus, started, model, run.config)
+    return run
+
+
+def _check_new_sums(started: RunStarted, choice: RoundChoice) -> None:
+    """Refuse a successor with class sums that would lose what was learned.
+
+    Such a successor always starts at round 0 with empty sums, so no later round can be chosen. Sites and simulated
+    users send their sums again, and lose nothing. Visitors do not, so the operator has to ask for round 0 explicitly.
+    """
+    wants_later_round = choice not in (None, 0)
+    if wants_later_round or (choice is None and started.config.visitors):
+        raise RunFileError(
+            f"a run with class sums begins without any answer, so it cannot continue a model of {started.run}",
+            hint="add --round 0 to start over with the same settings",
+        )
+
+
+async def with_sites_of(bus: EventBus, started: RunStarted, changes: Draft) -> Draft:
+    """Return the changes, completed with the new run's sites or with its number of visitors in a round.
+
+    Raises:
+        FedbusError: a site has no valid invitation, or the changes move the data between server and sites.
+    """
+    config = started.config
+    # A place is one visitor's task in a round. This derives the number of users from the places, if the run has any.
+    changes = with_places(changes, config)
+    if changes.is_on(fields.VISITORS) and not config.visitors:
+        raise RunFileError(
+            f"{started.run} has no visitors", hint="start a run with `sources.model` or `sources.artifacts`"
+        )
+    if not config.sites:
+        if changes.is_on(fields.SITES):
+            raise RunFileError(f"{started.run} has its examples on the server", hint="leave `sites` out")
+        if any(field in changes for field in (fields.CODE, fields.INITIAL, fields.PYTHON)):
+            raise RunFileError(f"{started.run} has no own code", hint="start a new run with `sources.code`")
+        return changes
+    changes = _without_files(started, changes)
+    # The sites are those of the earlier run by default. Only a live bus can check their invitations.
+    assert isinstance(bus, Bus | SiteDirectory), "simulations have called check_on_server"
+    return await with_invited(bus, changes.with_defaults(fields.SITES.to(config.sites)))
+
+
+def _without_files(started: RunStarted, changes: Draft) -> Draft:
+    """Replace new code for the sites by its digest. Refuse every other change to their data or model."""
+    # Only a run whose sites train with their own code has a digest. ``written`` returns the path as it was given.
+    if started.config.code_digest and fields.CODE in changes:
+        digest = code_digest(str(changes.written(fields.CODE)))
+        changes = changes.without(fields.CODE).changed(fields.CODE_DIGEST.to(digest))
+    refused = [f"sources.{name}" for name in changes.table(fields.SOURCES)]
+    if fields.EXAMPLES_PER_USER in changes:
+        refused.append(fields.EXAMPLES_PER_USER.key)
+    if refused:
+        raise RunFileError(
+            f"the new run reads the sites' data and model as {started.run} did", hint=f"omit `{refused[0]}`"
+        )
+    return changes.without(fields.SOURCES)
+
+
+def check_on_server(started: RunStarted) -> None:
+    """Refuse to fork or simulate a run whose examples stay with sites or visitors, or which needs its own code."""
+    if started.config.has_real_users:
+        raise DataAtSitesError(
+            f"the examples and states of {started.run} stay at its {'sites' if started.config.sites else 'visitors'}",
+            hint=f"start a new run there from its model, without their states: fedbus run start --from {started.run}",
+        )
+    if started.config.code_digest:
+        raise RunFileError(
+            f"{started.run} was simulated with own code, which no recording contains",
+            hint="continue from its exported model: fedbus simulate --code FILE --initial model.safetensors",
+        )
+
+
+async def check_held_back(bus: EventBus, started: RunStarted, model: Ref, config: RunConfig) -> None:
+    """Check that the new run measures users only on examples that the model has not trained on.
+
+    Each user keeps the fraction ``held_back`` of its examples out of the training, to measure its own accuracy on
+    them. The seed chooses these examples, so another seed or fraction could choose ones that were trained on.
+
+    Raises:
+        RunFileError: the model may have trained on them.
+    """
+    before = started.config
+    changed = [name for name in ("held_back", "seed") if getattr(config, name) != getattr(before, name)]
+    if not config.held_back or not changed:
+        return
+    manifest = await read_document(bus, started.artifacts, ArtifactManifest)
+    # The file ``TRAINABLE`` has the model's initial weights. They are safe, because no run has trained them.
+    if model.sha256 != manifest.files[TRAINABLE].sha256:
+        raise RunFileError(
+            f"{changed[0]} cannot be changed, because the new run would hold back examples on which the model of "
+            f"{started.run} has trained",
+            hint=f"leave {changed[0]} out, or set held_back to 0 to measure users on the held-out examples",
+        )
+
+
+def _check_same_model(started: RunStarted, changes: Draft) -> None:
+    """Refuse changes that would replace the model, its task type or the stored objects."""
+    run = started.run
+    for source in (fields.ARTIFACTS, fields.MODEL, fields.CLASSES):
+        if source in changes:
+            raise RunFileError(
+                f"a run that starts from a model of {run} uses the artifacts of {run}", hint=f"leave `{source.key}` out"
+            )
+    for field in (fields.TASK_TYPE, fields.FIT, STORED_OBJECTS):
+        if field in changes:
+            raise RunFileError(
+                f"{field.path} cannot be set in a run that starts from a model of {run}", hint="leave it out"
+            )
+
+
+def _check_same_partition(started: RunStarted, changes: Draft) -> None:
+    """Refuse changes to how the examples are divided among the users, because the stored dataset is reused."""
+    run = started.run
+    if started.config.visitors and fields.SOURCES in changes:
+        raise RunFileError(f"the new run has the classes and the held-out examples of {run}", hint="name no files")
+    changed = [path for path in changes.paths() if _decides_partition(path)]
+    # Sites and visitors (real users) bring their own examples, so they have no partition to keep.
+    if changed and not started.config.has_real_users:
+        raise RunFileError(
+            f"{changed[0]} cannot be changed, because the new run uses the partition of {run}",
+            hint="pass `sources.data=DATASET` to create a new partition",
+        )
+
+
+def _decides_partition(path: str) -> bool:
+    return path in PARTITION_PATHS or path.startswith("sources.")

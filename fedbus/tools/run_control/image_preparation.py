@@ -1,0 +1,210 @@
+"""Write images as datasets, for ``data_preparation.py``.
+
+Images may not fit into memory, so an ``ImageSource`` only says how to open one. A ``Target`` is what all of them are
+converted to: size, channels and classes. The *parts* are the images for the users, and any held-out ones.
+
+The request's ``model`` is the folder of a model whose input the images must match. Without one, they usually match the
+*default model* that comes with fedbus.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from hashlib import sha256
+
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
+from fedbus.artifacts.model_input import read_model_input
+from fedbus.data.checks.check import check_examples
+from fedbus.data.class_names import labels_in, unknown_classes_error
+from fedbus.data.dataset import MANIFEST_NAME, Dataset, write_manifest
+from fedbus.data.errors import ImageFileError, PreparationError
+from fedbus.data.examples import Examples
+from fedbus.data.image_format import GreyRange, ImageFormat, Resizing
+from fedbus.data.images.choosing_format import is_larger, oblong_format, photo_format
+from fedbus.data.images.decoding import read_image
+from fedbus.data.images.image_sources import ImageSource, labelled_as, origin_of
+from fedbus.data.images.writing import Target, check_readable, prepare
+from fedbus.data.preparing.earlier import EarlierDataset
+from fedbus.data.preparing.options import Preparation
+from fedbus.data.repeated_examples import distinct_indices
+from fedbus.data.splits import Splitter
+from fedbus.data.wording import Note, Progress, some_of
+from fedbus.tools.run_control.prepared_data import (
+    PreparedData,
+    dataset_folders,
+    dataset_name,
+    remove_other_layout,
+)
+
+_CHECKED_SIDE = 32
+"""Pixels per side of the images that the check keeps in memory."""
+_SHOWN_NAMES = 10
+"""Maximum number of names in a note."""
+
+
+def prepare_images(
+    request: Preparation,
+    contents: Sequence[Sequence[ImageSource]],
+    share: float | None,
+    earlier: EarlierDataset | None,
+    progress: Progress,
+    note: Note,
+) -> PreparedData:
+    """Write the images for training and, if requested, held-out ones with the same classes.
+
+    Args:
+        contents: the images of the source, followed by those of a held-out source if there is one.
+        share: the fraction of the source to hold out.
+        earlier: a dataset whose format and classes the new ones get.
+        note: receives sentences for the operator on what was held out or removed.
+    """
+    sources, *separate_held_out = contents
+    suggested_format = None
+    if earlier is None:
+        target, suggested_format = _new_target(request, [source for part in contents for source in part])
+    else:
+        target = _target_like(earlier, request)
+    # The target has no classes if neither a model nor an earlier dataset prescribes them. The labels then decide.
+    if separate_held_out and target.classes is None:
+        separate_held_out[0] = _with_classes_of(sources, separate_held_out[0], request)
+
+    # ``split`` and ``latest`` are the options that choose the held-out images. If a table lists the images,
+    # ``origin_of`` returns that table with each image's row. Without a share, all images stay in one part.
+    splitter = Splitter(share, request.seed, request.split, note, request.latest)
+    owners = [source.user for source in sources]
+    labels = [source.label for source in sources]
+    indices_of_parts = splitter.indices(owners, labels, origin_of(sources))
+    parts = [_selected(sources, indices) for indices in indices_of_parts]
+    parts += separate_held_out
+    if request.distinct:
+        # Remove duplicates, which have the same converted pixels and the same label.
+        kept = distinct_indices([_digests(part, target, progress) for part in parts], request.seed, note)
+        parts = [_selected(part, indices) for part, indices in zip(parts, kept, strict=True)]
+
+    if len(parts) > 1:
+        if target.classes is None:
+            target = replace(target, classes=labels_in(source for part in parts for source in part))
+        # The users' dataset is written first, and must not be replaced if the held-out one then fails.
+        check_readable(parts[1], target)
+    return replace(_write_images(parts, request, target, progress), suitable=suggested_format)
+
+
+def prepare_sources(sources: Sequence[ImageSource], request: Preparation, progress: Progress) -> PreparedData:
+    """Write images that the caller has listed as one dataset, in their order."""
+    return _write_images([sources], request, _target(request, sources), progress)
+
+
+def _target(request: Preparation, sources: Sequence[ImageSource]) -> Target:
+    """Return the input format of the request's model, or else that of the default model."""
+    expected = read_model_input(request.model or DEFAULT_ARTIFACTS)
+    # If the data have exactly the classes of the default model, they get the model's order of classes. The default
+    # model can then train on them.
+    has_classes = request.model is not None or {*labels_in(sources)} == {*expected.classes}
+    classes = expected.classes if has_classes else None
+    return Target(expected.image, expected.resizing, classes, dataset_name(request), request.licence)
+
+
+def _new_target(request: Preparation, sources: Sequence[ImageSource]) -> tuple[Target, ImageFormat | None]:
+    """Choose the target for data without an earlier dataset.
+
+    The second result is a larger format to suggest, if the images lose colours or pixels to fit the default model.
+    """
+    target = _target(request, sources)
+    if request.model is not None or target.classes is not None:
+        # The images are for a named model, or have the classes of the default model. That model sets the format.
+        return target, None
+    # Images that all have one oblong shape, such as spectrograms, keep it, because a square would blur the longer axis.
+    oblong = oblong_format(sources)
+    natural = oblong or photo_format(sources)
+    # With ``for_new_model``, a model will be built for these images, so they can keep the format that suits them.
+    if oblong is not None or request.for_new_model:
+        return replace(target, image=natural, resizing=Resizing()), None
+    return target, natural if is_larger(natural, target.image) else None
+
+
+def _target_like(earlier: EarlierDataset, request: Preparation) -> Target:
+    """Return a target with the format and the classes of an earlier dataset."""
+    like = earlier.manifest
+    if like is None or like.image is None:
+        # ``image`` is the dataset's image format, which tables and texts lack.
+        raise PreparationError(f"{request.name} has images, but the earlier dataset has none")
+    return Target(like.image, like.resizing, like.classes or None, request.name, request.licence, like.grey_range)
+
+
+def _with_classes_of(
+    training: Sequence[ImageSource], held_out: Sequence[ImageSource], request: Preparation
+) -> Sequence[ImageSource]:
+    """Spell the labels of the held-out images as the training images do. Refuse those without a clear match."""
+    classes = labels_in(training)
+    if not classes:
+        return held_out
+    relabelled, unclear = labelled_as(held_out, classes)
+    if unclear:
+        where = str(request.held_out or f"the held-out part of {request.name}")
+        raise unknown_classes_error(where, list(unclear), classes)
+    return relabelled
+
+
+def _selected(sources: Sequence[ImageSource], indices: Iterable[int]) -> Sequence[ImageSource]:
+    return [sources[index] for index in indices]
+
+
+def _digests(sources: Sequence[ImageSource], target: Target, progress: Progress) -> Iterator[object]:
+    """Yield for each image a key of its converted pixels and its label."""
+    for done, source in enumerate(sources, 1):
+        try:
+            yield sha256(read_image(source.open(), target.image, target.resizing).tobytes()).digest(), source.label
+        except ImageFileError:
+            # An unreadable file is no duplicate of any other, so its name is its key.
+            yield source.name
+        progress(f"comparing {len(sources):,} images", done, len(sources))
+
+
+def _write_images(
+    parts: Sequence[Sequence[ImageSource]], request: Preparation, target: Target, progress: Progress
+) -> PreparedData:
+    """Write each part into a dataset folder. Every manifest gets the warnings of a quality check over all parts."""
+    has_held_out = len(parts) > 1
+    folders = dataset_folders(request.out, both=has_held_out)
+    manifests = []
+    thumbnails = []
+    notes: list[str] = []
+    for folder, sources in zip(folders, parts, strict=True):
+        # For each label that does not match exactly one of the target's classes, this lists the classes that it
+        # matches.
+        unclear: Mapping[str, Sequence[str]] = {}
+        if target.classes is not None:
+            sources, unclear = labelled_as(sources, target.classes)
+        # This converts the images, and writes the dataset.
+        manifest = prepare(sources, folder, target, progress=progress)
+        # Images with more than 8 bits are scaled by a range of grey. The held-out ones reuse that of the users' images.
+        target = replace(target, grey_range=manifest.grey_range)
+        manifests.append(manifest)
+        notes += _image_notes(manifest.grey_range, unclear)
+        origin = origin_of(sources, manifest)
+        pixels = Dataset(folder, manifest).thumbnails(_CHECKED_SIDE)
+        thumbnails.append(Examples(pixels, manifest.images, origin=origin))
+    # ``are_files`` says that each example is an image file. The check needs the written pixels of all parts, so its
+    # warnings are added to the manifests afterwards.
+    if findings := check_examples(thumbnails, request, are_files=True):
+        manifests = [manifest.model_copy(update={"findings": findings}) for manifest in manifests]
+        for folder, manifest in zip(folders, manifests, strict=True):
+            write_manifest(folder / MANIFEST_NAME, manifest)
+    # An earlier preparation may have left one dataset where this one has written two, or the reverse.
+    removals = remove_other_layout(request.out, both=has_held_out)
+    return PreparedData(folders, tuple(manifests), (*dict.fromkeys(notes), *removals))
+
+
+def _image_notes(grey: GreyRange | None, unclear: Mapping[str, Sequence[str]]) -> Iterator[str]:
+    """Yield notes on the range of grey, and on labels that match no class of the model or several."""
+    if grey is not None:
+        yield f"in images with more than 8 bits per pixel, {grey.black:g} became black and {grey.white:g} white"
+    unknown = [name for name, matches in unclear.items() if not matches]
+    if unknown:
+        yield f"no label for images of these classes, which the model does not have: {some_of(unknown, _SHOWN_NAMES)}"
+    several = [f"{name} (may mean {' or '.join(matches)})" for name, matches in unclear.items() if matches]
+    if several:
+        yield (
+            f"no label for images of these classes, which match several of the model: {some_of(several, _SHOWN_NAMES)}"
+        )

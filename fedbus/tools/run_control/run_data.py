@@ -1,0 +1,250 @@
+"""Read the datasets of a run on the server, check that they suit its model, and divide them among its users.
+
+``stored_sources.py`` puts the result into the object store. An *edge site* keeps its users' examples itself, and only a
+file that describes them is read here. All other users are *simulated*: they get parts of the dataset ``sources.users``.
+
+*Artifacts* are the files of a model, and a *manifest* describes such files or a dataset.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
+
+from fedbus.agents.core.rounds.model_requirements import check_methods
+from fedbus.agents.core.rounds.protection_notices import check_protected_start
+from fedbus.agents.core.schemas.run_config import OWN_LABELLER, RunConfig
+from fedbus.agents.core.schemas.run_dataset import UserShard
+from fedbus.agents.runtime.location import read_edge
+from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
+from fedbus.bus.schemas.values import MAX_USERS
+from fedbus.data.dataset import USERS, Dataset, load_dataset
+from fedbus.data.partition import partition
+from fedbus.data.true_classes import has_true_classes
+from fedbus.data.unseen_things import unseen_photos
+from fedbus.tools.run_control.data_checks import (
+    DataMismatchError,
+    check_classes_trained,
+    check_fit,
+    check_form,
+    check_labelled,
+    check_schema,
+)
+from fedbus.tools.run_control.data_findings import doubtful_findings
+from fedbus.tools.run_control.manifest_cache import manifest_in
+
+if TYPE_CHECKING:
+    from fedbus.tools.run_control.run_sources import RunSources
+
+
+@dataclass(frozen=True)
+class ReadData:
+    """A run's data.
+
+    Attributes:
+        users: the dataset that the simulated users share.
+        owned: for each simulated user, the indices of that user's examples in ``users``.
+        at_edges: the users of edge sites.
+        findings: the warnings of the data check that make the run's scores doubtful.
+        unseen: the indices of the held-out photos of things that no user has.
+        true_classes: whether the run has a labeller, but the held-out photos have the classes of their folders.
+        keeps_predictions: whether evaluations store each held-out photo's prediction, for the photos of the report.
+    """
+
+    users: Dataset
+    held_out: Dataset
+    owned: Sequence[Sequence[int]]
+    at_edges: tuple[UserShard, ...] = ()
+    findings: tuple[str, ...] = ()
+    unseen: tuple[int, ...] = ()
+    true_classes: bool = False
+    keeps_predictions: bool = False
+
+
+@dataclass(frozen=True, kw_only=True)
+class ReadSources(ReadData):
+    """A run's data and the manifest of its model, after the check that they match."""
+
+    manifest: ArtifactManifest
+
+
+def read_sources(
+    config: RunConfig, sources: RunSources, manifest: ArtifactManifest | None = None, *, verify_model: bool = True
+) -> ReadSources:
+    """Read data and model, and check that they match. This raises the same errors as ``start_run``.
+
+    Args:
+        manifest: the manifest of a model that another run trained. By default, the model in ``sources.artifacts``.
+        verify_model: whether to check the digests of that folder's files.
+    """
+    # Invited institutions (sites, which are not edge sites) and a website's visitors keep all their data themselves.
+    if config.sites:
+        raise DataMismatchError("a run at sites has no data on the server", hint="use `sources.like` or `sources.code`")
+    if config.visitors:
+        raise DataMismatchError("a run with visitors has no data on the server", hint="leave `sources.data` out")
+    # Usually, each held-out class needs training examples. That check is skipped for a model that may know the classes
+    # already: one that another run has trained, or a pretrained one with its original classifier.
+    knows_classes = manifest is not None
+    if manifest is None:
+        manifest = load_manifest(sources.artifacts, verify=verify_model)
+        # ``base`` has free-form facts on the model's origin. "fresh_head" means that its classifier was replaced.
+        is_pretrained = "source" in manifest.base
+        knows_classes = is_pretrained and not manifest.base.get("fresh_head")
+    if manifest.kind != config.kind:
+        raise DataMismatchError(f"{sources.artifacts} is for the task type {manifest.kind}, not {config.kind}")
+    # The model must suit any secure aggregation, and its optimizer must suit methods such as FedProx or SCAFFOLD.
+    check_protected_start(config, manifest.trainable_count, has_edges=bool(sources.edges))
+    check_methods(config, manifest)
+    data = read_data(config, sources, manifest, knows_classes=knows_classes)
+    return ReadSources(manifest=manifest, **vars(data))
+
+
+def check_model(config: RunConfig, sources: RunSources) -> None:
+    """Check that a run's methods and data fit its model, as far as the manifests show it.
+
+    Raises:
+        SettingsConflictError: a method does not work with the model.
+        DataMismatchError: the data have another form or other classes.
+        ProtectionConflictError, NoiseTooStrongError: a protected run cannot work with the model.
+    """
+    # ``verify=False`` skips checking the model's files. ``evaluated_on`` is the folder of the held-out dataset.
+    manifest = load_manifest(sources.artifacts, verify=False)
+    check_protected_start(config, manifest.trainable_count, has_edges=bool(sources.edges))
+    check_methods(config, manifest)
+    for folder in (sources.users, sources.evaluated_on):
+        dataset = manifest_in(folder)
+        check_form(str(folder), str(dataset.form), dataset.classes, manifest)
+
+
+def read_data(
+    config: RunConfig, sources: RunSources, manifest: ArtifactManifest | None, *, knows_classes: bool
+) -> ReadData:
+    """Read and partition the data. Raise DataMismatchError if they do not suit the model or each other.
+
+    Args:
+        manifest: None if the model has no training artifacts, because it is solved from sums or defined by own code.
+        knows_classes: whether the model may be evaluated on classes of which no user has an example.
+    """
+    if config.users > MAX_USERS:
+        raise DataMismatchError(
+            f"a run has at most {MAX_USERS:,} users with examples, not {config.users:,}",
+            hint="simulate more of them with a function that has its own data: fedbus.simulate(…, own_data=True)",
+        )
+    # This is the folder ``sources.held_out``, or by default the held-out dataset beside that of the users.
+    evaluated_on = sources.evaluated_on
+    if sources.edges and config.users == sum(len(read_edge(path).users) for path in sources.edges):
+        # All users are at edge sites, so ``sources.users`` may be a default that does not suit the model. The held-out
+        # dataset takes its place in the checks.
+        sources = replace(sources, users=evaluated_on, held_out=evaluated_on)
+    users = load_dataset(sources.users)
+    held_out = _load_held_out(sources)
+    _check_alike(sources, users, held_out, manifest)
+
+    at_edges = _users_at_edges(config.users, sources, manifest, users) if manifest else ()
+    # The users who are not at an edge site each get a share of the server's dataset.
+    simulated = config.users - len(at_edges)
+    owned: Sequence[Sequence[int]] = []
+    if simulated:
+        owned = partition(users, simulated, config.images_per_user, sources.partition, seed=config.seed)
+
+    check_labelled(held_out, evaluated_on, range(len(held_out)), "evaluation needs")
+    has_labeller = config.labelling.provider != "truth"
+    # The labels that a labeller will choose are not known here, nor are those of the users of edge sites.
+    if not (knows_classes or has_labeller or at_edges):
+        check_classes_trained(users, sources.users, held_out, evaluated_on)
+    used = [index for indices in owned for index in indices]
+    unseen: tuple[int, ...] = ()
+    if not has_labeller:
+        # This labeller passes on the dataset's own labels.
+        check_labelled(users, sources.users, used, "the labeller 'truth' needs")
+    elif not at_edges:
+        unseen = unseen_photos((users.manifest.images[index] for index in used), held_out.manifest.images)
+    findings = doubtful_findings(config, users.manifest, held_out.manifest)
+    # An own labeller never sees the held-out examples, so their labels cannot be its own.
+    is_own_labeller = config.labelling.provider == OWN_LABELLER
+    return ReadData(
+        users,
+        held_out,
+        owned,
+        at_edges,
+        findings,
+        unseen,
+        true_classes=is_own_labeller or (has_labeller and has_true_classes(held_out.manifest)),
+        keeps_predictions=has_labeller,
+    )
+
+
+def _load_held_out(sources: RunSources) -> Dataset:
+    """Open the dataset for evaluation. If the run names none, it must be beside that of the users."""
+    evaluated_on = sources.evaluated_on
+    if sources.held_out is None and not evaluated_on.exists():
+        raise DataMismatchError(
+            f"no held-out dataset found next to {sources.users}",
+            hint="pass `sources.held_out`, or prepare both together: fedbus data prepare SOURCE -o DIR --held-out 0.1",
+        )
+    if sources.held_out is None and sources.users.resolve() == evaluated_on.resolve():
+        raise DataMismatchError(
+            f"{sources.users} has the held-out examples, so a run would be evaluated on what it is trained on",
+            hint=f"train on {sources.users.parent / USERS}, or name another dataset with `sources.held_out`",
+        )
+    return load_dataset(evaluated_on)
+
+
+def _check_alike(sources: RunSources, users: Dataset, held_out: Dataset, manifest: ArtifactManifest | None) -> None:
+    """Check that both datasets and any model agree on inputs, classes and scaling.
+
+    A dataset's ``form`` is the type and shape of an example. Its ``table`` is the schema of its columns, and its
+    ``scaling`` has the means and deviations with which these were standardised.
+    """
+    evaluated_on = sources.evaluated_on
+    # ``check_fit`` compares a dataset's form and classes with the model's. Without a model, the two datasets are
+    # compared with each other.
+    if manifest:
+        check_fit(manifest, users, sources.users)
+    check_schema(evaluated_on, held_out.manifest.table, sources.users, users.manifest.table)
+    if manifest:
+        check_fit(manifest, held_out, evaluated_on)
+    elif (users.manifest.form, users.classes) != (held_out.manifest.form, held_out.classes):
+        raise DataMismatchError(
+            f"{evaluated_on} has other classes or inputs than {sources.users}", hint="prepare both together"
+        )
+    if users.manifest.scaling != held_out.manifest.scaling:
+        raise DataMismatchError(
+            f"{evaluated_on} was standardised differently than {sources.users}",
+            hint="prepare both together: fedbus data prepare SOURCE --standardise --held-out FRACTION_OR_SOURCE",
+        )
+
+
+def _users_at_edges(
+    total: int, sources: RunSources, manifest: ArtifactManifest, local: Dataset
+) -> tuple[UserShard, ...]:
+    """Return the users of edge sites after checking that their data match the model and the ``local`` dataset.
+
+    ``total`` is the number of users in the run, including the simulated ones.
+    """
+    edges = {path: read_edge(path) for path in sources.edges}
+    simulated = total - sum(len(edge.users) for edge in edges.values())
+    if simulated < 0:
+        raise DataMismatchError(f"the run has {total} users, but its sites have {total - simulated}")
+    names = {user_name(index, simulated) for index in range(simulated)}
+    for path, edge in edges.items():
+        check_schema(path, edge.table, sources.users, local.manifest.table)
+        check_form(str(path), edge.form, edge.classes, manifest)
+        if edge.scaling != local.manifest.scaling:
+            raise DataMismatchError(
+                f"{path} was standardised differently than {sources.users}",
+                hint=f"prepare the site's data like the others: fedbus data prepare SOURCE --like {sources.users}",
+            )
+        for member in edge.users:
+            if member.user in names:
+                raise DataMismatchError(
+                    f"user {member.user} of {path} is already in the run", hint="give each site a unique name"
+                )
+            names.add(member.user)
+    return tuple(member for edge in edges.values() for member in edge.users)
+
+
+def user_name(index: int, users: int, *, prefix: str = "user") -> str:
+    """Return the name of user ``index`` of ``users``, with leading zeros so that names sort by number."""
+    return f"{prefix}-{index:0{max(3, len(str(users - 1)))}}"

@@ -1,0 +1,175 @@
+"""Start a prepared run, by publishing its first event: ``run.started``.
+
+That event has all that the agents need: the config, and references to data and a model in the object store. Live runs
+and simulations both begin here. ``begin_run`` adds the checks for an operator's request, such as a free name.
+
+Two kinds of run solve their model from sums that clients send, instead of training it. A *fit* (``config.fit``) is a
+linear or additive model of a table. A run with *class sums* solves a linear head from the features of a frozen encoder.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from contextlib import suppress
+from typing import NamedTuple
+
+from pydantic import ValidationError
+
+from fedbus.agents.core.labels.scoring import labeller_name
+from fedbus.agents.core.rounds.running_statistics import batch_norms_of
+from fedbus.agents.core.rounds.settings import (
+    SettingsConflictError,
+    check_criterion,
+    check_settings,
+)
+from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION
+from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.fits import FitProgress
+from fedbus.agents.core.schemas.results import Simulated
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.artifacts.fit_manifest import FitManifest
+from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest
+from fedbus.bus.interface import EventBus
+from fedbus.bus.schemas.values import Ref
+from fedbus.data.user_dataset import decode_examples
+from fedbus.tools.run_control.attack_start import prepare_attack
+from fedbus.tools.run_control.head_start import with_first_head
+from fedbus.tools.run_control.run_sources import (
+    AnySources,
+    StoredSources,
+)
+from fedbus.tools.run_control.stored_sources import store_sources
+
+
+class Starter(NamedTuple):
+    """The person who starts a run (``by``). If that is a researcher, ``owner`` names whose tokens may open the run."""
+
+    by: str = ""
+    owner: str | None = None
+
+
+NOBODY = Starter()
+
+
+async def start_run(
+    bus: EventBus,
+    run: str,
+    config: RunConfig,
+    sources: AnySources | StoredSources,
+    simulated: Simulated | None = None,
+    starter: Starter = NOBODY,
+) -> RunStarted:
+    """Store those of a run's artifacts and data that are not in the object store yet, and publish its start.
+
+    Raises:
+        DataMismatchError: data, model and settings do not match, or new data for a stored model were standardised
+            differently than its training data.
+        ObjectMissingError: an object that ``sources`` names is missing.
+        FedbusError: artifacts or data are missing or damaged, there are too few examples, a setting is unknown, or
+            another run of this name exists.
+    """
+    check_settings(config)
+    # A run has a code digest if the requester's own Python code trains it. Ordinary clients run neither such code nor
+    # fits. Only simulations and *sites* do, which are invited institutions that train on their own data.
+    if config.code_digest and not (config.sites or simulated):
+        raise SettingsConflictError("own code is only for runs at sites and simulations", hint="add `sites`")
+    if config.fit and not (config.sites or simulated):
+        raise SettingsConflictError(f"the {config.fit} model is only for sites and simulations", hint="add `sites`")
+    stored = await store_sources(bus, config, sources)
+    return await publish_start(bus, run, config, stored, simulated, starter)
+
+
+async def publish_start(
+    bus: EventBus,
+    run: str,
+    config: RunConfig,
+    sources: StoredSources,
+    simulated: Simulated | None,
+    starter: Starter = NOBODY,
+) -> RunStarted:
+    """Publish the start of a run whose data and model are stored.
+
+    Raises:
+        SettingsConflictError: the held-out examples cannot measure the run's criterion.
+    """
+    # The *criterion* ``best_by``, such as ``recall:fraud``, selects the best round. A stop rule ends a run early by it.
+    if config.has_stop_rule or config.best_by != DEFAULT_CRITERION:
+        await _check_measurable(bus, config, sources.dataset)
+    # The aggregator needs the sizes of the batch norms, to tell their running statistics from the other parameters.
+    try:
+        batch_norms = batch_norms_of(ArtifactManifest.model_validate_json(await bus.objects.get(sources.artifacts)))
+    except ValidationError:
+        # A model of own code has another kind of manifest, without a graph. A damaged manifest can pass here too,
+        # because clients will refuse the run's tasks and report the reason.
+        batch_norms = ()
+    started = RunStarted(
+        run=run,
+        config=config,
+        config_digest=hashlib.sha256(config.model_dump_json().encode()).hexdigest(),
+        artifacts=sources.artifacts,
+        base_model=sources.base_model,
+        users=config.users,
+        partition=sources.partition,
+        simulated=simulated,
+        by=starter.by,
+        owner=starter.owner,
+        forked_from=sources.forked_from,
+        batch_norms=batch_norms,
+        findings=sources.findings,
+        fit=await _first_sums(bus, config, sources) if config.fit else None,
+        # This supplies the field `dataset` in every run, and the hostile users if the run simulates an attack.
+        **await prepare_attack(bus, config, sources.dataset),
+    )
+    if config.labelling.provider != "truth":
+        started = await _with_true_classes(bus, started)
+    if config.has_class_sums:
+        # Before any client has sent sums, the head is computed from the class names and from any labelled examples that
+        # the operator has supplied. That head replaces the base model.
+        started = await with_first_head(bus.objects, started)
+    await bus.publish(started)
+    return started
+
+
+async def _with_true_classes(bus: EventBus, started: RunStarted) -> RunStarted:
+    """Copy what the dataset knows about the truth into the event, because not all of its readers may fetch that."""
+    dataset = RunDataset.model_validate_json(await bus.objects.get(started.dataset))
+    score = dataset.labeller_score
+    if score and score.labeller != labeller_name(started.config.labelling):
+        # The run reuses the data of one with another labeller.
+        score = None
+    return started.model_copy(update={"true_classes": dataset.true_classes, "labeller_score": score})
+
+
+async def _check_measurable(bus: EventBus, config: RunConfig, dataset_ref: Ref) -> None:
+    """Check that the run's data can measure the criterion that selects its best round or stops it."""
+    dataset = RunDataset.model_validate_json(await bus.objects.get(dataset_ref))
+    if dataset.held_out is None:
+        # The server has no held-out labels, so the criterion can only be checked against the names of the classes.
+        check_criterion(config, dataset.classes, None)
+        return
+    _, labels = decode_examples(await bus.objects.get(dataset.held_out), None)
+    if labels is not None:
+        check_criterion(config, dataset.classes, labels)
+
+
+async def _first_sums(bus: EventBus, config: RunConfig, sources: StoredSources) -> FitProgress:
+    """Return how many sums each update has in the first round of a fit.
+
+    Raises:
+        SettingsConflictError: the base model is not the untrained one of the fit's artifacts.
+    """
+    # Imported here, because other runs need no solver.
+    from fedbus.agents.core.fits.model import read_model
+    from fedbus.agents.core.fits.run_fit import fit_of
+
+    with suppress(ValidationError):
+        manifest = FitManifest.model_validate_json(await bus.objects.get(sources.artifacts))
+        if sources.base_model.sha256 == manifest.files[TRAINABLE].sha256:
+            # The settings can add noise or a round of counts, which ask for other sums than the manifest names.
+            study = read_model(await bus.objects.get(sources.base_model)).study
+            return FitProgress(sums=fit_of(config).start(study).sums)
+    raise SettingsConflictError(
+        "a fit cannot start from a trained model, because its result depends only on the rows",
+        hint="start another run with `sources.model`",
+    )

@@ -1,0 +1,132 @@
+"""Name the places from which a new run gets its data and its model.
+
+Preparing a run ends with one of ``AnySources``. Starting it turns that into ``StoredSources``, in the object store of
+the bus. *Artifacts* are the files of a trainable model, and the *base model* is its weights before round 1.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from pydantic import BaseModel, ConfigDict, Field
+
+from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.results import ForkedFrom
+from fedbus.agents.core.schemas.sources_spec import SourcesSpec
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
+from fedbus.artifacts.code_manifest import AnyManifest
+from fedbus.bus.schemas.values import ObjectName, Ref
+from fedbus.data.dataset import HELD_OUT, Dataset
+from fedbus.tools.own_code.simulated import OwnCode
+
+
+@dataclass(frozen=True)
+class RunSources:
+    """The sources of a run's artifacts and data.
+
+    Attributes:
+        artifacts: folder of the training artifacts.
+        users: dataset of the simulated users.
+        held_out: dataset for evaluation. Default: the folder ``held_out`` next to ``users``, where ``fedbus data
+            prepare`` writes it.
+        partition: scheme that assigns examples to users, such as ``in-order`` or ``iid``.
+        edges: files ``site.json`` that describe edge sites, which keep their users' examples behind a broker of their
+            own. These users also take part, and ``RunConfig.users`` includes them.
+        code: the Python code of ``--code``, with which a simulation trains. If it defines the model, ``artifacts`` is
+            not used.
+    """
+
+    artifacts: Path = DEFAULT_ARTIFACTS
+    users: Path = DEFAULT_USERS_DATA
+    held_out: Path | None = None
+    partition: str = SourcesSpec().partition
+    edges: tuple[Path, ...] = ()
+
+    code: OwnCode | None = None
+
+    @property
+    def datasets(self) -> tuple[Path, ...]:
+        """The datasets of the users and of the evaluation, or none if own code reads the data."""
+        return () if self.code and self.code.data else (self.users, self.evaluated_on)
+
+    @property
+    def evaluated_on(self) -> Path:
+        """The folder of the dataset for evaluation."""
+        return self.held_out or self.users.parent / HELD_OUT
+
+
+@dataclass(frozen=True)
+class DataForModel:
+    """Files with new data for a model that is already in the object store.
+
+    ``trained_on`` is the dataset that the model was trained on.
+    """
+
+    data: RunSources
+    artifacts: Ref
+    base_model: Ref
+    trained_on: Ref
+
+
+class RunObjects(BaseModel):
+    """Names of a run's objects that are already in the object store."""
+
+    model_config = ConfigDict(extra="forbid")
+
+    dataset: ObjectName
+    artifacts: ObjectName
+    base_model: ObjectName
+    forked_from: ForkedFrom | None = Field(default=None, exclude_if=lambda origin: origin is None)
+
+
+def objects_of(started: RunStarted) -> RunObjects:
+    """Return the names of a run's data and model in the object store."""
+    return RunObjects(
+        dataset=started.dataset.name, artifacts=started.artifacts.name, base_model=started.base_model.name
+    )
+
+
+@dataclass(frozen=True)
+class SiteSources:
+    """The model of a run whose participants keep their data: sites such as hospitals, or the visitors of a website.
+
+    Attributes:
+        fields: the fields of ``RunDataset`` that tell sites how to read their data.
+        code, python: own code and its interpreter, with which a simulation trains. Neither is stored.
+        held_out: examples on which the server measures the models of visitors.
+        trusted: examples that the operator has labelled. If the run solves a linear head from the sums of each class's
+            features, they give its first head.
+    """
+
+    artifacts: Path
+    manifest: AnyManifest
+    fields: Mapping[str, Any]
+    code: str | None = None
+    python: Path | None = None
+    held_out: Dataset | None = None
+    trusted: Dataset | None = None
+
+
+AnySources = RunSources | RunObjects | DataForModel | SiteSources
+"""Sources of a run's data and model: files, the object store, new data for a stored model, or sites."""
+
+
+@dataclass(frozen=True)
+class StoredSources:
+    """A run's data and model in the object store.
+
+    Attributes:
+        partition: the scheme that has assigned the examples to users, if any.
+        forked_from: the earlier run and round that this run continues as a fork.
+        findings: the warnings of the data check that make the run's scores doubtful.
+    """
+
+    dataset: Ref
+    artifacts: Ref
+    base_model: Ref
+    partition: str | None
+    forked_from: ForkedFrom | None = None
+    findings: tuple[str, ...] = ()

@@ -1,0 +1,181 @@
+"""Adapt a new run to the privacy budgets that its sites have stated.
+
+A site can limit the ε of differential privacy that all runs together spend on each of its rows. It then takes part only
+in *fits* (linear or additive models from sums), and adds noise to its sums. This module chooses the run's ε, and
+forecasts what the noise costs. It takes the numbers of rows from the *summaries* in which sites describe their data.
+
+This only spares the coordinator, who starts the run, a run that would stall. Each site enforces its budget itself.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from statistics import mean, median
+
+from pydantic import ValidationError
+
+from fedbus.agents.core.fits.model import read_model
+from fedbus.agents.core.fits.noisy.fit import NoisyFit, noisy_fit_of
+from fedbus.agents.core.fits.noisy.forecast import HELD_OUT_SHARE, cost_in_words, exact_rows, roughly
+from fedbus.agents.core.fits.registry import fit_named
+from fedbus.agents.core.fits.study import Study, study_of
+from fedbus.agents.core.privacy.row_budget import cost_of, epsilon_affordable
+from fedbus.agents.core.rounds.protection_notices import Notice
+from fedbus.agents.core.schemas.fits import MIN_ROW_EPSILON
+from fedbus.agents.core.schemas.real_users import SiteState
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.artifacts.manifest import TRAINABLE
+from fedbus.bus.interface import Objects
+from fedbus.data.dataset import DatasetManifest
+from fedbus.data.sites.summary import Summary
+from fedbus.data.wording import listed
+from fedbus.tools.run_control.resolving import PreparedRun
+from fedbus.tools.run_control.run_sources import RunObjects, SiteSources
+
+
+class SiteBudgets:
+    """The budgets of a run's sites.
+
+    Args:
+        states: all of the run's sites. A site's ``budget``, if it has one, states the ε that is ``left``.
+        rows: the number of rows of each site for which it is known, from its budget or else from its summary.
+    """
+
+    def __init__(self, states: Sequence[SiteState], rows: Sequence[float]) -> None:
+        self._sites = len(states)
+        self._budgets = {state.site: state.budget for state in states if state.budget}
+        self._rows = rows
+
+    @classmethod
+    async def of(cls, states: Sequence[SiteState], objects: Objects) -> SiteBudgets:
+        """Return the budgets of these sites."""
+        rows: list[float] = []
+        for state in states:
+            if state.budget and state.budget.rows is not None:
+                rows.append(state.budget.rows)
+            elif state.summary:
+                with suppress(ValidationError):
+                    summary = Summary.model_validate_json(await objects.get(state.summary))
+                    # A summary counts only the training rows, so the held-out share is added.
+                    rows.append(summary.training_examples / (1 - HELD_OUT_SHARE))
+        return cls(states, rows)
+
+    @property
+    def _left(self) -> float:
+        """The smallest ε that any site has left."""
+        return min(budget.left for budget in self._budgets.values())
+
+    @property
+    def _all_rows(self) -> float:
+        """The rows of all sites, if those without a summary are like the others."""
+        return mean(self._rows) * self._sites
+
+    def settled(self, config: RunConfig) -> RunConfig:
+        """Return the settings with the noise that the sites need. Raise WrongUsageError if one would refuse the run."""
+        if not self._budgets:
+            return config
+        if not config.fit:
+            raise WrongUsageError(
+                f"the privacy budget of {listed(self._budgets)} allows only a linear or an additive model",
+                hint="add `sources.model=additive`, or choose other `sites`",
+            )
+        # By default, the run spends all that the poorest budget has left. If that is below the smallest allowed ε, the
+        # check below refuses the run and names the site.
+        epsilon = config.row_epsilon or max(self._left, MIN_ROW_EPSILON)
+        lacking = [f"{site} ({budget.left:g})" for site, budget in self._budgets.items() if budget.left < epsilon]
+        if lacking:
+            remedy = "ask for a larger --epsilon"
+            if self._left >= MIN_ROW_EPSILON:
+                remedy = f"use `row_epsilon={self._left:g}`"
+            raise WrongUsageError(
+                f"the run needs ε = {epsilon:g}, and less of the privacy budget is left at {listed(lacking)}",
+                hint=f"{remedy}, or choose other `sites`",
+            )
+        # If their sums are masked, several sites can each add only a part of the noise. Each budget states among how
+        # many sites at most, and the strictest limit applies. With 1, each site adds all of the noise.
+        agreed = min(budget.share_noise for budget in self._budgets.values())
+        sharing = min(agreed, config.share_noise or agreed)
+        return config.model_copy(update={"row_epsilon": epsilon, "share_noise": sharing if sharing > 1 else None})
+
+    def notices(self, fit: NoisyFit, study: Study) -> Iterator[Notice]:
+        """Yield how much budget a fit spends, and how much precision its noise takes away.
+
+        ``study`` describes the input columns and the label. Raise FedbusError if the fit would fail.
+        """
+        # This call only checks the study, and raises an error if the fit cannot take it.
+        fit.start(study)
+        who = f"{fit.sharing} sites together add" if fit.sharing > 1 else "Each site adds"
+        yield Notice(f"{who} noise for ε = {fit.epsilon:g}, in {len(fit.stages)} rounds. Only the last gets scores.")
+        if self._budgets:
+            # Values of ε do not add up over runs. ``cost_of`` converts an ε into an amount that does, and
+            # ``epsilon_affordable`` converts back.
+            after = epsilon_affordable(cost_of(self._left) - cost_of(fit.epsilon))
+            if after >= MIN_ROW_EPSILON:
+                yield Notice(f"After this run, a further one can have `row_epsilon={after:g}`.")
+            else:
+                yield Notice(
+                    "This run uses up a site's privacy budget. A smaller `row_epsilon` would keep some.",
+                    is_warning=True,
+                )
+        if not self._rows:
+            yield Notice("No site has sent a summary, so the cost of the noise is unknown.", is_warning=True)
+            return
+        # This "cost" is the loss of precision, as in "9,000 rows with this noise tell roughly as much as 800".
+        forecast = cost_in_words(fit, study, self._all_rows)
+        # Refuse a fit whose training rows are so few that the noise would drown them.
+        if self._all_rows * (1 - HELD_OUT_SHARE) < fit.fewest_rows(study):
+            raise WrongUsageError(forecast, hint="use fewer columns, a larger `row_epsilon`, or shared noise")
+        yield Notice(f"About {forecast}.")
+        usual = median(self._rows)
+        # ``exact_rows`` is the number of rows that would give the same precision without any noise.
+        if exact_rows(fit, study, self._all_rows) < usual:
+            yield Notice(
+                f"A site with {roughly(usual)} rows may do as well alone. Fewer columns need less noise.",
+                is_warning=True,
+            )
+
+    def advice(self, dataset: DatasetManifest) -> Iterator[str]:
+        """Yield advice for a coordinator who has just merged the sites' summaries into a description of the columns.
+
+        It says what to check, and forecasts the precision of a run that spends all of the remaining budget, or half.
+        """
+        yield (
+            f"noise hides rare values at {listed(self._budgets)}: check the classes (--classes names them), and add "
+            "missing categories to the file"
+        )
+        if dataset.table is None or not self._rows or self._left < MIN_ROW_EPSILON:
+            return
+        study = study_of(dataset.table, dataset.scaling)
+        half = epsilon_affordable(cost_of(self._left) / 2)
+        for epsilon, part in ((self._left, "all the budget that is left, and is the default"), (half, "half of it")):
+            if epsilon >= MIN_ROW_EPSILON:
+                forecast = cost_in_words(NoisyFit(fit_named("additive"), epsilon, self._sites), study, self._all_rows)
+                yield f"--row-epsilon {epsilon:g} spends {part}: {forecast}"
+
+
+async def within_budgets(
+    run: PreparedRun, states: Sequence[SiteState], objects: Objects
+) -> tuple[PreparedRun, list[Notice]]:
+    """Return a run with the noise that these sites need, and its notices. Raise FedbusError if it cannot work."""
+    budgets = await SiteBudgets.of(states, objects)
+    run = replace(run, config=budgets.settled(run.config))
+    fit = noisy_fit_of(run.config)
+    if fit is None:
+        return run, []
+    base_model = await base_model_of(run, objects)
+    if not base_model:
+        return run, []
+    return run, [*budgets.notices(fit, read_model(base_model).study)]
+
+
+async def base_model_of(run: PreparedRun, objects: Objects) -> bytes | None:
+    """Read the fit's initial model, which contains its study, from a file or the store, if it exists."""
+    sources = run.sources
+    # ``SiteSources`` has the model in a local folder, and ``RunObjects`` names one in the object store.
+    if isinstance(sources, SiteSources):
+        return (sources.artifacts / sources.manifest.files[TRAINABLE].path).read_bytes()
+    ref = await objects.info(sources.base_model) if isinstance(sources, RunObjects) else None
+    return await objects.get(ref) if ref else None

@@ -1,0 +1,62 @@
+"""Read from the bus why the score of a model may mean little.
+
+A *doubt* is a sentence that commands print beside a score or an exported model, such as a finding of the data check.
+``agents/core/views`` words these sentences. This module reads the few events that they need, and not the whole run.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from fedbus.agents.core.learning.evaluation import EvaluationDetails
+from fedbus.agents.core.schemas.events import (
+    ImagesLabelled,
+    ModelEvaluated,
+    RunStarted,
+    UserJoined,
+)
+from fedbus.agents.core.views.contents import contents_of
+from fedbus.agents.core.views.doubts import doubts_of_classes, model_doubts
+from fedbus.agents.core.views.real_user import RealUserView, doubts_of_users
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.interface import EventBus, stored_events
+from fedbus.bus.schemas.subjects import events_of_type, filter_of
+from fedbus.tools.run_control.lineage import withdrawn_sites_in
+
+
+async def find_doubts(bus: EventBus, started: RunStarted, number: int) -> tuple[str, ...]:
+    """Return the doubts about the model of round ``number``, followed by those about the sites that trained it."""
+    stored = await bus.find(filter_of(ModelEvaluated, run=started.run, round=str(number)))
+    evaluation = None
+    if stored and isinstance(stored.event.data, ModelEvaluated):
+        evaluation = stored.event.data
+    details = None
+    if evaluation and evaluation.details:
+        # The results by class may have expired in the object store. The other doubts do not need them.
+        with suppress(FedbusError, ValueError):
+            details = EvaluationDetails.model_validate_json(await bus.objects.get(evaluation.details))
+    sites = [await _site_view(bus, started.run, site) for site in started.config.sites]
+    # A site that has withdrawn is a doubt too, if the model still contains its updates.
+    withdrawn = sorted(await withdrawn_sites_in(bus, started, number))
+    sites += [RealUserView(site, is_withdrawn=True) for site in withdrawn]
+    of_model = model_doubts(started, evaluation, details)
+    if contents_of(started).untrained_base and details and number > 0:
+        of_model += doubts_of_classes(details.classes, await _given_labels(bus, started.run))
+    return of_model + doubts_of_users(sites)
+
+
+async def _given_labels(bus: EventBus, run: str) -> set[int | None]:
+    labels: set[int | None] = set()
+    async for stored in stored_events(bus, events_of_type(ImagesLabelled.TYPE, run)):
+        if isinstance(stored.event.data, ImagesLabelled):
+            labels.update(stored.event.data.labels)
+    return labels
+
+
+async def _site_view(bus: EventBus, run: str, site: str) -> RealUserView:
+    """Return the view of a site with what it reported about its data when it joined the run."""
+    view = RealUserView(site)
+    stored = await bus.find(filter_of(UserJoined, run=run, user=site))
+    if stored and isinstance(stored.event.data, UserJoined):
+        view.fold(stored.event.data)
+    return view

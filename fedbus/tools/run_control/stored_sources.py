@@ -1,0 +1,299 @@
+"""Put the data and the model of a new run into the object store, or find them there.
+
+The *sources* of a run say where its data and its model come from. Every kind ends as three objects: the manifest of the
+model's files (its artifacts), its first weights, and a ``RunDataset``. That document lists the users, each with a
+reference to a *shard* with their examples. Only simulated users have shards. *Real users* keep their examples: they are
+sites, such as hospitals, or the visitors of a website.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+import numpy as np
+from pydantic import ValidationError
+
+from fedbus.agents.core.rounds.model_requirements import check_methods, depends_on_model
+from fedbus.agents.core.rounds.protection_notices import check_protected_start
+from fedbus.agents.core.schemas.fits import FitName
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
+from fedbus.artifacts.code_manifest import AnyManifest
+from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest
+from fedbus.artifacts.task_type_names import OWN_CODE
+from fedbus.bus.errors import ObjectMissingError
+from fedbus.bus.interface import JSON_TYPE, EventBus, Objects, put_document
+from fedbus.bus.objects.store import SHORT_BYTES
+from fedbus.bus.process.temporary_folders import temporary_folder
+from fedbus.bus.schemas.invitations import holder_of
+from fedbus.bus.schemas.problems import describe_error
+from fedbus.bus.schemas.values import Ref
+from fedbus.data.dataset import Dataset, load_dataset
+from fedbus.data.user_dataset import MEDIA_TYPE, encode_examples
+from fedbus.tools.own_code.simulated import OwnCode
+from fedbus.tools.run_control.attack_start import without_backdoor
+from fedbus.tools.run_control.data_checks import DataMismatchError, check_schema
+from fedbus.tools.run_control.fit_start import write_fit
+from fedbus.tools.run_control.parallel_writes import in_parallel
+from fedbus.tools.run_control.run_data import ReadData, read_data, read_sources, user_name
+from fedbus.tools.run_control.run_sources import (
+    AnySources,
+    DataForModel,
+    RunObjects,
+    RunSources,
+    SiteSources,
+    StoredSources,
+)
+
+_GROUP_SIZE = 50
+"""Number of users in a group. If their examples are small, they are stored in batches, which is faster."""
+
+
+async def store_sources(bus: EventBus, config: RunConfig, sources: AnySources | StoredSources) -> StoredSources:
+    """Check that data and model suit a run, and store what the object store lacks.
+
+    The result refers to the three objects. It also names the ``partition``, the rule that has divided the examples
+    among the users, and carries the warnings of the data check (``findings``).
+
+    For a new model, the result's base model is the manifest's file ``TRAINABLE``, which contains the first weights.
+
+    Raises:
+        DataMismatchError: the data do not suit the model or the settings.
+        ObjectMissingError: the sources name an object that this bus does not have.
+        FedbusError: a file is missing or damaged, or the settings cannot work with this model.
+    """
+    if isinstance(sources, StoredSources):
+        return sources
+    if isinstance(sources, RunObjects):
+        # These name the three objects of an earlier run, which are in the store already.
+        return await _find_objects(bus, config, sources)
+    if isinstance(sources, DataForModel):
+        # These are local data for a stored model.
+        return await _put_data_for_model(bus, config, sources)
+    if isinstance(sources, SiteSources):
+        # This is a local model for real users. Its ``fields`` describe their data's format for the ``RunDataset``.
+        return await _put_site_sources(bus, config, sources)
+    # What remains are local files for simulated users. A fit is a statistical model, such as a regression, and own
+    # code is the operator's training code. Neither comes with artifacts, so their first model is created here.
+    if config.fit:
+        return await _put_for_fit(bus, config, sources, config.fit)
+    if sources.code and config.kind == OWN_CODE:
+        return await _put_for_code(bus, config, sources, sources.code)
+    return await put_sources(bus, config, sources)
+
+
+def _real_users(config: RunConfig) -> tuple[UserShard, ...]:
+    """Return a user without examples for each site, or for each place: a slot in a round that any visitor can take."""
+    if config.visitors:
+        return tuple(UserShard(user=f"place-{number + 1}", shard=None) for number in range(config.users))
+    # The holder names the site's token, so that no other client gets the site's tasks.
+    return tuple(UserShard(user=site, shard=None, holder=holder_of(site)) for site in config.sites)
+
+
+async def _put_site_sources(bus: EventBus, config: RunConfig, sources: SiteSources) -> StoredSources:
+    """Store the model of a run with real users, and the operator's labelled examples, if there are any."""
+    manifest = sources.manifest
+    # Refuse a model that does not suit the run's secure aggregation, if it has any.
+    check_protected_start(config, manifest.trainable_count)
+    if isinstance(manifest, ArtifactManifest):
+        # Only a model with ONNX graphs has such a manifest. Its optimizer must suit methods such as SCAFFOLD.
+        check_methods(config, manifest)
+    held_out = await _put_labelled(bus, sources.held_out)
+    # Some runs solve the last layer from summed features. The operator's trusted examples give its first values.
+    trusted = await _put_labelled(bus, sources.trusted)
+    dataset = await put_document(
+        bus.objects, RunDataset(users=_real_users(config), held_out=held_out, trusted=trusted, **sources.fields)
+    )
+    artifacts = await put_artifacts(bus, manifest, sources.artifacts)
+    return StoredSources(dataset, artifacts, manifest.files[TRAINABLE].ref, partition=None)
+
+
+async def _put_labelled(bus: EventBus, dataset: Dataset | None) -> Ref | None:
+    if dataset is None:
+        return None
+    return await bus.objects.put(encode_examples(dataset.examples, dataset.labels), media_type=MEDIA_TYPE)
+
+
+async def _find_objects(bus: EventBus, config: RunConfig, sources: RunObjects) -> StoredSources:
+    """Reuse the stored data and model of an earlier run.
+
+    The users lose their states, such as personal models, unless the new run is a fork that continues the earlier one.
+    Images that a simulated backdoor attack has marked are replaced by their originals.
+    """
+    dataset_ref = await _find(bus, sources.dataset, "dataset")
+    artifacts = await _find(bus, sources.artifacts, "artifacts")
+    base_model = await _find(bus, sources.base_model, "base model")
+    dataset = await _earlier_dataset(bus, config, dataset_ref)
+    if config.has_real_users:
+        dataset = dataset.model_copy(update={"users": _real_users(config)})
+        dataset_ref = await put_document(bus.objects, dataset)
+    if len(dataset.users) != config.users:
+        raise DataMismatchError(
+            f"the run's dataset has {len(dataset.users)} users, and its settings {config.users}",
+            hint="to change the users, replace [objects] by files under [sources]",
+        )
+    parameters = base_model.size // np.float32().itemsize
+    # Edge sites keep their users' examples on a broker of their own. A run with masked updates cannot have them.
+    check_protected_start(config, parameters, has_edges=dataset.has_edges)
+    # Load the manifest only if the run uses a method, such as SCAFFOLD, that some models cannot train with.
+    if depends_on_model(config):
+        check_methods(config, ArtifactManifest.model_validate_json(await bus.objects.get(artifacts)))
+    if sources.forked_from is None:
+        dataset_ref, dataset = await put_with_states(bus.objects, dataset_ref, dataset, states={})
+    dataset_ref = await without_backdoor(bus, dataset_ref, dataset)
+    return StoredSources(dataset_ref, artifacts, base_model, dataset.partition, sources.forked_from, dataset.findings)
+
+
+async def _find(bus: EventBus, name: str, role: str) -> Ref:
+    ref = await bus.objects.info(name)
+    if ref is None:
+        raise ObjectMissingError(f"this bus has no {role} {name}", hint="replace [objects] by files under [sources]")
+    return ref
+
+
+async def _earlier_dataset(bus: EventBus, config: RunConfig, ref: Ref) -> RunDataset:
+    """Read the dataset of an earlier run, and check that its examples are where the new run expects them."""
+    try:
+        dataset = RunDataset.model_validate_json(await bus.objects.get(ref))
+    except ValidationError as error:
+        raise DataMismatchError(
+            f"the run's dataset {ref.name} is malformed: {describe_error(error)}",
+            hint="replace [objects] by files under [sources]",
+        ) from None
+    # Sites keep their held-out examples too. So a stored held-out part shows whether the data are on the server.
+    has_held_out = dataset.held_out is not None
+    if has_held_out == config.has_held_out:
+        return dataset
+    if config.sites:
+        raise DataMismatchError("the earlier run has its examples on the server", hint="leave `sites` out")
+    raise DataMismatchError("the earlier run has its examples at sites", hint="name them in `sites`")
+
+
+async def _put_data_for_model(bus: EventBus, config: RunConfig, sources: DataForModel) -> StoredSources:
+    """Store new data for a stored model, after a check that they are like its training data."""
+    try:
+        manifest = ArtifactManifest.model_validate_json(await bus.objects.get(sources.artifacts))
+        earlier_dataset = RunDataset.model_validate_json(await bus.objects.get(sources.trained_on))
+    except ValidationError as error:
+        raise DataMismatchError(
+            f"the model's artifacts or dataset have an unsupported format: {describe_error(error)}"
+        ) from None
+    # The schema is checked first. ``read_sources`` would report other columns only as a wrong number of values.
+    table = load_dataset(sources.data.users, verify=False).manifest.table
+    check_schema(sources.data.users, table, "the model's training data", earlier_dataset.table)
+    read = read_sources(config, sources.data, manifest)
+    if read.users.manifest.scaling != earlier_dataset.scaling:
+        raise DataMismatchError(
+            f"{sources.data.users} was standardised differently than the model's training data",
+            hint="start a run without --from, which trains a new model",
+        )
+    dataset = await _put_dataset(bus, read, sources.data.partition)
+    return StoredSources(dataset, sources.artifacts, sources.base_model, sources.data.partition, findings=read.findings)
+
+
+async def put_sources(bus: EventBus, config: RunConfig, sources: RunSources) -> StoredSources:
+    """Store artifacts and data from local files. ``store_sources`` lists the errors."""
+    read = read_sources(config, sources)
+    manifest = read.manifest
+    return StoredSources(
+        dataset=await _put_dataset(bus, read, sources.partition),
+        artifacts=await put_artifacts(bus, manifest, sources.artifacts),
+        base_model=manifest.files[TRAINABLE].ref,
+        partition=sources.partition,
+        findings=read.findings,
+    )
+
+
+async def _put_for_code(bus: EventBus, config: RunConfig, sources: RunSources, code: OwnCode) -> StoredSources:
+    """Store the first model of own code, and the data unless the code reads them."""
+    # None stands for a model without ONNX artifacts. ``knows_classes`` allows held-out classes that no user has.
+    read = None if code.data else read_data(config, sources, None, knows_classes=True)
+    with temporary_folder("model") as folder:
+        manifest = code.write_initial(config, folder)
+        check_protected_start(config, manifest.trainable_count)
+        artifacts = await put_artifacts(bus, manifest, folder)
+    base_model = manifest.files[TRAINABLE].ref
+    if read:
+        dataset = await _put_dataset(bus, read, sources.partition)
+        return StoredSources(dataset, artifacts, base_model, sources.partition, findings=read.findings)
+    # ``code.data`` has a file for each user, which the code reads itself. The ``unseen`` users only evaluate.
+    users = tuple(UserShard(user=name, shard=None) for name in code.data if name not in code.unseen)
+    dataset = await put_document(bus.objects, RunDataset(classes=(), users=users, held_out=None))
+    return StoredSources(dataset, artifacts, base_model, partition=None)
+
+
+async def _put_for_fit(bus: EventBus, config: RunConfig, sources: RunSources, name: FitName) -> StoredSources:
+    """Store the data of a simulated fit, and the base model that follows from their schema."""
+    # A fit has no ONNX artifacts (None), and must not be evaluated on a class that no user has (``knows_classes``).
+    read = read_data(config, sources, None, knows_classes=False)
+    with temporary_folder("model") as folder:
+        manifest = write_fit(name, read.users.manifest, folder)
+        artifacts = await put_artifacts(bus, manifest, folder)
+    dataset = await _put_dataset(bus, read, sources.partition)
+    return StoredSources(dataset, artifacts, manifest.files[TRAINABLE].ref, sources.partition, findings=read.findings)
+
+
+async def put_artifacts(bus: EventBus, manifest: AnyManifest, folder: Path) -> Ref:
+    """Store the files of a model, and its manifest, whose reference it returns."""
+    for file in manifest.files.values():
+        await bus.objects.put_file(folder / file.path, file.media_type)
+    return await put_document(bus.objects, manifest)
+
+
+async def _put_dataset(bus: EventBus, read: ReadData, partition: str) -> Ref:
+    """Store the shards, the held-out examples, the true labels for the labeller, and the dataset that lists them."""
+    shared_data = read.users
+    # For each simulated user, this has the indices of that user's examples in ``shared_data``.
+    owned = read.owned
+    held_out = read.held_out
+    names = [user_name(index, len(owned)) for index in range(len(owned))]
+
+    async def put(group: Sequence[Sequence[int]]) -> list[Ref]:
+        shards = [encode_examples(shared_data.examples[np.asarray(indices)]) for indices in group]
+        if max(map(len, shards)) <= SHORT_BYTES:
+            return await bus.objects.put_all(shards, media_type=MEDIA_TYPE)
+        return [await bus.objects.put(shard, media_type=MEDIA_TYPE) for shard in shards]
+
+    groups = [owned[start : start + _GROUP_SIZE] for start in range(0, len(owned), _GROUP_SIZE)]
+    shards = [ref for refs in await in_parallel(put, groups) for ref in refs]
+    labels = shared_data.labels
+    truth = {name: labels[np.asarray(indices)].tolist() for name, indices in zip(names, owned, strict=True)}
+    dataset = RunDataset(
+        classes=tuple(shared_data.classes),
+        users=(
+            *(UserShard(user=name, shard=shard) for name, shard in zip(names, shards, strict=True)),
+            # The shards of these users stay at their edge sites.
+            *read.at_edges,
+        ),
+        held_out=await _put_labelled(bus, held_out),
+        unseen=read.unseen,
+        true_classes=read.true_classes,
+        labeller_score=held_out.manifest.labeller_score,
+        keeps_predictions=read.keeps_predictions,
+        truth=await bus.objects.put(json.dumps(truth).encode(), media_type=JSON_TYPE),
+        partition=partition,
+        scaling=shared_data.manifest.scaling,
+        table=shared_data.manifest.table,
+        findings=read.findings,
+    )
+    return await put_document(bus.objects, dataset)
+
+
+async def put_with_states(
+    objects: Objects, ref: Ref, dataset: RunDataset, states: Mapping[str, Ref]
+) -> tuple[Ref, RunDataset]:
+    """Set the states with which a dataset's users begin, and return the reference and the content of the result.
+
+    Users who are not in ``states`` begin without one. The dataset is stored again only if it has changed.
+
+    Args:
+        ref: the reference to ``dataset``.
+        states: the state of each user who has one.
+    """
+    if all(user.state == states.get(user.user) for user in dataset.users):
+        return ref, dataset
+    users = tuple(user.model_copy(update={"state": states.get(user.user)}) for user in dataset.users)
+    changed = dataset.model_copy(update={"users": users})
+    return await put_document(objects, changed), changed

@@ -1,0 +1,237 @@
+"""Undo what a run has learned from visitors: go back to a model, or take answers out of its class sums.
+
+A *visitor* trains in a web page, and an *answer* is an example that a visitor has labelled. With the strategy of *class
+sums*, the model is solved from sums over the features of all answers. The run keeps the sums of recent rounds and
+visitors apart, so such a *part* can be subtracted again.
+
+Both ways to undo are published as the request for the next round, and that request ends the open round. So they take
+effect without waiting for a visitor, and a replay of the run's events repeats them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import defaultdict
+from collections.abc import Collection, Sequence
+
+from fedbus.agents.core.rounds.model_choice import CHOICE_EVENTS, ModelChoice
+from fedbus.agents.core.rounds.removal_words import parts_in
+from fedbus.agents.core.rounds.run_protection import protection_of
+from fedbus.agents.core.schemas.class_sums import MAX_REMOVED, Removal
+from fedbus.agents.core.schemas.events import RoundPlanned, RoundStarted, RunStarted, UpdateSubmitted
+from fedbus.agents.core.views.best import name_of
+from fedbus.agents.runtime.retention import KEPT_ROUNDS
+from fedbus.bus.broker.audit import AuditTrail
+from fedbus.bus.client import Bus
+from fedbus.bus.errors import ConflictingEventError, ObjectMissingError
+from fedbus.bus.interface import EventBus
+from fedbus.bus.schemas.audit import AuditEntry
+from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.subjects import filter_of
+from fedbus.bus.schemas.values import Ref
+from fedbus.tools.run_control.accountability import local_user
+from fedbus.tools.run_control.run_commands import RoundRefusedError, check_round
+from fedbus.tools.run_control.run_lookup import end_of, events_so_far, find_run
+from fedbus.tools.run_control.run_models import RoundChoice, find_models
+
+ATTEMPTS = 5
+"""Attempts to request the next round before the dispatcher or another operator does."""
+PLAN_WAIT_S = 2.0
+"""Seconds that an attempt waits for the plan of a round that somebody else has requested."""
+
+
+async def go_back(bus: EventBus, run: str, choice: RoundChoice, *, by: str = "") -> tuple[int, int]:
+    """Start the next round of a run with visitors from an earlier model.
+
+    Return the number of the round that made this model, and the number of the new round.
+
+    Args:
+        by: the person for the audit trail. Default: the local user.
+
+    Raises:
+        ModelUnknownError: the run has no such model.
+        RoundRefusedError: the run has no visitors or no further round, or no longer keeps that round's class sums.
+    """
+    started = await _open_visitor_run(bus, run)
+    models = await find_models(bus, started)
+    earlier = models.pick(choice)
+    await _keep(bus, models.models[earlier])
+    if started.config.has_class_sums:
+        await _keep_sums(bus, started, earlier)
+    number = await _request_next_round(bus, run, base_model=models.models[earlier])
+    await _record(bus, run, by, f"went back to {name_of(earlier)}")
+    return earlier, number
+
+
+async def take_out(
+    bus: EventBus, run: str, *, rounds: Collection[int] = (), visitors: Collection[str] = (), by: str = ""
+) -> str:
+    """Request a model without the answers of these rounds and visitors. Return a sentence on what happens now.
+
+    Args:
+        visitors: their names in ``update.submitted``.
+        by: the person for the audit trail. Default: the local user.
+
+    Raises:
+        RoundRefusedError: the run has no class sums of visitors or no further round, or a part cannot be taken out.
+    """
+    started = await _open_visitor_run(bus, run)
+    if not started.config.has_class_sums:
+        raise RoundRefusedError(
+            f"{run} has the strategy {started.config.strategy}, and only class-sums can take answers out",
+            hint=f"go back to a model from before them: fedbus round start {run} --from ROUND",
+        )
+    if not 1 <= len(rounds) + len(visitors) <= MAX_REMOVED:
+        raise RoundRefusedError(f"a request takes out 1 to {MAX_REMOVED} parts", hint="name so many rounds or visitors")
+    # A run has helpers if it uses secure aggregation, which reveals only the total of each round.
+    if visitors and protection_of(started.config).helpers:
+        raise RoundRefusedError(f"the masks of {run} hide each visitor's part", hint="take out the whole round")
+    parts = await _read_parts(bus, started)
+    for earlier in rounds:
+        parts.check_round(earlier)
+    for visitor in visitors:
+        parts.check_visitor(visitor)
+    removal = Removal(rounds=tuple(sorted(set(rounds))), visitors=tuple(sorted(set(visitors))))
+    number = await _request_next_round(bus, run, without=removal)
+    await _record(bus, run, by, f"took out {parts_in(removal)}")
+    return f"round {number} of {run} takes out the answers of {parts_in(removal)}{parts.note_on(removal.visitors)}"
+
+
+class _Parts:
+    """Checks which rounds and visitors can be taken out of a run's newest model or its open round.
+
+    A round's sums are first kept apart, and can be taken out. As the round gets old, they are merged into a total, and
+    only going back to an earlier model removes them.
+    """
+
+    def __init__(self, started: RunStarted, events: Sequence[Stored]) -> None:
+        self._run = started.run
+        choice = ModelChoice(started)
+        self.choice = choice
+        """The run's models, and which of them was made from which."""
+        self._rounds_of = defaultdict[str, set[int]](set)
+        """For each visitor, the rounds to which the visitor has sent answers."""
+        for stored in events:
+            data = stored.event.data
+            choice.fold(data)
+            if isinstance(data, UpdateSubmitted):
+                self._rounds_of[data.client].add(data.round)
+        self._removable = choice.removable()
+        """For each round that can be taken out, the visitors whose answers are out already."""
+        # The open round, `choice.planned`, is in no model yet, so `removable()` does not list it.
+        open_round_has_answers = any(choice.planned in rounds for rounds in self._rounds_of.values())
+        if open_round_has_answers:
+            self._removable.setdefault(choice.planned, frozenset())
+        # In a run with class sums, `head` describes the sums from which a model was solved.
+        head = choice.models[choice.newest].head
+        self._first = max(1, head.first_removable if head else 0)
+        """The oldest round whose sums the run still keeps apart from the total."""
+
+    def check_round(self, number: int) -> None:
+        """Raise RoundRefusedError unless the answers of this round can be taken out."""
+        if number not in self._removable:
+            raise self._refusal(f"round {number}", number)
+
+    def check_visitor(self, visitor: str) -> None:
+        """Raise RoundRefusedError unless some answers of this visitor can be taken out."""
+        rounds = self._rounds_of.get(visitor)
+        if not rounds:
+            raise RoundRefusedError(
+                f"{self._run} has no visitor {visitor!r}", hint="a round's page in the dashboard names its visitors"
+            )
+        # Refuse if each of the visitor's rounds either cannot be changed, or has lost these answers already.
+        if all(visitor in self._removable[number] for number in rounds & self._removable.keys()):
+            raise self._refusal(visitor, min(rounds))
+
+    def note_on(self, visitors: Collection[str]) -> str:
+        """Return a clause if some answers of these visitors are too old to be taken out, or else an empty text."""
+        has_old = any(min(self._rounds_of[visitor]) < self._first for visitor in visitors)
+        return f"; those from before round {self._first} stay" if has_old else ""
+
+    def _refusal(self, part: str, oldest: int) -> RoundRefusedError:
+        """Return the error for a part that is too old or not in the model. ``oldest`` is the part's first round."""
+        if 1 <= oldest < self._first:
+            return RoundRefusedError(
+                f"{part} cannot be taken out: {self._run} has only a total of the answers before round {self._first}",
+                hint=f"go back to a model from before them: fedbus round start {self._run} --from ROUND",
+            )
+        return RoundRefusedError(
+            f"{part} has no answers in the newest model of {self._run}",
+            hint=f"fedbus watch {self._run} shows its rounds, and what was taken out before",
+        )
+
+
+async def _read_parts(bus: EventBus, started: RunStarted) -> _Parts:
+    return _Parts(started, await events_so_far(bus, started.run, *CHOICE_EVENTS, UpdateSubmitted))
+
+
+async def _open_visitor_run(bus: EventBus, run: str) -> RunStarted:
+    """Return the start of a run. Raise RoundRefusedError if it has no visitors, or has ended."""
+    started = await find_run(bus, run)
+    hint = f"start another run: fedbus run start --from {run} --round N"
+    if started.config.has_class_sums:
+        hint = f"export any of its models: fedbus model export {run} --round N --out FOLDER"
+    if started.config.visitors is None:
+        raise RoundRefusedError(f"{run} has no visitors", hint=hint)
+    if ended := await end_of(bus, run):
+        raise RoundRefusedError(f"{run} has ended: {ended.status}", hint=hint)
+    return started
+
+
+async def _keep(bus: EventBus, ref: Ref) -> None:
+    """Store an object again. It then counts as new, so no garbage collection deletes it before the round is planned."""
+    await bus.objects.put(await bus.objects.get(ref), media_type=ref.media_type)
+
+
+async def _keep_sums(bus: EventBus, started: RunStarted, number: int) -> None:
+    """Protect the class sums behind a round's model from garbage collection, or raise RoundRefusedError if gone."""
+    choice = (await _read_parts(bus, started)).choice
+    model = choice.models.get(number)
+    # Several rounds can have made the same weights. The dispatcher continues with the sums of the latest one.
+    sums = choice.models[choice.round_of(model.weights)].sums if model else None
+    if sums:
+        with contextlib.suppress(ObjectMissingError):
+            await _keep(bus, sums)
+            return
+    raise RoundRefusedError(
+        f"{started.run} no longer keeps the class sums of round {number}",
+        hint=f"choose 0, the round whose model pages get, or one of the last {KEPT_ROUNDS}",
+    )
+
+
+async def _request_next_round(
+    bus: EventBus, run: str, *, base_model: Ref | None = None, without: Removal | None = None
+) -> int:
+    """Publish the request for the first round that is not planned yet, and return its number.
+
+    The dispatcher, an agent, turns a request (``RoundStarted``) into a plan (``RoundPlanned``). A round can be
+    requested only once. If another request came first, this waits for its plan, and tries the round after it.
+    """
+    for _ in range(ATTEMPTS):
+        number = 1 + len(await events_so_far(bus, run, RoundPlanned))
+        await check_round(bus, run, number)
+        try:
+            await bus.publish(RoundStarted(run=run, round=number, base_model=base_model, without=without))
+        except ConflictingEventError:
+            await _wait_for_plan(bus, run, number)
+        else:
+            return number
+    raise RoundRefusedError(f"round {number} of {run} is already requested", hint="try again once it is planned")
+
+
+async def _wait_for_plan(bus: EventBus, run: str, number: int) -> None:
+    """Wait until a round is planned, but at most ``PLAN_WAIT_S`` seconds."""
+    subject = filter_of(RoundPlanned, run=run, round=str(number))
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(PLAN_WAIT_S), bus.follow(subject) as items:
+            async for item in items:
+                if isinstance(item, Stored):
+                    return
+
+
+async def _record(bus: EventBus, run: str, by: str, detail: str) -> None:
+    """Name the person in the audit trail. Events must not, because the public token in the web page can read them."""
+    # Only a bus with a broker has an audit trail.
+    if isinstance(bus, Bus):
+        await AuditTrail(bus.connection).add(AuditEntry(action="undid", by=by or local_user(), run=run, detail=detail))

@@ -1,0 +1,91 @@
+"""Describe the examples of a dataset that a partition gives to no user, and the settings that would use more.
+
+An *owner* is the person or group that a dataset names for an example. The schemes whose names begin with ``by-`` keep
+each owner's examples together.
+"""
+
+from __future__ import annotations
+
+from functools import lru_cache
+from pathlib import Path
+
+from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
+from fedbus.data.dataset import MANIFEST_NAME, Dataset
+from fedbus.data.partition import Partition, by_user, partition
+from fedbus.data.wording import listed
+from fedbus.tools.run_control.data_defaults import BY_USER, UserExamples, partition_for, users_in
+from fedbus.tools.run_control.manifest_cache import manifest_in
+
+_MANY_OWNERS = 1_000
+"""Number of owners above which the advice is to group them. With one user for each, a round would take minutes."""
+_SHOWN_LABELS = 3
+"""Labels that a sentence names, so that it stays short."""
+
+
+def unused_in(folder: Path, chosen: UserExamples, seed: int) -> str:
+    """Return ``describe_unused`` for a run's partition. The result is cached, because forms and sweeps ask repeatedly.
+
+    Raises:
+        PartitionError: the dataset cannot be partitioned in this way.
+    """
+    return _unused_in(folder.absolute(), (folder / MANIFEST_NAME).stat().st_mtime_ns, chosen, seed)
+
+
+@lru_cache(maxsize=256)
+def _unused_in(folder: Path, changed_ns: int, chosen: UserExamples, seed: int) -> str:
+    """Partition the dataset, and describe the rest. ``changed_ns`` only renews the cache after a change of the data."""
+    dataset = Dataset(folder, manifest_in(folder))
+    owned = partition(dataset, *chosen, seed=seed) if chosen.users else []
+    return describe_unused(dataset, owned, chosen, "The run")
+
+
+def describe_unused(dataset: Dataset, owned: Partition, chosen: UserExamples, subject: str) -> str:
+    """Return a sentence on the examples and classes that no user gets, or an empty text if all are used.
+
+    Args:
+        owned: the indices of each user's examples.
+        chosen: the settings that gave ``owned``: the number of users, the examples of each, and the scheme.
+        subject: the beginning of the sentence, such as "The run".
+    """
+    manifest = dataset.manifest
+    used = {index for indices in owned for index in indices}
+    if len(used) == len(dataset):
+        return ""
+    text = f"{subject} uses {len(used):,} of the {len(dataset):,} training examples of {manifest.name}"
+    lost = {entry.label for entry in manifest.images} - {manifest.images[index].label for index in used}
+    lost_labels = sorted(filter(None, lost))
+    # The labels of running text (windows) are tokens, and those of a regression (quantity) are numbers.
+    labels_are_classes = not (manifest.has_windows or manifest.quantity)
+    if used and labels_are_classes and lost_labels:
+        text += f", and none with the label {listed(lost_labels, _SHOWN_LABELS)}"
+    return f"{text}; to use more, {_remedy(dataset, chosen, uses_any=bool(used))}."
+
+
+def _remedy(dataset: Dataset, chosen: UserExamples, *, uses_any: bool) -> str:
+    """Return advice on settings that use more examples. ``uses_any`` is false if the users get none at all."""
+    if chosen.partition == BY_USER:
+        owners = len(users_in(dataset.manifest))
+        owners_per_user = owners // chosen.users if chosen.users else 0
+        if owners > _MANY_OWNERS and owners_per_user > 1:
+            return _group_owners(dataset, chosen.users, owners_per_user)
+        larger = partition_for(dataset.manifest, users=owners, partition=BY_USER)
+    elif chosen.partition.startswith("by-") or not uses_any:
+        # In the other schemes with owners, users differ in size. The average would cut off the large ones, so the
+        # advice names no numbers.
+        larger = chosen
+    else:
+        larger = chosen._replace(examples=min(len(dataset) // chosen.users, MAX_IMAGES_PER_USER))
+    settings = []
+    if larger.users > chosen.users:
+        settings.append(f"`users={larger.users}`")
+    if larger.examples > chosen.examples:
+        settings.append(f"`examples_per_user={larger.examples}`")
+    return f"set {' and '.join(settings)}" if settings else "change `users` and `examples_per_user`"
+
+
+def _group_owners(dataset: Dataset, users: int, owners_per_user: int) -> str:
+    """Return the advice to give each user the examples of several owners."""
+    groups = by_user(dataset, owners_per_user=owners_per_user)
+    largest = min(max(map(len, groups)), MAX_IMAGES_PER_USER)
+    settings = f"`sources.partition={BY_USER}:{owners_per_user}`, `users={users}` and `examples_per_user={largest}`"
+    return f"give each user those of {owners_per_user:,} owners: set {settings}"

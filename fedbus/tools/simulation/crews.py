@@ -1,0 +1,41 @@
+"""Define the interface of a crew: whatever does the computing for a simulated run.
+
+``Elastic`` is the crew of this machine's processes, and ``ClusterCrew`` that of a Dask cluster. A rehearsal, which
+simulates a run at sites such as hospitals, has those sites as its crew.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Protocol
+
+from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.tools.simulation.round_data import RoundEnd, RoundInputs, Scores, TrainedUpdate, Vector
+from fedbus.tools.simulation.time_shares import TimeShares
+
+
+class Crew(Protocol):
+    """Trains the tasks of a simulated run."""
+
+    @property
+    def engine(self) -> str:
+        """Name of the software that trains, as events contain it."""
+
+    def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
+        """Yield the updates of the tasks in their order. ``shared`` has the round's base model and settings."""
+
+
+class ScoringCrew(Crew, Protocol):
+    """Also evaluates the run's models: the processes of this machine, or the workers of a cluster."""
+
+    def evaluate(self, model: Vector, end: RoundEnd) -> None:
+        """Queue the evaluation of these trainable parameters, whose result a later call of ``scores`` returns.
+
+        ``end`` has the round's number, and the users' states and metrics after it, for the user's own evaluation code.
+        """
+
+    def scores(self) -> Scores:
+        """Wait for the oldest queued evaluation, remove it from the queue, and return its result."""
+
+    def time_shares(self) -> TimeShares:
+        """Return how the cores' time so far divides into arithmetic, other client work, server work and idleness."""

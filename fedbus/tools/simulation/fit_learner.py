@@ -1,0 +1,96 @@
+"""Do the work of simulated users in a fit: a linear or additive model that the server solves from sums.
+
+In each round, every user (an ``Owner`` of rows) returns the gradient and the Hessian at the server's model, summed over
+the user's rows. Real sites first merge rare values with frequent ones, for privacy. Simulated users do not, so every
+partition of the rows gives the same model.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from functools import cached_property
+
+import numpy as np
+
+from fedbus.agents.core.fits.interface import SumsTooLargeError, as_integers
+from fedbus.agents.core.fits.owner import Owner
+from fedbus.agents.core.fits.registry import fit_named
+from fedbus.agents.core.learning.task import NO_DELTA, TaskResult
+from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.fits import FitName
+from fedbus.agents.core.schemas.run_dataset import on_server
+from fedbus.agents.runtime.fit_examples import FitScorer
+from fedbus.agents.runtime.prepared_rows import PreparedRows
+from fedbus.artifacts.fit_manifest import FitManifest
+from fedbus.bus.memory.objects import find
+from fedbus.data.user_dataset import decode_examples
+from fedbus.tools.simulation.custom_training import metrics_of
+from fedbus.tools.simulation.learner import RunData, SimulatedLearner
+from fedbus.tools.simulation.round_data import (
+    BEFORE_TRAINING,
+    RoundEnd,
+    RoundInputs,
+    Scores,
+    TrainedUpdate,
+    Vector,
+    checked_update,
+    failed_update,
+)
+
+
+class SimulatedOwners(SimulatedLearner):
+    """Computes the sums of all users. The simulation calls ``train`` for each round, and ``scores`` for its model."""
+
+    engine = "sums native"
+    """The name that the run's events give as the engine."""
+
+    def __init__(self, data: RunData, name: FitName) -> None:
+        super().__init__(data)
+        self._fit = fit_named(name)
+        self._prepared = PreparedRows(data.dataset)
+        """Converts the dataset's encoded examples back into the rows of a table."""
+
+    @cached_property
+    def _owners(self) -> dict[str, Owner]:
+        """A cache of each user's decoded rows. The base class omits cached properties when it is pickled."""
+        return {}
+
+    @cached_property
+    def _scorer(self) -> FitScorer:
+        data = self._data
+        assert isinstance(data.manifest, FitManifest)
+        return FitScorer(data.manifest, data.dataset, find(data.contents, on_server(data.dataset.held_out)))
+
+    def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
+        """Yield the sums of each task's user."""
+        model = shared.base.tobytes()
+        for task in tasks:
+            if task.user not in self._owners:
+                self._owners[task.user] = self._owner_of(task)
+            try:
+                # Sums are sent in fixed point. They must be so small that the total of all users cannot overflow.
+                sums = as_integers(self._fit.sums(self._owners[task.user], model), len(self._data.dataset.users))
+            except SumsTooLargeError as error:
+                yield failed_update(task.user, error)
+            else:
+                labelled_rows = len(task.labels) - task.labels.count(None)
+                metrics = metrics_of(labelled_rows)
+                # The update consists of the sums alone, without a change of weights.
+                yield checked_update(task.user, TaskResult(NO_DELTA, metrics, sums=sums), shared)
+
+    def _owner_of(self, task: TaskAssigned) -> Owner:
+        """Decode the labelled rows of a task's user."""
+        if self._data.pooled:
+            # A central baseline has a single user with all examples, which are passed beside the task.
+            examples, labels = self._data.pooled
+        else:
+            examples, labels = decode_examples(find(self._data.contents, on_server(task.shard)), None)
+        if labels is None:
+            # A user's stored examples (the shard) have no labels. The task has them, with None for an unlabelled row.
+            examples = examples[[label is not None for label in task.labels]]
+            labels = np.array([label for label in task.labels if label is not None], np.int64)
+        return self._fit.owner_of(self._prepared.rows(examples, labels))
+
+    def scores(self, model: Vector, end: RoundEnd = BEFORE_TRAINING) -> Scores:
+        """Return the scores of a model on the held-out examples. Only learners with custom code need ``end``."""
+        return self._scorer.scores_now(model)

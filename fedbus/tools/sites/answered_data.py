@@ -1,0 +1,169 @@
+"""Remember each version of a site's data from which the site has sent results, as a keyed hash for each row.
+
+A site, such as a hospital, *answers* when it sends the coordinator anything computed from its data. The coordinator can
+subtract two answers, and the difference describes just the rows that changed between them. If these rows are few, that
+reveals individuals. So ``DataWatch`` does not use new data that differ from an earlier version by fewer than
+``--min-count`` rows.
+
+``Keys`` is an array with a 64-bit fingerprint of each row's content. ``version_keys`` returns one for the data and one
+for separate held-out data. The fingerprints are stored only after they were hashed with the site's secret ``key``.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import secrets
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import NamedTuple
+from zipfile import BadZipFile
+
+import numpy as np
+
+from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.bus.process.files import replacing
+from fedbus.bus.process.systems import create_private_folder
+from fedbus.data.sites.content_keys import Keys
+from fedbus.data.sites.mapping import new_names
+from fedbus.data.sites.versions import compared_columns, differing_rows, version_keys
+from fedbus.data.tables.table import Table
+from fedbus.data.wording import count_of
+from fedbus.tools.sites.data_files import parsed_data
+from fedbus.tools.sites.learner import SiteSetup
+
+ANSWERED = ".answered"
+"""The subfolder of a site's folder with the secret key of the hashes, and a file for each version."""
+_KEY = "key"
+_KEY_BYTES = 32
+_PARTS = ("data", "held_out")
+
+
+class _Hashed(NamedTuple):
+    """One version of the data.
+
+    Attributes:
+        columns: the columns from which the hashes are computed.
+        parts: the sorted row hashes of the data, and those of separate held-out data (``_PARTS``). If a table lacks
+            the columns, its part is an int, the number of its rows.
+    """
+
+    columns: tuple[str, ...]
+    parts: list[Keys | int]
+
+
+@dataclass
+class ComparedRows:
+    """The present version of the data, and the result of comparing it with the earlier ones.
+
+    Attributes:
+        too_close: the number of differing rows, for the file of each earlier version that differs by too few.
+    """
+
+    folder: Path
+    key: bytes = field(repr=False)
+    present: _Hashed
+    min_count: int
+    too_close: dict[Path, int]
+
+    def __post_init__(self) -> None:
+        # The file is named after the content, so each version is stored only once.
+        digest = hashlib.sha256(json.dumps(self.present.columns).encode())
+        for part in self.present.parts:
+            digest.update(hashlib.sha256(np.asarray(part).tobytes()).digest())
+        self._path = self.folder / f"{digest.hexdigest()}.npz"
+
+    def objection(self) -> str:
+        """Return why the site must not answer on these rows and what to do, or an empty text."""
+        for path, count in self.too_close.items():
+            try:
+                answered = datetime.fromtimestamp(path.stat().st_mtime, UTC)
+            except FileNotFoundError:
+                # The site's operator has deleted the record, and so accepted the risk.
+                continue
+            return (
+                f"they differ by only {count_of(count, 'row')} from those on which it answered on "
+                f"{answered:%Y-%m-%d}, and the difference of two answers would reveal that change. Restore the earlier "
+                f"data, or add, remove or edit at least {self.min_count} rows (--min-count); the site then goes on by "
+                f"itself. To accept the risk instead, delete {self.folder.absolute()}"
+            )
+        return ""
+
+    def remember(self) -> None:
+        """Record that the site answers on these rows. Call it before anything about them leaves."""
+        if self._path.exists():
+            return
+        create_private_folder(self.folder)
+        with replacing(self.folder / _KEY, mode=0o600) as file:
+            file.write(self.key)
+        data, held_out = self.present.parts
+        with replacing(self._path, mode=0o600) as file:
+            np.savez(file, columns=np.array(self.present.columns, str), data=data, held_out=held_out)
+
+
+def compare_rows(setup: SiteSetup, site_folder: Path) -> ComparedRows:
+    """Read the data, and compare them with each version on which the site has answered.
+
+    The rows are compared as the files have them, before ``--map`` renames columns or replaces values.
+
+    Raises:
+        WrongUsageError: the record of the versions is damaged. The readers of files raise their own errors.
+    """
+    folder = site_folder / ANSWERED
+    key, earlier = _read_record(folder)
+    with parsed_data(setup, lambda sentence: None) as mapped:
+        source = mapped.unmapped or mapped
+        headers = source.data.columns if isinstance(source.data, Table) else {}
+        # Ids are not compared, because an export may renumber them. But columns that the operator has released with
+        # --allow are compared, and that option names them as they are called after --map.
+        names = zip(headers, new_names(headers, setup.mapping), strict=True)
+        allowed_headers = [header for header, mapped_name in names if mapped_name in setup.allowed]
+        present_columns = compared_columns(source, allowed_headers)
+        # Compare with each earlier version on that version's columns. Otherwise, an added column would make all rows
+        # differ, and a single new row would go unnoticed.
+        selections = {present_columns, *(version.columns for version in earlier.values())}
+        now = {}
+        for columns in selections:
+            now[columns] = [_hashed(keys, key) for keys in version_keys(source, columns)]
+    too_close = {}
+    for path, version in earlier.items():
+        for count in map(differing_rows, version.parts, now[version.columns]):
+            if 0 < count < setup.min_count:
+                too_close[path] = count
+    return ComparedRows(folder, key, _Hashed(present_columns, now[present_columns]), setup.min_count, too_close)
+
+
+def _hashed(keys: Keys | int, secret: bytes) -> Keys | int:
+    """Hash the 64-bit fingerprint (key) of each row with the secret, and sort them. Return a row count unchanged."""
+    if isinstance(keys, int):
+        return keys
+    keyed = hashlib.blake2s(key=secret, digest_size=8)
+    hashes = bytearray()
+    for key in keys.tolist():
+        # A copy is faster than a new hash with the secret.
+        row_hash = keyed.copy()
+        row_hash.update(key.to_bytes(8))
+        hashes += row_hash.digest()
+    return np.sort(np.frombuffer(hashes, "<u8"))
+
+
+def _read_record(folder: Path) -> tuple[bytes, dict[Path, _Hashed]]:
+    """Return the key of the hashes, which is new if there are none yet, and the earlier versions by file."""
+    try:
+        versions = {path: _read_version(path) for path in folder.glob("*.npz")}
+        key = (folder / _KEY).read_bytes() if versions else secrets.token_bytes(_KEY_BYTES)
+        if len(key) != _KEY_BYTES:
+            raise ValueError("its key has another length")
+    except (OSError, ValueError, KeyError, EOFError, BadZipFile) as error:
+        hint = "restore it from a backup, or delete it; the site then forgets on which data it has answered"
+        raise WrongUsageError(f"{folder.absolute()} is damaged: {error}", hint=hint) from None
+    return key, versions
+
+
+def _read_version(path: Path) -> _Hashed:
+    with np.load(path) as saved:
+        arrays = [saved[name] for name in _PARTS]
+        # A row count is stored as an array without dimensions.
+        parts = [array if array.ndim else int(array) for array in arrays]
+        return _Hashed(tuple(saved["columns"].tolist()), parts)

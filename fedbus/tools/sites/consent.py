@@ -1,0 +1,202 @@
+"""Hold a run to what the site's operator has approved.
+
+The operator approves the start of a run, but the coordinator sends each task later, and could change it. So the site
+derives the expected settings of each task itself, and answers no more tasks and models than the run has announced.
+
+A *site* is an institution with its own data, and the *coordinator* runs the server. A *request* asks the site's
+operator to join a run (a *study*), or to send the summary of the site's data.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+import math
+from collections.abc import Iterator, Sequence
+
+from fedbus.agents.client.trainer import TaskGivenUpError
+from fedbus.agents.core.privacy.accounting import terms_of
+from fedbus.agents.core.rounds.task_specs import learning_rate_of, round_spec
+from fedbus.agents.core.rounds.user_selection import round_since_origin
+from fedbus.agents.core.schemas.events import RunStarted, TaskAssigned
+from fedbus.agents.core.schemas.protection import Statement
+from fedbus.agents.core.schemas.real_users import Waiting
+from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.agents.core.views.contents import contents_of
+from fedbus.bus.schemas.values import Ref
+from fedbus.tools.sites.learner import SiteProblemError
+from fedbus.tools.sites.participant import OwnCells
+from fedbus.tools.sites.study_book import Answers, Request, StudyBook
+
+DECISION_EVERY_S = 0.25
+"""Seconds between two looks for a new decision. The site also looks just before it sends anything."""
+_FREE_IN_A_ROUND = ("control", "sums", "protection", "learning_rate")
+"""Fields of a task's settings that are not compared for equality, because they follow from earlier rounds or have a
+check of their own."""
+_ROUNDING = 1e-6
+"""Relative difference that two machines may have in a computed setting."""
+log = logging.getLogger(__name__)
+
+
+class PausedError(TaskGivenUpError):
+    """The site must not send what it was working on, because its operator's decision or its data have changed."""
+
+
+class Consent:
+    """The operator's present decision on one request.
+
+    The ``book`` stores requests and decisions in the site's folder. A request is "undecided" until the operator has
+    "approved" or "declined" it. The operator can change that at any time, so the decision is read anew for each check.
+    At a site that needs no approvals, the verdict is "unasked".
+    """
+
+    def __init__(self, book: StudyBook, request: Request) -> None:
+        self._book = book
+        self._request = request
+
+    @property
+    def lacking(self) -> Waiting | None:
+        """The reason why the site has no approval now, or None if it may answer."""
+        verdict = self._book.verdict(self._request)
+        if verdict == "undecided" or verdict == "declined":
+            return verdict
+        return None
+
+    @property
+    def approves_small_cells(self) -> bool:
+        """Whether the operator's present approval includes the small cells of a fit."""
+        return self._book.approves_small_cells(self._request)
+
+    def why_waiting(self, *, has_usable_data: bool) -> Waiting | None:
+        """Return why the site must not answer now, or None. "held_back" means that it cannot use its changed data.
+
+        The coordinator learns the reason. A lacking approval comes first, because it reveals nothing about the data.
+        """
+        if lacking := self.lacking:
+            return lacking
+        return None if has_usable_data else "held_back"
+
+    def check(self) -> None:
+        """Raise PausedError unless the site may answer now."""
+        if self.lacking:
+            raise PausedError("the study has no approval")
+
+    def explain(self, waiting: Waiting) -> None:
+        """Log what the request waits for."""
+        name = self._request.name
+        if waiting == "undecided":
+            log.info("%s: waits for your decision; read it: %s", name, self._book.command("studies", name))
+        elif waiting == "declined":
+            log.info("%s: is refused, so the site sends nothing for it", name)
+        else:
+            log.info("%s: waits until the site can use its changed data", name)
+
+    def explain_inexact(self, cells: OwnCells) -> None:
+        """Log why a linear fit gets no sums, and what the operator can do."""
+        name = self._request.name
+        for sentence in (*cells.small, *cells.misfits):
+            log.warning("%s: %s", name, sentence)
+        log.warning(
+            "%s: gets no sums, because they would show small cells or would not be exact; to decide: %s",
+            name,
+            self._book.command("studies", name),
+        )
+
+    def admit_task(self, started: RunStarted, task: TaskAssigned, spec: TaskSpec, helpers: Sequence[Statement]) -> None:
+        """Check and count a task before the site trains it. A run that needs no approval has no such limits.
+
+        Args:
+            helpers: what the helpers of secure aggregation have promised for the run.
+
+        Raises:
+            SiteProblemError: the task departs from the approved run.
+            PausedError: the run has no approval, or has used up its approved number of tasks.
+        """
+        if self._is_unasked():
+            return
+        _check_round(started, task.round)
+        departures = [*_task_departures(started, task, spec), *_mask_departures(started, helpers)]
+        if departures:
+            raise _unapproved(f"the task of round {task.round} differs from the study in: {', '.join(departures)}")
+        # Two tasks count as the same if these fields are equal, so a task that is assigned again uses up nothing.
+        question = task.model_dump_json(include={"round", "spec", "seed", "state"})
+        self._count("updates", question, started.config.rounds)
+
+    def admit_model(self, started: RunStarted, number: int, model: Ref) -> None:
+        """Count a model that the site is asked to score. Raise as ``admit_task`` does."""
+        if self._is_unasked():
+            return
+        _check_round(started, number)
+        # The base model is scored too.
+        self._count("scores", f"{number} {model.sha256}", started.config.rounds + 1)
+
+    def _is_unasked(self) -> bool:
+        """Return whether the site takes part without an approval. Raise PausedError if it must not take part."""
+        self.check()
+        return self._book.verdict(self._request) == "unasked"
+
+    def _count(self, kind: str, question: str, most: int) -> None:
+        """Record a task or model, which ``question`` identifies. A repeated one counts only once.
+
+        After ``most`` different ones of a kind, ask the operator again, and raise PausedError. That can be harmless: a
+        coordinator that was restored from a backup repeats rounds with other models.
+        """
+        request = self._request
+        # ``Answers`` stores the hashes of the tasks and models that the site has admitted, so a restart keeps them.
+        answers = self._book.load(request.name, Answers)
+        # A changed or renewed request has another identity, and its count begins again.
+        if answers is None or answers.identity != request.identity:
+            answers = Answers(identity=request.identity)
+        answered = answers.given.setdefault(kind, set())
+        answered.add(hashlib.sha256(question.encode()).hexdigest())
+        if len(answered) > most:
+            log.warning("%s: the coordinator asks for more than the %d %s that you approved", request.name, most, kind)
+            self._request = self._book.ask_again(request)
+            raise PausedError("the study needs a new approval")
+        self._book.save(request.name, answers)
+
+
+def _unapproved(message: str) -> SiteProblemError:
+    return SiteProblemError("unapproved", message, hint="ask the coordinator why, and whether your versions differ")
+
+
+def _check_round(started: RunStarted, number: int) -> None:
+    if number > started.config.rounds:
+        raise _unapproved(f"the coordinator asks for round {number}, and the study has {started.config.rounds}")
+
+
+def _task_departures(started: RunStarted, task: TaskAssigned, spec: TaskSpec) -> Iterator[str]:
+    """Yield the names of the task's settings that do not follow from the approved start of the run."""
+    # A run that continues another one also continues the decay of its learning rate.
+    rate = learning_rate_of(started.config, round_since_origin(started, task.round))
+    expected = round_spec(started, task.round, spec.base_model, rate)
+    for name in TaskSpec.model_fields:
+        if name not in _FREE_IN_A_ROUND and getattr(spec, name) != getattr(expected, name):
+            yield name
+    if not math.isclose(spec.learning_rate, rate, rel_tol=_ROUNDING):
+        yield "learning_rate"
+    # Only a strategy with control variates, such as SCAFFOLD, sends a state with its tasks.
+    if (spec.control or task.state) and not expected.has_control:
+        yield "state"
+    # ``spec.sums`` asks for sums over the examples instead of trained weights.
+    if spec.sums and not started.config.sends_sums:
+        yield "sums"
+
+
+def _mask_departures(started: RunStarted, helpers: Sequence[Statement]) -> Iterator[str]:
+    """Yield the settings of secure aggregation in which the helpers promise less than the approved run does.
+
+    Helpers are the parties that unmask a round's sum. ``helpers`` contains their actual promises, and ``started`` the
+    approved names and limits (``terms``). A run without secure aggregation has no helpers.
+    """
+    if {statement.helper for statement in helpers} != set(contents_of(started).helpers):
+        yield "helpers"
+    elif helpers:
+        terms = terms_of(started.config)
+        # All helpers promise the same.
+        promised = helpers[0]
+        if promised.min_users < terms.min_users:
+            yield "min_users"
+        # Taking part in more sums weakens the privacy as less noise does, so both are reported as "noise".
+        if promised.noise < terms.noise * (1 - _ROUNDING) or promised.max_participations > terms.max_participations:
+            yield "noise"

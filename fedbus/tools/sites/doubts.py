@@ -1,0 +1,93 @@
+"""Find the doubts that a site reports when it joins a run: codes that warn the coordinator about its scores.
+
+A *site* is an institution that keeps its data, and the *coordinator* runs the server. A *finding* is a warning from
+the checks of the site's data. A doubt names only its kind, and the evidence stays at the site.
+"""
+
+from __future__ import annotations
+
+import hashlib
+
+from fedbus.agents.core.schemas.real_users import Doubt
+from fedbus.bus.process.files import write_atomically
+from fedbus.bus.schemas.values import Frozen
+from fedbus.tools.sites.learner import SiteRun, SiteSetup
+
+_READING = "own-reading.json"
+_FIRST_DATA = "own-first-data.txt"
+"""File in the run's folder with the fingerprint of the data with which the site first joined."""
+_CHANGED = "changed"
+"""Replaces that fingerprint after a change, so that no later one matches it.
+
+The doubt must stay even if the change is undone, because the rounds with the other data remain in the model."""
+_DOUBT_BY_FINDING: dict[str, Doubt] = {
+    # These two mean that the same persons are in the training data and in the held-out data.
+    "persons": "persons",
+    "users": "persons",
+    # The held-out data contain copies of training examples.
+    "copies": "copies",
+    # Held-out examples lie between training examples in time.
+    "time": "time",
+    # An input gives the label away.
+    "leak": "leak",
+}
+
+
+class Reading(Frozen):
+    """What fedbus found when it last read a site's data for a run. It stays in the run's folder.
+
+    Attributes:
+        fingerprint: a number that changes with the examples.
+        findings: the kinds of the findings that make scores doubtful.
+        trains: whether the site has enough examples of a class to train.
+    """
+
+    fingerprint: int
+    findings: tuple[str, ...]
+    trains: bool
+
+    def write(self, run: SiteRun) -> None:
+        """Replace the earlier reading."""
+        write_atomically(run.folder / _READING, self.model_dump_json().encode())
+
+
+def doubts_of(setup: SiteSetup, run: SiteRun) -> tuple[Doubt, ...]:
+    """Return the doubts about a site that has just read its data for a run."""
+    doubts: list[Doubt] = []
+    path = run.folder / _READING
+    if path.exists():
+        reading = Reading.model_validate_json(path.read_bytes())
+        fingerprint = str(reading.fingerprint)
+        if not reading.trains:
+            # Every class has fewer examples than the site's ``--min-count``, so its updates are empty.
+            doubts.append("no_full_class")
+        # Findings only qualify scores, so a site that sends none (``--keep-scores``) does not report them.
+        if not setup.keeps_scores:
+            doubts += [_DOUBT_BY_FINDING.get(kind, "other_finding") for kind in reading.findings]
+    else:
+        # There is no reading if the site's own code reads the data.
+        fingerprint = _fingerprint_of_files(setup)
+    if _has_changed(run, fingerprint):
+        doubts.append("changed_data")
+    return tuple(dict.fromkeys(doubts))
+
+
+def _fingerprint_of_files(setup: SiteSetup) -> str:
+    """Return a digest of data that only the site's own code reads. Folders do not count, because code writes caches."""
+    digests = ["files"]
+    for path in filter(None, (setup.data, setup.held_out)):
+        if path.is_file():
+            with path.open("rb") as file:
+                digests.append(hashlib.file_digest(file, "sha256").hexdigest())
+    return " ".join(digests)
+
+
+def _has_changed(run: SiteRun, fingerprint: str) -> bool:
+    """Return whether the data have ever differed from the first ones of this run. The first call records those."""
+    path = run.folder / _FIRST_DATA
+    if not path.exists():
+        write_atomically(path, fingerprint.encode())
+    elif path.read_text("utf-8") != fingerprint:
+        write_atomically(path, _CHANGED.encode())
+        return True
+    return False

@@ -1,0 +1,145 @@
+"""Export a finished run's last and best model at a site, with the code of ``fedbus model export``.
+
+That code reads from a bus, and a site has no access to the coordinator's. So it gets a bus in memory, with the events
+that the site has followed and the objects that it has downloaded.
+
+A site is an institution that trains on its own data. It has a working folder for each run, ``run.folder``, which it
+deletes after the export. The exported models are therefore written beside that folder.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import shutil
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.artifacts.weights import whole_model_roles
+from fedbus.bus.memory.bus import MemoryBus
+from fedbus.bus.memory.log import EventLog
+from fedbus.bus.memory.objects import MemoryObjects
+from fedbus.bus.process.files import replacing
+from fedbus.bus.schemas.values import Ref
+from fedbus.data.tables.schema import SchemaFile
+from fedbus.tools.analysis.fit_result import result_in
+from fedbus.tools.analysis.model_export import check_folder, possible_formats, write_model
+from fedbus.tools.analysis.report.embedded_recording import recorded_to_view
+from fedbus.tools.analysis.report.write import write_site_report
+from fedbus.tools.analysis.run_model import fetched_model
+from fedbus.tools.run_control.run_models import find_models
+from fedbus.tools.sites.learner import SiteRun, Vector
+from fedbus.tools.sites.participant import Participant
+
+log = logging.getLogger(__name__)
+STATE_FILE = "state.bin"
+"""The last state of a site's own code. It can reveal data, so it stays outside of the folders that people pass on."""
+_STATE_WARNING = (
+    "The code kept a state at this site, and the scores may depend on it. This folder does not contain the state. "
+    f"The one after the last round is in {STATE_FILE}, beside this folder."
+)
+
+
+def export_models(events: EventLog, participant: Participant) -> dict[int, Path]:
+    """Write a run's last model into ``model``, and a better one of an earlier round into ``best``.
+
+    Call it outside of an event loop. It returns the folders by round.
+
+    Args:
+        participant: this site in the run, with its files and the learner that has trained for it.
+
+    Raises:
+        ExportFolderError: a folder has other files than an earlier export.
+    """
+    run = participant.run
+    started = run.started
+    folder = run.folder.parent
+    # This schema has the site's own column names and notation, so that the exported model can read the site's files.
+    own_schema = SchemaFile.model_validate_json(run.own_schema.read_bytes()) if run.own_schema.exists() else None
+    doubts = _doubts(run)
+    shared = _shared_objects(run)
+    # A fit is a statistical model whose rounds are only iterations towards one result. So it has no best round. This
+    # is the reference to that result, or None for other runs and before convergence.
+    fit_result = result_in(events)
+    if fit_result:
+        shared.append(fit_result)
+    elif started.config.fit:
+        # The steps of a fit that has not converged are no models to use.
+        return {}
+
+    # Listing the models needs only the events, so this bus gets no objects.
+    found = asyncio.run(find_models(_bus_with(events, run, []), started))
+    # ``pick(None)`` returns the newest round.
+    last = found.pick(None)
+    folders = {last: folder / "model"}
+    # Skip ``best`` if that is the base model (round 0), or if it is the last model anyway.
+    if found.best and found.best.round and not fit_result:
+        folders.setdefault(found.best.round, folder / "best")
+    # What the site's own code keeps between rounds can be a part of the model, like the batch norms of FedBN. Copy that
+    # state before ``run.folder`` is deleted. Only a run with such code has a ``code_digest``.
+    state = participant.state_after(last) if started.config.code_digest else None
+    if state:
+        with replacing(folder / STATE_FILE, mode=0o600) as file:
+            file.write(state)
+        log.info("%s: the state of round %d is in %s", started.run, last, folder / STATE_FILE)
+        doubts.append(_STATE_WARNING)
+
+    async def write(number: int, out: Path) -> Vector:
+        """Export the model of a round, and return its trained parameters."""
+        bus = _bus_with(events, run, [*shared, found.models[number]])
+        async with fetched_model(bus, started, number) as model:
+            local = replace(model, doubts=(*model.doubts, *doubts))
+            if own_schema:
+                local = replace(local, table=own_schema.table, scaling=own_schema.scaling)
+            # The second result would explain why a default format is missing.
+            formats, _ = possible_formats(model)
+            write_model(local, out, formats)
+            return model.trained
+
+    for number, out in folders.items():
+        check_folder(out)
+        is_new = not out.exists()
+        try:
+            parameters = asyncio.run(write(number, out))
+            # The site's own code can add files in its own format.
+            participant.learner.save(parameters, out)
+        except Exception:
+            # The next attempt, as after a full disk, would take a part of an export for somebody's own files.
+            if is_new:
+                shutil.rmtree(out, ignore_errors=True)
+            raise
+    if fit_result:
+        # A fit also gets report.html, which embeds the run's events.
+        recording = asyncio.run(recorded_to_view(_bus_with(events, run, shared), list(events)))
+        write_site_report(started.run, run.site, recording, folders[last])
+    return folders
+
+
+def _doubts(run: SiteRun) -> list[str]:
+    """Return warnings for the exported model's README, from two files that the site wrote when it read its data.
+
+    ``own_findings`` has a line for each fault in the data that makes the scores doubtful. ``own_values`` has one
+    sentence on the cell values that the option ``--map`` has replaced.
+    """
+    findings = []
+    if run.own_findings.exists():
+        findings += run.own_findings.read_text("utf-8").splitlines()
+    if run.own_values.exists():
+        findings.append(run.own_values.read_text("utf-8"))
+    return [f"At this site, {finding}." for finding in findings]
+
+
+def _shared_objects(run: SiteRun) -> list[Ref]:
+    """Return the objects that the export of every round needs."""
+    refs = [run.started.artifacts, run.started.dataset]
+    if isinstance(run.manifest, ArtifactManifest):
+        # The model has ONNX files, unlike a fit or a model of own code. Add those with its graph and frozen layers.
+        refs += [run.manifest.files[role].ref for role in whole_model_roles(run.manifest)]
+    return refs
+
+
+def _bus_with(events: EventLog, run: SiteRun, refs: Sequence[Ref]) -> MemoryBus:
+    contents = {ref.sha256: run.file_of(ref).read_bytes() for ref in refs}
+    return MemoryBus(events, MemoryObjects(contents))

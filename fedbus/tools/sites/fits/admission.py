@@ -1,0 +1,158 @@
+"""Choose the rows that a site uses in a fit without noise, and its remarks for the analyst.
+
+A linear fit is exact or refused. Small cells stop it, unless the operator has approved them for this study, or the
+site's minimum applies to the masked total. Cells that do not fit stop it, unless the schema counts them as missing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+import numpy as np
+
+from fedbus.agents.core.fits.description import LONGEST_NAME
+from fedbus.agents.core.fits.study import Study
+from fedbus.agents.core.fits.table_fit import TableFit
+from fedbus.agents.core.schemas.fits import MAX_REMARKS, OBSTACLES, FitAnswer, Remark
+from fedbus.data.findings import CODES, REPEATED_PERSONS
+from fedbus.data.tables.schema import CategoryColumn, TableSchema, names_of
+from fedbus.data.wording import count_of, listed, quoted
+from fedbus.tools.sites.fits.reading import ReadRows
+from fedbus.tools.sites.fits.rows import SiteRows, are_offered, exact_rows, guarded_rows
+from fedbus.tools.sites.fits.small_cells import small_cells
+from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
+from fedbus.tools.sites.table_fit import MAP_HINT
+
+
+class Admission(NamedTuple):
+    """A site's part in a fit.
+
+    Attributes:
+        for_scores: the rows behind its scores, also behind those of its model alone.
+        guards_steps: whether each step's sums must come from at least ``--min-count`` of the site's rows.
+        unlisted: the rows whose class the schema lacks, if only the masked total may tell of them.
+        answer: what the coordinator learns.
+        small_cells, misfits: sentences with exact counts, for the site's operator.
+    """
+
+    rows: SiteRows
+    for_scores: SiteRows
+    guards_steps: bool
+    unlisted: int
+    answer: FitAnswer
+    small_cells: list[str]
+    misfits: list[str]
+
+    @property
+    def is_refused(self) -> bool:
+        """Whether the site sends no sums, because they would not be exact or would show small cells."""
+        return any(remark.kind in OBSTACLES for remark in self.answer.remarks)
+
+
+def admission_of(read: ReadRows, fit: TableFit, setup: SiteSetup, run: SiteRun) -> Admission:
+    """Apply the site's rules to its rows.
+
+    Raises:
+        SiteProblemError: a linear model would get rounded or filled values, or an additive one lacks a frequent class.
+    """
+    assert run.dataset.table is not None
+    if fit.is_for_estimates and not read.are_exact:
+        message = f"{setup.data} has rounded labels or may have filled gaps, so a linear model would not be exact"
+        raise SiteProblemError("unfit_data", message, hint="name the table itself, and not the prepared folder")
+    is_offered = are_offered(read, fit)
+    cells = small_cells(read, is_offered, setup.min_count)
+    own_minimum = 1 if run.has_approved_small_cells else setup.min_count
+    is_shared = own_minimum > 1 and setup.shares_min_count_in(run.started.config)
+    applies_rules = own_minimum > 1 and not is_shared
+
+    if applies_rules and not fit.is_for_estimates:
+        rows = guarded_rows(read, fit, own_minimum)
+    else:
+        rows = exact_rows(read, fit, own_minimum if applies_rules else 1)
+    for_scores = rows
+    # Scores have no masks, so they must hide the small cells that the sums may have.
+    if is_shared and not fit.is_for_estimates:
+        for_scores = guarded_rows(read, fit, own_minimum)
+    elif is_shared and cells:
+        for_scores = rows._replace(held_out=rows.held_out[:0])
+
+    stops = _stopping_variables(run.dataset.table)
+    refuses_small_cells = applies_rules and fit.is_for_estimates
+    remarks = [cell.remark for cell in cells] if refuses_small_cells else []
+    remarks += _on_misfits(read, fit, stops, own_minimum, setup.min_count)
+    remarks.sort(key=lambda remark: remark.kind not in OBSTACLES)
+    remarks += _on_findings(read, fit)
+    remarks += _on_gaps(read, setup.min_count) if fit.is_for_estimates else []
+    label_index = len(read.rows.study.inputs)
+    counts_unlisted = fit.is_for_estimates and label_index in stops
+    return Admission(
+        rows=rows,
+        for_scores=for_scores,
+        guards_steps=applies_rules,
+        unlisted=int(np.count_nonzero(is_offered & np.isnan(read.rows.labels))) if counts_unlisted else 0,
+        answer=FitAnswer(min_count=setup.min_count, remarks=tuple(remarks[:MAX_REMARKS])),
+        small_cells=[cell.counts for cell in cells],
+        misfits=list(_misfits_in_words(read)),
+    )
+
+
+def _stopping_variables(schema: TableSchema) -> set[int]:
+    """Return the indices of the variables whose misfits the analyst has not declared to be missing."""
+    choices: list[str] = []
+    for column in schema.columns:
+        choices += ["stop"] if isinstance(column, CategoryColumn) else [column.misfits] * len(names_of(column))
+    label_and_event = [schema.label.misfits] * 2
+    return {index for index, choice in enumerate([*choices, *label_and_event]) if choice == "stop"}
+
+
+def _on_misfits(read: ReadRows, fit: TableFit, stops: set[int], own_minimum: int, min_count: int) -> Iterator[Remark]:
+    """Yield a remark for each column with cells that do not fit. An additive model counts them as gaps."""
+    study = read.rows.study
+    for index, misfit in read.misfits.items():
+        variable = study.variables[index]
+        # Telling of a rare class that the schema lacks would confirm a guess. It counts as a small cell instead.
+        fewest = own_minimum if variable.levels else 1
+        cells = {cell: count for cell, count in misfit.cells.items() if count >= fewest}
+        if not cells:
+            continue
+        if variable.levels and index in stops and not fit.is_for_estimates:
+            _check_classes(study, [cell for cell, count in cells.items() if count >= min_count])
+        rows = sum(cells.values())
+        yield Remark(
+            kind="misfits" if fit.is_for_estimates and index in stops else "missing_misfits",
+            column=variable.name[:LONGEST_NAME],
+            rows=rows if rows >= min_count else None,
+        )
+
+
+def _check_classes(study: Study, unknown: list[str]) -> None:
+    if unknown:
+        classes = listed(study.label.levels, 20)
+        message = f"this site has the class {listed(map(quoted, sorted(unknown)))}, and the run only {classes}"
+        raise SiteProblemError("unknown_class", message, hint=MAP_HINT)
+
+
+def _on_findings(read: ReadRows, fit: TableFit) -> Iterator[Remark]:
+    """Yield the findings that make estimates wrong. Curves bend around a code, and predictions have no p-values."""
+    for finding in read.findings if fit.is_for_estimates else ():
+        if finding.kind == CODES:
+            yield Remark(kind="codes", column=finding.column[:LONGEST_NAME])
+        elif finding.kind == REPEATED_PERSONS:
+            yield Remark(kind="repeated", column=finding.column[:LONGEST_NAME])
+
+
+def _on_gaps(read: ReadRows, min_count: int) -> Iterator[Remark]:
+    """Yield the inputs whose gaps remove most rows. The few complete rows then have small cells everywhere."""
+    for variable, values in zip(read.rows.study.inputs, read.rows.columns, strict=False):
+        gaps = int(np.count_nonzero(np.isnan(values)))
+        if gaps >= min_count and 2 * gaps > len(values):
+            yield Remark(kind="mostly_gaps", column=variable.name[:LONGEST_NAME])
+
+
+def _misfits_in_words(read: ReadRows) -> Iterator[str]:
+    for index, misfit in read.misfits.items():
+        name = quoted(read.rows.study.variables[index].name)
+        examples = listed(quoted(cell) for cell, _ in misfit.cells.most_common())
+        rows = count_of(misfit.cells.total(), "row")
+        yield f"{name} does not fit the study in {rows} ({examples}), first in {misfit.place}"

@@ -1,0 +1,244 @@
+"""Do a site's work in a fit without noise: ``FitLearner`` computes sums and scores, ``FitParticipant`` the messages."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from pathlib import Path
+
+from pydantic import ValidationError
+
+from fedbus.agents.core.fits.calibration import calibration_of, calibration_of_risks
+from fedbus.agents.core.fits.interface import FitFailedError, SumsTooLargeError, as_integers
+from fedbus.agents.core.fits.local import fitted_alone, without_held_out
+from fedbus.agents.core.fits.model import TableModel, read_model
+from fedbus.agents.core.fits.registry import fit_named
+from fedbus.agents.core.fits.shared_minimum import shared_minimum_fit_of
+from fedbus.agents.core.fits.study import Rows, Study, study_of
+from fedbus.agents.core.fits.survival import concordance, predicted_risks
+from fedbus.agents.core.learning.task import NO_DELTA
+from fedbus.agents.core.learning.threads import one_thread
+from fedbus.agents.core.privacy.client_rules import statements_in
+from fedbus.agents.core.schemas.events import UserJoined
+from fedbus.agents.core.schemas.fits import CONCORDANCE, MAX_ROWS_DESCRIPTION_BYTES, CalibrationGroup, FitName
+from fedbus.agents.core.schemas.protection import FEWEST_MASKED_SITES
+from fedbus.agents.core.schemas.real_users import PROBLEMS, Problem, ScoreSums, UserSums
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.agents.core.views.contents import contents_of
+from fedbus.agents.runtime.fit_examples import score_sums
+from fedbus.artifacts.fit_manifest import FitManifest
+from fedbus.bus.schemas.values import Ref
+from fedbus.data.wording import listed
+from fedbus.tools.sites.fits.admission import admission_of
+from fedbus.tools.sites.fits.owner import GuardedOwner
+from fedbus.tools.sites.fits.reading import read_rows
+from fedbus.tools.sites.learner import LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained, Vector
+from fedbus.tools.sites.outdated import unreadable_error
+from fedbus.tools.sites.participant import Measured, OwnCells, Participant
+
+_REMEDY = "to take part, approve its small cells (fedbus site approve --small-cells)"
+_ROWS_FOR_PROGRESS = 1_000
+"""A large site scores a step on about so many rows. All held-out rows would take longer than the step itself."""
+log = logging.getLogger(__name__)
+
+
+def checked_model(parameters: Vector, name: FitName, study: Study) -> TableModel:
+    """Parse the coordinator's model, which arrives as JSON in the bytes of ``parameters``.
+
+    Raise SiteProblemError unless it has this ``name`` and ``study``, the description of the columns and the label.
+    """
+    try:
+        model = read_model(parameters.tobytes())
+    except ValidationError as error:
+        raise unreadable_error("the model is invalid", error) from None
+    if (model.fit, model.study) != (name, study):
+        raise SiteProblemError("failed", "the model does not belong to the run's schema")
+    return model
+
+
+class FitLearner:
+    """A ``SiteLearner`` that sends sums. It runs nothing from the coordinator, whose models are only numbers.
+
+    Attributes:
+        admission: the rows with which the site takes part, and what it says about them.
+        owner: computes the sums of each step, unless they would single out a few rows.
+        sizes: the numbers of used and of held-out rows, which the site reports when it joins.
+    """
+
+    def __init__(self, setup: SiteSetup, run: SiteRun, name: FitName) -> None:
+        if run.dataset.table is None or not isinstance(run.manifest, FitManifest):
+            raise SiteProblemError("unfit_data", f"the {name} model needs the schema of a table, and the run has none")
+        self._run = run
+        self._manifest = run.manifest
+        self._min_count = setup.min_count
+        self._fit = fit_named(name)
+        self._solver = shared_minimum_fit_of(run.started.config) or self._fit
+        self._shares_min_count = setup.shares_min_count_in(run.started.config)
+        self._study = study_of(run.dataset.table, run.dataset.scaling)
+        # This refuses a study beyond the limits before the site reads its table.
+        self._fit.start(self._study)
+        self.admission = admission_of(read_rows(setup, run, self._study), self._fit, setup, run)
+        self.rows = self.admission.rows
+        self.owner = GuardedOwner(self.admission, run, setup.min_count, has_grids=self._fit.has_curves)
+        self.sizes = len(self.rows.used), len(self.rows.held_out)
+        if merged := [self._study.variables[index].name for index in sorted(self.rows.merged)]:
+            log.info("%s: --min-count merges or leaves out rare values of %s", run.started.run, listed(merged, 20))
+        if shortage := self.rows.shortage:
+            # The rows are too few to send sums. Normally, the site stays in the run with empty updates. With secure
+            # aggregation (helpers), the total would then hide each other site among fewer sites than it was promised.
+            if contents_of(run.started).helpers:
+                raise SiteProblemError(shortage.code, shortage.message, hint=_REMEDY)
+            log.warning("%s: %s sends no sums: %s; %s", run.started.run, run.site, shortage.message, _REMEDY)
+
+    def model_in(self, parameters: Vector) -> TableModel:
+        """Return a model of the run. Raise SiteProblemError if it is one of another study."""
+        return checked_model(parameters, self._fit.name, self._study)
+
+    def is_included_in(self, model: TableModel) -> bool:
+        """Return whether the site's sums went into a model."""
+        return self.owner.sends_sums and self._run.site not in model.absent
+
+    def train(self, parameters: Vector, task: LocalTask) -> Trained:
+        """Return the site's gradient and Hessian at a model, together with the counts and moments of its columns."""
+        # This refuses a model of another study.
+        model = self.model_in(parameters)
+        if self.admission.is_refused:
+            raise SiteProblemError("inexact", PROBLEMS["inexact"])
+        if self._shares_min_count:
+            self._check_total(model, task.spec)
+        try:
+            float_sums = self._solver.sums(self.owner, parameters.tobytes())
+            # Sums travel in fixed point, and must be small enough that those of all sites can be added.
+            sums = as_integers(float_sums, self._run.started.config.users)
+        except SumsTooLargeError as error:
+            raise SiteProblemError("too_large", error.message, hint=error.hint) from None
+        # A fit changes no parameters here, so its delta is empty. The gateway demands at least one example.
+        return Trained(NO_DELTA, examples=max(1, len(self.rows.used)), sums=sums)
+
+    def _check_total(self, model: TableModel, spec: TaskSpec) -> None:
+        """Raise SiteProblemError unless the sums can only go into a total of all the run's sites, in one attempt."""
+        helpers = statements_in(spec)
+        fewest_sites = min((helper.min_users for helper in helpers), default=0)
+        mixes_rounds = any(helper.max_staleness for helper in helpers)
+        if fewest_sites < max(FEWEST_MASKED_SITES, self._run.started.config.users) or mixes_rounds or model.attempt > 1:
+            message = "the helpers do not promise that each total has all sites, and at least three"
+            raise SiteProblemError("unprotected", message, hint="ask the coordinator why")
+
+    def evaluate(self, parameters: Vector, task: LocalTask) -> UserSums | Problem:
+        """Score a model on the held-out rows, or return the code of the reason why there is no score.
+
+        If these rows went into the model, their influence is first removed from it.
+        """
+        model = self.model_in(parameters)
+        if self.owner.has_refused and self._fit.is_for_estimates and not model.has_converged:
+            # The site has refused a step that would single out rows. The fit may fail for this reason, and the
+            # coordinator then has to know which site it was.
+            return "refused_step"
+        rows = self.admission.for_scores.held_out
+        if not self._allow_score(rows):
+            return "too_few"
+        if not model.has_converged and len(rows) > 2 * _ROWS_FOR_PROGRESS:
+            rows = rows[:: len(rows) // _ROWS_FOR_PROGRESS]
+        has_seen_held_out = self._fit.is_for_estimates and self.is_included_in(model)
+        # ``origin`` has the coefficients from which the model's last step began, and ``basis`` its design columns. A
+        # model that lacks one of them has taken no step yet, so there is no influence to remove.
+        if has_seen_held_out and model.basis and model.origin:
+            # Compute again the derivatives that the site has sent for that step.
+            sent, _ = self.owner.step(model.basis, model.origin.coefficients)
+            model = without_held_out(model, self.rows.training, rows, sent)
+        sums = self.sums_of(model, rows)
+        if sums is None:
+            return "too_few"
+        return UserSums(parts=(sums,), calibration=self._calibration(model) if model.has_converged else ())
+
+    def sums_of(self, model: TableModel, rows: Rows) -> ScoreSums | None:
+        """Return the results of a model on held-out rows, or None if these allow no score."""
+        if not self._allow_score(rows):
+            return None
+        predictors = model.predictors(rows)  # The linear predictors [outputs, rows].
+        # Only a study of survival times has an ``event`` column.
+        if self._study.event is None:
+            return score_sums(self._manifest, rows, predictors)
+        # A survival model has one predictor, the log-hazard, and its score is the concordance index.
+        share = concordance(rows, predictors[0])
+        return None if share is None else ScoreSums(examples=len(rows), means={CONCORDANCE: share})
+
+    def _allow_score(self, rows: Rows) -> bool:
+        return len(rows) >= 2 and len(self.admission.for_scores.training) > 0
+
+    def _calibration(self, model: TableModel) -> tuple[CalibrationGroup, ...]:
+        """Return groups of held-out rows with their predicted and observed outcomes."""
+        scored = self.admission.for_scores.held_out
+        predictors = model.predictors(scored)
+        if self._study.event is None:
+            return calibration_of(scored, predictors, self._min_count)
+        training = self.rows.training
+        risks = predicted_risks(predictors[0], training, model.predictors(training)[0])
+        return calibration_of_risks(scored, risks, self._min_count)
+
+    def save(self, parameters: Vector, folder: Path) -> None:
+        """Add nothing, because the exported model is complete."""
+
+    def close(self) -> None:
+        """Do nothing, because it has no processes."""
+
+
+class FitParticipant(Participant):
+    """A site in a fit. It fits a model on its own rows alone only once, to compare it with the converged one."""
+
+    learner: FitLearner
+
+    @property
+    def joined(self) -> UserJoined:
+        """The event with which the site accepts the run, or says which of its rows rule out the exact model."""
+        admission = self.learner.admission
+        if admission.is_refused:
+            return UserJoined(run=self.run.started.run, user=self.run.site, problem="inexact", fit=admission.answer)
+        joined = super().joined
+        shortage = admission.rows.shortage
+        doubts = (*joined.doubts, shortage.code) if shortage else joined.doubts
+        return joined.model_copy(update={"doubts": doubts, "fit": admission.answer})
+
+    @property
+    def own_cells(self) -> OwnCells:
+        """The site's small cells in this fit, and its cells that do not fit."""
+        return OwnCells(self.learner.admission.small_cells, self.learner.admission.misfits)
+
+    @one_thread()
+    def evaluate(self, number: int, model: Ref, check: Callable[[], None]) -> Measured:
+        """Measure the model of a round. For the converged one, add the description of the site's rows for the report.
+
+        The coordinator got that description with the site's first sums. With secure aggregation, it saw only the total
+        of all sites, so the site's own description must not leave.
+
+        ``number`` is the round, and ``check`` raises an error once the result is no longer needed.
+        """
+        measured = super().evaluate(number, model, check)
+        fitted = self.learner.model_in(self.parameters(model))
+        is_in_result = fitted.has_converged and self.learner.is_included_in(fitted)
+        if not is_in_result or contents_of(self.run.started).helpers:
+            return measured
+        description = self.learner.owner.description.for_report()
+        if len(description.model_dump_json().encode()) > MAX_ROWS_DESCRIPTION_BYTES:
+            log.info(
+                "%s: the report gets no column for this site, because the schema is too large", self.run.started.run
+            )
+            return measured
+        # The result contains the message to the coordinator, which contains the event. All three are immutable.
+        event = measured.message.event.model_copy(update={"description": description})
+        return measured._replace(message=measured.message.model_copy(update={"event": event}))
+
+    def _alone(self, number: int, model: Ref, check: Callable[[], None]) -> Score | None:
+        """Return the score of a fit on this site's training rows only. ``Participant.evaluate`` asks in each round."""
+        together = self.learner.model_in(self.parameters(model))
+        if not together.has_converged:
+            return None
+        try:
+            rows = self.learner.admission.for_scores
+            alone = fitted_alone(together, rows.training)
+            sums = self.learner.sums_of(alone, rows.held_out)
+        except FitFailedError as error:
+            log.info("%s: %s has no model alone: %s", self.run.started.run, self.run.site, error.message)
+            return None
+        return self._score(UserSums(parts=(sums,))) if sums else None

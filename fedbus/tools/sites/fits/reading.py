@@ -1,0 +1,225 @@
+"""Read every row of a site's table for a fit, with the cells that do not fit the run's schema.
+
+Only whole columns are refused here. The fit's rules decide what follows from single cells.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.agents.core.fits.interface import LARGEST_TOTAL
+from fedbus.agents.core.fits.study import Rows, Study, Variable
+from fedbus.agents.runtime.prepared_rows import PreparedRows
+from fedbus.data.class_names import as_classes
+from fedbus.data.errors import PreparationError
+from fedbus.data.findings import POOR_INPUTS, Finding
+from fedbus.data.sites.single_cells import ReadColumn, class_key, word_key
+from fedbus.data.sites.source import Division
+from fedbus.data.tables.table import Cells, Table, as_text
+from fedbus.data.wording import Note
+from fedbus.tools.sites.data_files import opened_data
+from fedbus.tools.sites.encoder import Encoder
+from fedbus.tools.sites.learner import SiteRun, SiteSetup
+from fedbus.tools.sites.memory import check_memory
+from fedbus.tools.sites.own_schema import write_own_schema
+from fedbus.tools.sites.read_table import Indices, ReadTable, read_table
+from fedbus.tools.sites.site_data import checked_findings, keep_findings
+from fedbus.tools.sites.split_history import keep_split, read_split
+
+Words = NDArray[np.int32]
+_MAX_CHECKED_ROWS = 50_000
+"""The checks encode their rows as for a network, which for a million takes longer than the fit."""
+_CHECKED_BLOCK = 500
+"""Adjacent rows stay together, because several checks compare neighbours."""
+
+
+class Misfit(NamedTuple):
+    """The filled cells of a variable that do not fit it.
+
+    Attributes:
+        rows: whether each of ``ReadRows.rows`` has such a cell.
+        cells: how many rows have each of them.
+        place: the file and the first such row in it, for the site's operator.
+    """
+
+    rows: NDArray[np.bool]
+    cells: Counter[str]
+    place: str
+
+
+class ReadRows(NamedTuple):
+    """A site's rows. The keys of ``words`` and ``misfits`` are indices of ``study.variables``.
+
+    Attributes:
+        rows: every row, also those without a label, training rows first. A gap, a cell that does not fit and a class
+            that the schema lacks are NaN. An unlisted category of an input is "other".
+        training: the number of first rows that are not held out.
+        words: for each variable with levels, an index of each row's own word, and -1 for a gap. It does not depend on
+            the schema, and rows with one index are in one level under any schema.
+        misfits: the cells of another type or unit, negative times, events that are neither yes nor no, numbers that are
+            too large for the sums, and unlisted classes.
+        findings: the warnings of the data checks.
+        are_exact: False for a prepared table that has lost some of its values.
+    """
+
+    rows: Rows
+    training: int
+    words: dict[int, Words]
+    misfits: dict[int, Misfit]
+    findings: tuple[Finding, ...]
+    are_exact: bool = True
+
+
+class _Part(NamedTuple):
+    """Rows of one table, in the order in which the fit gets them."""
+
+    table: ReadTable
+    rows: Indices
+
+
+def read_rows(setup: SiteSetup, run: SiteRun, study: Study) -> ReadRows:
+    """Return the site's rows. Store the findings, and the split into training and held-out rows for later runs.
+
+    Raises:
+        SiteProblemError: a column is missing, withheld or an id, or most of its cells have another type or unit.
+    """
+    with opened_data(setup) as (source, note):
+        division = source.divided(read_split(run))
+        are_tables = isinstance(source.data, Table) and isinstance(source.held_out, Table | None)
+        read = (_read_tables if are_tables else _read_prepared)(division, setup, run, study, note)
+        findings = read.findings
+        if run.started.config.uses_all_rows:
+            # The study's question chooses the inputs for estimates, so a better predictor beside them is expected.
+            findings = tuple(finding for finding in findings if finding.kind != POOR_INPUTS)
+        keep_findings(run, findings, division.fingerprint(), trains=True)
+    keep_split(run, division.split)
+    return read
+
+
+def _read_tables(division: Division, setup: SiteSetup, run: SiteRun, study: Study, note: Note) -> ReadRows:
+    source = division.source
+    schema = run.dataset.table
+    assert schema is not None
+    assert isinstance(source.data, Table)
+    training, held_out = division.rows()
+    table = read_table(source.data, schema, source, setup)
+    write_own_schema(setup, run, source, table.schema)
+    run.check()
+    parts = [_Part(table, np.concatenate([training, held_out]))]
+    sides = [_Part(table, training), _Part(table, held_out)]
+    if isinstance(source.held_out, Table):
+        parts.append(_Part(read_table(source.held_out, schema, source, setup), np.arange(len(source.held_out))))
+        sides = parts
+    examples = [side.table.examples(_checked_rows(side), run.dataset.scaling) for side in sides]
+    findings = checked_findings([*filter(len, examples)], source, setup, run, note) if len(examples[0]) else ()
+
+    shape = len(study.variables), sum(len(part.rows) for part in parts)
+    # The fit makes a copy of the rows that it uses.
+    check_memory(setup.data, 2 * np.dtype(np.float64).itemsize * math.prod(shape))
+    variables = [_variables_of(part.table) for part in parts]
+    columns = np.empty(shape)
+    words = {}
+    misfits = {}
+    for index, variable in enumerate(study.variables):
+        read = [of_part[index] for of_part in variables]
+        is_time = study.event is not None and variable is study.label
+        read = [_within_limits(column, variable, run.started.config.users, is_time=is_time) for column in read]
+        np.concatenate([column.values[part.rows] for column, part in zip(read, parts, strict=True)], out=columns[index])
+        if variable.levels:
+            words[index] = _words(read, parts, is_label=variable is study.label)
+        if any(column.is_misfit.any() for column in read):
+            misfits[index] = _misfit(read, parts)
+    return ReadRows(Rows(study, columns), len(training), words, misfits, findings)
+
+
+def _checked_rows(side: _Part) -> Indices:
+    """Return the rows that the data checks get. Of a long table, these are evenly spread blocks of adjacent rows."""
+    one_in = math.ceil(len(side.table.contents.table) / _MAX_CHECKED_ROWS)
+    return side.rows.compress(side.rows // _CHECKED_BLOCK % one_in == 0)
+
+
+def _variables_of(table: ReadTable) -> list[ReadColumn]:
+    """Return a column for each variable. A column of arrays gives one for each position."""
+    variables = []
+    for column in table.columns.values():
+        if column.values.ndim == 1:
+            variables.append(column)
+            continue
+        assert not isinstance(column.source, Cells)
+        source = column.source.reshape(column.values.shape)
+        for cells, values in zip(source.T, column.values.T, strict=True):
+            variables.append(ReadColumn(cells, values, column.is_misfit & np.isnan(values)))
+    return variables
+
+
+def _within_limits(column: ReadColumn, variable: Variable, sites: int, *, is_time: bool) -> ReadColumn:
+    """Reject negative times, and numbers whose square alone exceeds a site's share of what the sums can hold."""
+    if variable.levels:
+        return column
+    reach = abs(variable.spread) * np.sqrt(LARGEST_TOTAL / sites)
+    is_wrong = np.abs(column.values - variable.centre) > reach
+    if is_time:
+        is_wrong |= column.values < 0
+    return column.rejecting(is_wrong)
+
+
+def _words(columns: Sequence[ReadColumn], parts: Sequence[_Part], *, is_label: bool) -> Words:
+    """Return the indices of the words in the order of the fit, with one index for a word that both files have."""
+    key_of = class_key if is_label else word_key
+    index: dict[str, int] = {}
+    words = []
+    for column, part in zip(columns, parts, strict=True):
+        cells = column.source
+        assert isinstance(cells, Cells)
+        indices = [index.setdefault(key_of(as_text(value) or ""), len(index)) for value in cells.values]
+        words.append(np.array([*indices, -1], np.int32)[cells.codes[part.rows]])
+    return np.concatenate(words)
+
+
+def _misfit(columns: Sequence[ReadColumn], parts: Sequence[_Part]) -> Misfit:
+    masks = []
+    cells = Counter[str]()
+    places: list[str] = []
+    for column, part in zip(columns, parts, strict=True):
+        masks.append(column.is_misfit[part.rows])
+        rows = np.flatnonzero(column.is_misfit)
+        cells += column.texts(rows)
+        places += map(part.table.place, rows[:1].tolist())
+    return Misfit(np.concatenate(masks), cells, places[0])
+
+
+def _read_prepared(division: Division, setup: SiteSetup, run: SiteRun, study: Study, note: Note) -> ReadRows:
+    """Restore the rows of ``fedbus data prepare``, which no longer has the original cells."""
+    encoder = Encoder(setup, run, division.source, note)
+    parts = [encoder.examples(part) for part in division.parts()]
+    if study.event:
+        raise PreparationError("a prepared table has no events", hint="name the table itself")
+    labels = as_classes([entry.label or "" for part in parts for entry in part.entries], run.dataset.classes)
+    index_of = {name: index for index, name in enumerate(dict.fromkeys([*run.dataset.classes, *labels]))}
+    indices = np.array([index_of[label] for label in labels], np.int64)
+    is_unlisted = indices >= len(run.dataset.classes)
+    values = np.concatenate([part.values for part in parts])
+    prepared = PreparedRows(run.dataset)
+    rows = prepared.rows(values, np.where(is_unlisted, 0, indices))
+    rows.labels[is_unlisted] = np.nan
+
+    words = {
+        index: np.nan_to_num(rows.columns[index], nan=-1).astype(np.int32)
+        for index, variable in enumerate(study.inputs)
+        if variable.levels
+    }
+    label_index = len(study.inputs)
+    if study.label.levels:
+        words[label_index] = indices.astype(np.int32)
+    misfits = {}
+    if is_unlisted.any():
+        unlisted = Counter(labels[row] for row in np.flatnonzero(is_unlisted).tolist())
+        misfits[label_index] = Misfit(is_unlisted, unlisted, str(setup.data))
+    findings = checked_findings(parts, division.source, setup, run, note)
+    return ReadRows(rows, len(parts[0]), words, misfits, findings, prepared.are_exact(values))

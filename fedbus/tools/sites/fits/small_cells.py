@@ -1,0 +1,121 @@
+"""Find the groups of fewer than ``--min-count`` rows that a fit's sums would describe.
+
+The coordinator learns the kind and the column of each. So none may depend on whether the schema lists one of the site's
+rare words: a coordinator could then test guesses. The site decides by its own words instead of the schema's categories.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.agents.core.fits.description import LONGEST_NAME
+from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.fits.row_support import fewest_rows
+from fedbus.agents.core.fits.study import MISSING, Variable
+from fedbus.agents.core.schemas.fits import Remark, RemarkKind
+from fedbus.data.wording import count_of, quoted, some_of
+from fedbus.tools.sites.fits.reading import ReadRows, Words
+
+Mask = NDArray[np.bool]
+_SHOWN_CELLS = 20
+
+
+class SmallCell(NamedTuple):
+    """A remark for the coordinator, and the exact counts behind it, which only the site's operator sees."""
+
+    remark: Remark
+    counts: str
+
+
+def have_rare_word(words: Words, is_counted: Mask, min_count: int) -> Mask:
+    """Return for each row whether fewer than ``min_count`` counted rows have its word. A gap is a word too."""
+    counts = np.bincount(words[is_counted] + 1, minlength=int(words.max(initial=0)) + 2)
+    return np.asarray(counts[words + 1] < min_count)
+
+
+def small_cells(read: ReadRows, is_offered: Mask, min_count: int) -> list[SmallCell]:
+    """Return the small cells among the offered rows: those that the fit would use if the schema listed each class."""
+    study = read.rows.study
+    if min_count <= 1 or not is_offered.any():
+        return []
+    cells: list[SmallCell] = []
+    is_counted = is_offered & ~np.isnan(read.rows.labels)
+    if study.label.levels:
+        has_rare_class = is_offered & have_rare_word(read.words[len(study.inputs)], is_offered, min_count)
+        cells += _of_classes(read, is_counted, has_rare_class)
+        # The other counts must be the same whether or not the schema lists a rare class.
+        is_counted |= has_rare_class
+    if study.event and (events := int(read.rows.events[is_counted].sum())) < min_count:
+        cells.append(_cell("few_events", study.event, count_of(events, "event")))
+    parameters = 0 if study.event else 1
+    for index, variable in enumerate(study.inputs):
+        values = read.rows.columns[index][is_counted]
+        if variable.levels:
+            is_rare = have_rare_word(read.words[index], is_counted, min_count)[is_counted]
+            width, counts = _of_categories(variable, values, is_rare, min_count)
+        else:
+            width, counts = _of_numbers(variable, values, min_count)
+        parameters += width
+        if counts:
+            cells.append(_cell("rare_values", variable, counts))
+    rows = int(np.count_nonzero(is_counted))
+    if rows < (needed := fewest_rows(parameters, min_count)):
+        cells.append(SmallCell(Remark(kind="few_rows"), f"{count_of(rows, 'usable row')}, and the rules need {needed}"))
+    return cells
+
+
+def _cell(kind: RemarkKind, variable: Variable, counts: str) -> SmallCell:
+    return SmallCell(Remark(kind=kind, column=variable.name[:LONGEST_NAME]), f"{quoted(variable.name)}: {counts}")
+
+
+def _in_rows(value: str, count: int) -> str:
+    return f"{quoted(value)} in {count_of(count, 'row')}"
+
+
+def _of_classes(read: ReadRows, is_counted: Mask, has_rare_class: Mask) -> Iterator[SmallCell]:
+    """Yield a cell for rare classes, and for a single class, which would tell the outcome of every row."""
+    label = read.rows.study.label
+    counts = np.bincount(read.rows.labels[is_counted].astype(np.int64), minlength=len(label.levels))
+    if has_rare_class.any() or np.count_nonzero(counts) < 2:
+        unlisted = int(np.count_nonzero(has_rare_class & ~is_counted))
+        texts = [*map(_in_rows, label.levels, counts.tolist())]
+        if unlisted:
+            texts.append(f"other classes in {count_of(unlisted, 'row')}")
+        yield _cell("rare_class", label, some_of(texts, _SHOWN_CELLS))
+
+
+def _of_categories(variable: Variable, values: Floats, is_rare: Mask, min_count: int) -> tuple[int, str]:
+    """Return the number of parameters, and the small counts in words, or an empty text if there are none."""
+    codes = variable.codes(values)
+    names = (*variable.levels, MISSING)
+    other = len(variable.levels) - 1
+    counts = np.bincount(codes, minlength=len(names))
+    of_frequent_words = np.bincount(codes[~is_rare], minlength=len(names))
+    has_rare_words = bool(is_rare.any())
+    groups = int(np.count_nonzero(of_frequent_words)) + int(has_rare_words and not of_frequent_words[other])
+    small = [index for index, count in enumerate(counts) if 0 < count < min_count]
+    texts = [_in_rows(names[index], int(counts[index])) for index in small]
+    may_be_guessed = has_rare_words and not of_frequent_words[:other].all()
+    if may_be_guessed and not small:
+        rare_rows = count_of(int(is_rare.sum()), "row")
+        texts = [f"the sums would show that none of its {rare_rows} with rare words has a word of the study"]
+    return max(0, groups - 1), some_of(texts, _SHOWN_CELLS)
+
+
+def _of_numbers(variable: Variable, values: Floats, min_count: int) -> tuple[int, str]:
+    """Return what ``_of_categories`` does. A slope singles out rows only if nearly all others have one value."""
+    values = values[~np.isnan(values)]
+    if not len(values):
+        return 0, ""
+    # A value that nearly all rows have is the median of any 2 * min_count + 1 of them.
+    usual = float(np.quantile(values[: 2 * min_count + 1], 0.5, method="higher"))
+    differing = int(np.count_nonzero(values != usual))
+    # If most rows differ, the site has too few rows in all, which is reported separately.
+    is_nearly_constant = 0 < differing < min_count and 2 * differing <= len(values)
+    if not is_nearly_constant:
+        return min(1, differing), ""
+    return 1, f"another value than {variable.text(usual)} in {count_of(differing, 'row')}"

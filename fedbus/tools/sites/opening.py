@@ -1,0 +1,150 @@
+"""Choose how a site works with its data: with a privacy budget, with its own code, or with the run's model.
+
+The choice is made here, for each run and for the *summary*, which describes the site's data to the coordinator. For a
+run, a *learner* computes on the data, and a *participant* turns its results into the site's messages. Two kinds of runs
+ask for sums instead of training: a *fit* is a statistical model of a table, and *class sums* give a linear head.
+
+A *site* is an institution that keeps its data, and the *coordinator* runs the server. ``setup`` has the options of the
+site's operator, and ``run`` what the coordinator has sent: the settings, and the ``manifest`` of the model.
+
+Each way imports its modules only when it is chosen. So a site whose own code reads the data, with a function ``load``,
+imports no reader of files and no engine.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from dataclasses import replace
+
+from fedbus.artifacts.code_manifest import CodeManifest
+from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.artifacts.model_specs import ImageSpec
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.installation import require_extra
+from fedbus.bus.process.temporary_folders import temporary_folder
+from fedbus.tools.own_code.app_check import check_app
+from fedbus.tools.own_code.process import CodeProcess
+from fedbus.tools.own_code.source import Source, read_source
+from fedbus.tools.sites.audit import SHOWN_DIGEST
+from fedbus.tools.sites.code_learner import SiteCodeLearner, as_site_problem, check_options
+from fedbus.tools.sites.learner import SiteLearner, SiteProblemError, SiteRun, SiteSetup
+from fedbus.tools.sites.participant import OwnCells, Participant
+
+
+def first_summary(setup: SiteSetup) -> bytes | None:
+    """Check that the site's code can be imported. Return the summary of its data, unless the code reads them."""
+    if setup.budget:
+        from fedbus.tools.sites.private.summary import private_summary
+
+        return private_summary(setup, setup.budget)
+    if setup.code:
+        with as_site_problem():
+            source = read_source(setup.code)
+            # Refuse a Flower app that works only with its own ServerApp.
+            check_app(source)
+            with contextlib.closing(CodeProcess(source, setup.python)) as process:
+                process.import_code()
+                if "load" in source.functions:
+                    check_options(setup, process)
+                    return None
+    from fedbus.tools.sites.summaries import summary_of
+
+    return summary_of(setup)
+
+
+def adds_noise(setup: SiteSetup, run: SiteRun) -> bool:
+    """Return whether the site adds noise to all it sends, because it has a privacy budget or the run sets an ε."""
+    return setup.budget is not None or run.started.config.row_epsilon is not None
+
+
+def check_noise(setup: SiteSetup, run: SiteRun) -> None:
+    """Raise SiteProblemError if the run's noise does not suit the site. This reads no data."""
+    if adds_noise(setup, run):
+        from fedbus.tools.sites.private.terms import admitted_fit
+
+        admitted_fit(setup, run)
+
+
+def open_learner(setup: SiteSetup, run: SiteRun) -> SiteLearner:
+    """Read the site's data, and return the learner that the run asks for. Raise SiteProblemError if it cannot."""
+    source = _agreed_code(setup, run)
+    if isinstance(run.manifest, ArtifactManifest):
+        # Even if own code reads the data and trains, fedbus exports such a model at the end.
+        takes_images = isinstance(run.manifest.model, ImageSpec)
+        require_extra("photos" if takes_images else "tables")
+    fit = run.started.config.fit
+    if adds_noise(setup, run):
+        from fedbus.tools.sites.private.learner import NoisyLearner
+
+        return NoisyLearner(setup, run)
+    if fit:
+        from fedbus.tools.sites.fits.learner import FitLearner
+
+        return FitLearner(setup, run, fit)
+    if run.started.config.has_class_sums:
+        from fedbus.tools.sites.head_learner import HeadLearner
+
+        return HeadLearner(setup, run)
+    # Code with `load` may train on the examples that fedbus would hold out, so the ONNX graph cannot evaluate for it.
+    if source and "load" in source.functions:
+        return SiteCodeLearner(setup, run, source)
+    from fedbus.tools.sites.graph_learner import GraphLearner
+    from fedbus.tools.sites.site_data import read_examples
+
+    if source is None:
+        return GraphLearner(setup, run)
+    # The code trains. The ONNX graph evaluates for it, unless the code does that itself or brings a model without one.
+    if "evaluate" in source.functions or isinstance(run.manifest, CodeManifest):
+        return SiteCodeLearner(setup, run, source, read_examples(setup, run))
+    graph = GraphLearner(setup, run)
+    return SiteCodeLearner(setup, run, source, graph.examples, graph)
+
+
+def cells_to_approve(setup: SiteSetup, run: SiteRun) -> OwnCells | None:
+    """Read the data for the approval screen of a fit without noise, and record nothing. Return None for other runs."""
+    if not run.started.config.fit or adds_noise(setup, run):
+        return None
+    with temporary_folder("approval") as folder:
+        preview = replace(run, folder=folder, has_approved_small_cells=True)
+        try:
+            return participant_with(setup, preview, open_learner(setup, preview)).own_cells
+        except FedbusError as error:
+            # Raising it would tell the coordinator about the data before any approval.
+            return OwnCells(misfits=[error.message])
+
+
+def _agreed_code(setup: SiteSetup, run: SiteRun) -> Source | None:
+    """Return the site's own code, if it has any. Raise SiteProblemError unless the run names exactly that code."""
+    wanted = run.started.config.code_digest or None
+    with as_site_problem():
+        source = read_source(setup.code) if setup.code else None
+    installed = source.digest if source else None
+    if installed != wanted:
+        theirs = f"code with the digest {wanted[:SHOWN_DIGEST]}" if wanted else "no own code"
+        ours = f"{setup.code} with the digest {installed[:SHOWN_DIGEST]}" if installed else "no --code"
+        hint = "get the run's code from the coordinator, read it, and name it with --code"
+        raise SiteProblemError(
+            "other_code",
+            f"the run has {theirs}, and this site has {ours}",
+            hint=hint if wanted else "join with --forget code, or ask the coordinator to start the run with it",
+        )
+    if run.started.config.sends_sums and source:
+        raise SiteProblemError("other_code", "a fit would not run this site's code", hint="join with --forget code")
+    return source
+
+
+def participant_with(setup: SiteSetup, run: SiteRun, learner: SiteLearner) -> Participant:
+    """Return the site's participant for the result of ``open_learner``."""
+    if adds_noise(setup, run):
+        from fedbus.tools.sites.private.learner import NoisyParticipant
+
+        return NoisyParticipant(setup, run, learner)
+    if run.started.config.fit:
+        from fedbus.tools.sites.fits.learner import FitParticipant
+
+        return FitParticipant(setup, run, learner)
+    if run.started.config.has_class_sums:
+        from fedbus.tools.sites.head_learner import HeadParticipant
+
+        return HeadParticipant(setup, run, learner)
+    return Participant(setup, run, learner)

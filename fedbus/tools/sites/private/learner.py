@@ -1,0 +1,231 @@
+"""Do a site's work in a differentially private fit (``--row-epsilon``) of a linear or additive model.
+
+A site is an institution that keeps its rows, and a *fit* is a model that the coordinator solves from sums over them. A
+private fit has ``ROUNDS`` stages, one in each round, and each gets a share of the run's privacy cost. The site computes
+bounded sums over its rows, and ``Releases`` adds the noise and pays for it from the site's budget (``--epsilon``).
+
+``NoisyParticipant`` builds the site's messages. It calls ``NoisyLearner.train`` for each task, and ``evaluate`` for
+each published model. Only the model after the last stage gets scores.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+
+from fedbus.agents.core.fits.interface import UNIT
+from fedbus.agents.core.fits.local import fitted_alone
+from fedbus.agents.core.fits.model import TableModel
+from fedbus.agents.core.fits.noisy.fit import state_of
+from fedbus.agents.core.fits.noisy.scores import bounded_scores, scores_in
+from fedbus.agents.core.fits.noisy_plan import ROUNDS
+from fedbus.agents.core.fits.study import study_of
+from fedbus.agents.core.learning.task import NO_DELTA, TaskResult
+from fedbus.agents.core.learning.threads import one_thread
+from fedbus.agents.core.privacy.client_rules import statements_in
+from fedbus.agents.core.privacy.masks import blank_metrics
+from fedbus.agents.core.privacy.row_budget import deviation_for
+from fedbus.agents.core.schemas.events import SiteEvaluation, TaskAssigned, UserEvaluated, UserJoined
+from fedbus.agents.core.schemas.real_users import Problem, UserSums
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.agents.runtime.fit_examples import score_sums
+from fedbus.artifacts.fit_manifest import FitManifest
+from fedbus.bus.schemas.values import Ref
+from fedbus.tools.sites.budget import Budget
+from fedbus.tools.sites.fits.learner import checked_model
+from fedbus.tools.sites.fits.rare import with_grouped_numbers
+from fedbus.tools.sites.fits.reading import read_rows
+from fedbus.tools.sites.fits.rows import are_offered, exact_rows, guarded_rows
+from fedbus.tools.sites.fits.small_cells import small_cells
+from fedbus.tools.sites.learner import LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained, Vector
+from fedbus.tools.sites.participant import Measured, Participant
+from fedbus.tools.sites.private.reading import DividedRows, read_divided
+from fedbus.tools.sites.private.releases import Releases
+from fedbus.tools.sites.private.terms import admitted_fit
+
+log = logging.getLogger(__name__)
+
+
+class NoisyLearner:
+    """A ``SiteLearner`` that adds noise.
+
+    A site with a budget relies on the noise alone. A site without one gets a budget just for this run, and also merges
+    the values that fewer than ``--min-count`` rows have, as it does in runs without noise.
+    """
+
+    # Other learners report their numbers of training and held-out rows here. Exact numbers must not leave this site.
+    sizes = None, None
+
+    def __init__(self, setup: SiteSetup, run: SiteRun) -> None:
+        self._setup = setup
+        # This refuses a run whose noise is too weak for the site, or that costs more than its budget has left.
+        fit = admitted_fit(setup, run)
+        self._fit = fit
+        assert run.dataset.table is not None
+        self._study = study_of(run.dataset.table, run.dataset.scaling)
+        # The study describes the model's variables. Building its first model refuses one that is too large, before the
+        # site reads its table.
+        fit.start(self._study)
+        budget = setup.budget or Budget(run.folder, fit.epsilon)
+        # With secure aggregation, ``fit.sharing`` sites each add a part of the noise. With 1, each adds all of it.
+        self._releases = Releases(budget, run, fit.epsilon, fit.sharing)
+        self.rows = self._all_usable_rows(run) if setup.budget else self._guarded_rows(run)
+        self._releases.reserve()  # Set the run's whole cost aside. ``close`` frees what is left of it.
+
+    def _all_usable_rows(self, run: SiteRun) -> DividedRows:
+        """Return all rows that the fit can use, without merging rare values.
+
+        The noise covers the influence of one row. With ``--min-count 10``, a tenth row with some value would also
+        change what the nine others add, and so have more influence than that.
+        """
+        # ``version`` is a digest of the site's files. The seed decides which rows are held out.
+        training, held_out, version = read_divided(self._setup, run, self._study, self._releases.seed)
+        # ``exact`` is the same kind of fit without noise.
+        are_usable = self._fit.exact.are_usable
+        return DividedRows(training[are_usable(training)], held_out[are_usable(held_out)], version)
+
+    def _guarded_rows(self, run: SiteRun) -> DividedRows:
+        """Return the rows of a site without a budget, which any number of studies could read through the noise.
+
+        Raises:
+            SiteProblemError: a linear model has small cells, or too few rows are left for an additive one.
+        """
+        read = read_rows(self._setup, run, self._study)
+        fit = self._fit.exact
+        min_count = self._setup.min_count
+        if fit.is_for_estimates:
+            is_training = np.arange(len(read.rows)) < read.training
+            if cells := small_cells(read, are_offered(read, fit) & is_training, min_count):
+                counts = "; ".join(cell.counts for cell in cells)
+                raise SiteProblemError("small_cells", f"small cells: {counts}", hint="join with --epsilon")
+            rows = exact_rows(read, fit)
+            return DividedRows(rows.training, rows.held_out)
+        rows = guarded_rows(read, fit, min_count)
+        if rows.shortage:
+            raise SiteProblemError(rows.shortage.code, rows.shortage.message, hint="join with --epsilon")
+        # A fit with noise has no projection that would keep a curve from setting rare numbers apart.
+        return DividedRows(rows.described, with_grouped_numbers(rows.held_out, rows.training, min_count))
+
+    def model_in(self, parameters: Vector) -> TableModel:
+        """Parse the model, which is JSON in these bytes. Raise SiteProblemError if it has other variables."""
+        return checked_model(parameters, self._fit.exact.name, self._study)
+
+    def train(self, parameters: Vector, task: LocalTask) -> Trained:
+        """Pay for the site's sums, and return them with noise."""
+        # The model counts its finished stages, which is also the index of the next one.
+        stage = state_of(self.model_in(parameters)).stage
+        if stage == ROUNDS:
+            raise SiteProblemError("many_steps", "the coordinator asks for a step after the last one")
+        sums = self._fit.sums(self.rows.training, parameters.tobytes())
+        share = self._fit.stages[stage].share
+        # A repeated question gets the stored answer at no cost. With fresh noise, repeats could be averaged.
+        answer = self._releases.of_training(self._question(task.spec), share, self.rows.version, sums)
+        # The update consists only of sums. The constant 1 stands in for the number of rows, which must stay secret.
+        return Trained(NO_DELTA, examples=1, sums=answer)
+
+    def _question(self, spec: TaskSpec) -> str:
+        """Return a text that identifies a task, so that a repeated one gets the same answer.
+
+        Raises:
+            SiteProblemError: the helpers, which unmask the sum in secure aggregation, allow a sum of fewer sites than
+                share the noise, or one with updates of several rounds. Such a sum could have too little noise.
+        """
+        if self._fit.sharing == 1:
+            # The answer has the whole noise, so it may be repeated for any task with the same model.
+            return spec.base_model.sha256
+        # Each helper has signed the fewest sites in a sum, and by how many rounds an update in it may be late.
+        helpers = statements_in(spec)
+        fewest_sites = min((helper.min_users for helper in helpers), default=0)
+        mixes_rounds = any(helper.max_staleness for helper in helpers)
+        if fewest_sites < self._fit.sharing or mixes_rounds:
+            message = f"the helpers do not promise that each sum has {self._fit.sharing} sites"
+            raise SiteProblemError("own_noise", message, hint="ask the coordinator why")
+        # With shared noise, the whole task identifies the question. If one answer went into two different sums, the
+        # coordinator could subtract them, and see sums with only a part of the noise.
+        return spec.model_dump_json()
+
+    def evaluate(self, parameters: Vector, task: LocalTask) -> UserSums | Problem:
+        """Pay for the scores of the last model, and return them with noise.
+
+        Without scores, return the reason: "last_only" for an earlier model, "kept" if the site does not release them,
+        or "too_noisy" if they would be mostly noise.
+        """
+        state = state_of(self.model_in(parameters))
+        # ``predictor`` has the coefficients so far, if there are any.
+        if state.stage < ROUNDS or state.predictor is None:
+            return "last_only"
+        if self._setup.keeps_scores:
+            return "kept"
+        sums = bounded_scores(state.predictor, self.rows.held_out)
+        answer = self._releases.of_held_out(f"scores of {task.spec.base_model.sha256}", self.rows.version, sums)
+        if answer is None:
+            # The budget pays for one scoring, on rows that no training step has used. Either the run was scored before,
+            # or its training has divided the rows differently.
+            return "kept"
+        # The answer is in fixed point, where ``UNIT`` stands for 1.
+        scores = scores_in(answer / UNIT, deviation_for(self._releases.cost), state.predictor, self._study)
+        return UserSums(parts=(scores,)) if scores else "too_noisy"
+
+    def save(self, parameters: Vector, folder: Path) -> None:
+        """Add nothing, because the exported model is complete."""
+
+    def close(self) -> None:
+        """Free the part of the budget that the run has not spent."""
+        self._releases.close()
+
+
+class NoisyParticipant(Participant):
+    """A site in a fit with noise. Its messages omit exact counts, data warnings and durations, which have no noise."""
+
+    learner: NoisyLearner
+
+    @property
+    def joined(self) -> UserJoined:
+        """The event with which the site accepts the run."""
+        return UserJoined(run=self.run.started.run, user=self.run.site)
+
+    def train(self, task: TaskAssigned, spec: TaskSpec, check: Callable[[], None]) -> TaskResult:
+        """Return the noisy sums for a task, with constant metrics in place of the measured ones."""
+        # The gateway demands at least one example, but a fit ignores that number. ``own_examples`` states that the rows
+        # are not the server's, so that no predictions are expected.
+        metrics = blank_metrics("native").model_copy(update={"own_examples": True, "trained_images": 1})
+        return replace(super().train(task, spec, check), metrics=metrics)
+
+    @one_thread()
+    def evaluate(self, number: int, model: Ref, check: Callable[[], None]) -> Measured:
+        """Return the message on the model of round ``number``, and the score for the site's own log, if it has one."""
+        event = UserEvaluated(run=self.run.started.run, round=number, user=self.run.site, model=model.sha256)
+        sums = self._held_out_sums(number, model, check)
+        if not isinstance(sums, UserSums):
+            # The learner has returned the reason why it sends no scores.
+            return Measured(SiteEvaluation(event=event.model_copy(update={"problem": sums})))
+        score = self._score(sums)
+        # The learner returns a single part, whose number of examples has noise too.
+        event = event.model_copy(update={"examples": sums.parts[0].examples, "score": score})
+        log.info("%s: the next scores have noise, as the coordinator gets them", self.run.started.run)
+        return Measured(SiteEvaluation(event=event, sums=sums), score)
+
+    @one_thread()
+    def own_scores(self, model: Ref) -> dict[str, Score]:
+        """Return the exact scores of the joint model and of one fitted to this site alone, for the site's own log.
+
+        This is called only after the run, because its duration and its errors could reveal something about single rows.
+        """
+        scores = {}
+        try:
+            together = self.learner.model_in(self.parameters(model))
+            scores["together"] = self._exact_score(together)
+            scores["alone"] = self._exact_score(fitted_alone(together, self.learner.rows.training))
+        except Exception as error:
+            log.info("%s: this site cannot compare the model with one of its own: %s", self.run.started.run, error)
+        return scores
+
+    def _exact_score(self, model: TableModel) -> Score:
+        assert isinstance(self.run.manifest, FitManifest)
+        rows = self.learner.rows.held_out
+        return self._score(UserSums(parts=(score_sums(self.run.manifest, rows, model.predictors(rows)),)))

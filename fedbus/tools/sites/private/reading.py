@@ -1,0 +1,130 @@
+"""Read the table of a site with a privacy budget (``--epsilon``), for a differentially private fit.
+
+A *fit* is a linear or additive model, and its ``Study`` lists the inputs and the label. The run's *schema* says how
+to read each column. The coordinator, who runs the server, learns the kind of each error, and no noise covers that. So
+no error here depends on a cell, and the files are read in a fixed format (``fixed_formats.py``). A cell that does not
+match the schema counts as missing (a *gap*) or as "other", and only the site's operator is told (``misfits``).
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator
+from typing import NamedTuple
+
+import numpy as np
+
+from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.fits.noisy.forecast import HELD_OUT_SHARE
+from fedbus.agents.core.fits.study import Rows, Study
+from fedbus.data.sites.single_cells import Declared, ReadColumn, is_named_id, read_column
+from fedbus.data.sites.source import SiteSource
+from fedbus.data.tables.notation import find_notation
+from fedbus.data.tables.schema import CategoryColumn, ClassLabel, QuantityLabel, TableSchema
+from fedbus.data.tables.spellings import folded
+from fedbus.data.tables.table import Table
+from fedbus.data.wording import count_of, quoted
+from fedbus.tools.sites.data_files import opened_data
+from fedbus.tools.sites.fixed_formats import read_formats
+from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
+from fedbus.tools.sites.own_schema import write_own_schema
+from fedbus.tools.sites.table_fit import check_width, with_columns
+
+
+class DividedRows(NamedTuple):
+    """A site's rows for a study, and a digest of the files that they come from."""
+
+    training: Rows
+    held_out: Rows
+    version: str = ""
+
+
+def tables_of(source: SiteSource) -> list[Table]:
+    """Return the site's table, and any separate held-out one."""
+    return [part for part in (source.data, source.held_out) if isinstance(part, Table)]
+
+
+def read_divided(setup: SiteSetup, run: SiteRun, study: Study, seed: int) -> DividedRows:
+    """Return all rows, divided into training and held-out ones.
+
+    Without a separate held-out table, the secret ``seed`` decides for each row independently. With the usual split by
+    content, one row could move others to the other part, but the noise covers only the effect of a single row.
+    """
+    schema = run.dataset.table
+    assert schema is not None
+    version = _digest_of_files(setup)
+    with opened_data(setup) as (source, _):
+        # ``separate`` has the rows of the held-out table, or is empty.
+        rows, *separate = [Rows(study, _columns(table, schema, setup)) for table in tables_of(source)]
+        # Keep the site's own headers and notation of numbers and dates, so that the exported model can read its files.
+        write_own_schema(setup, run, source, schema.model_copy(update=source.contents.notation._asdict()))
+    if setup.budget and read_formats(setup.budget).has_other_rows:
+        version += " in a fixed format"
+    if separate:
+        return DividedRows(rows, separate[0], version)
+    is_held_out = np.random.default_rng(seed).random(len(rows)) < HELD_OUT_SHARE
+    return DividedRows(rows[~is_held_out], rows[is_held_out], version)
+
+
+def _digest_of_files(setup: SiteSetup) -> str:
+    digests = []
+    for path in filter(None, (setup.data, setup.held_out)):
+        with path.open("rb") as file:
+            digests.append(hashlib.file_digest(file, "sha256").hexdigest())
+    return " ".join(digests)
+
+
+def _read_columns(table: Table, schema: TableSchema, setup: SiteSetup) -> Iterator[tuple[Declared, ReadColumn]]:
+    """Yield the inputs and the label. Raise SiteProblemError if the header lacks one, or shows that it has ids."""
+    columns = (*schema.columns, schema.label)
+    # ``folded`` normalises the spelling of names. ``allowed`` has the columns that --allow declares harmless.
+    id_columns = {folded(name) for name in table.columns if is_named_id(table, name)}
+    withheld = id_columns - set(map(folded, setup.allowed))
+    table = with_columns(table, [column.name for column in columns], setup)
+    # The fixed format has settled it.
+    notation = find_notation(table, ())
+    for column in columns:
+        name = column.name
+        if folded(name) in withheld:
+            message = f"the run needs the column {quoted(name)}, but this site regards it as an id"
+            raise SiteProblemError("missing_column", message, hint="if it is harmless, add --allow", column=name)
+        check_width(table, column)
+        yield column, read_column(column, table, notation)
+
+
+def _columns(table: Table, schema: TableSchema, setup: SiteSetup) -> Floats:
+    """Return the inputs and the label as numbers [columns, rows]. A category becomes its index, and a gap NaN."""
+    return np.array([read.values for _, read in _read_columns(table, schema, setup)])
+
+
+def misfits(setup: SiteSetup, schema: TableSchema | None) -> list[str]:
+    """Return sentences on lines that are not rows, and on cells that a schema does not expect.
+
+    They stay at the site, and decide nothing.
+    """
+    try:
+        with opened_data(setup) as (source, _):
+            tables = tables_of(source)
+            found = [sentence for table in tables for sentence in table.notes]
+            if schema:
+                found += [_misfit(column, read) for column, read in _read_columns(tables[0], schema, setup)]
+    except SiteProblemError as problem:
+        return [problem.message]
+    except Exception as error:
+        # If this error were raised, the site's failure would tell the coordinator something about the data.
+        return [f"the site cannot compare them with the study: {error!r}"]
+    return [*filter(None, found)]
+
+
+def _misfit(column: Declared, read: ReadColumn) -> str:
+    """Return a sentence that counts a column's unexpected cells, or an empty text if it has none."""
+    if isinstance(column, CategoryColumn):
+        # The code after those of the listed categories stands for "other".
+        is_misfit = read.values == len(column.categories)
+        fate = 'count as "other"'
+    else:
+        is_misfit = read.is_misfit
+        fate = "are left out" if isinstance(column, ClassLabel | QuantityLabel) else "count as gaps"
+    if not is_misfit.any():
+        return ""
+    return f"{column.name}: values that the study does not expect {fate} ({count_of(int(is_misfit.sum()), 'row')})"

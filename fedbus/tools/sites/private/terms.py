@@ -1,0 +1,75 @@
+"""Weigh the noise of a run (``--row-epsilon``) against a site's privacy budget (``--epsilon``).
+
+A site is an institution that keeps its rows. Only a *fit*, a statistical model that is solved from sums over these
+rows, can have such noise. ``admitted_fit`` refuses a run that the site cannot accept, and ``noisy_lines`` describes the
+run for the operator who has to approve it.
+
+Budgets are compared as *costs*, 1 / (noise multiplier)², because these add up while values of ε do not. With secure
+aggregation, ``sharing`` sites each add only a part of the noise. They then have to trust each other, and the *helper*
+that unmasks their sum.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from fedbus.agents.core.fits.noisy.fit import NoisyFit, noisy_fit_of
+from fedbus.agents.core.fits.noisy.forecast import cost_in_words
+from fedbus.agents.core.fits.study import study_of
+from fedbus.agents.core.privacy.accounting import LARGEST_USEFUL_EPSILON
+from fedbus.agents.core.privacy.row_budget import cost_of, epsilon_spent
+from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
+from fedbus.tools.sites.private.releases import key_of, too_costly
+
+
+def admitted_fit(setup: SiteSetup, run: SiteRun) -> NoisyFit:
+    """Return the run's fit. Raise SiteProblemError if its noise is too weak for the site. This reads no data."""
+    fit = noisy_fit_of(run.started.config)
+    table = run.dataset.table
+    # A table with an ``event`` column has survival times, for which there is no fit with noise.
+    if fit is None or table is None or table.event:
+        message = "noise protects only a linear or additive model of classes or of a quantity, with --row-epsilon"
+        raise SiteProblemError("needs_noise", message, hint="ask the coordinator for such a run")
+    budget = setup.budget
+    if budget is None:
+        # This site relies on `--min-count`, which refuses sums that single out a few rows. A fit with noise skips these
+        # checks, so a coordinator could evade them by asking for a run with a huge ε and hardly any noise.
+        if fit.epsilon > LARGEST_USEFUL_EPSILON and setup.min_count > 1:
+            message = f"the run has ε = {fit.epsilon:g}, and a site without --epsilon takes {LARGEST_USEFUL_EPSILON:g}"
+            raise SiteProblemError("unprotected", message, hint="ask the coordinator for a smaller --row-epsilon")
+    elif fit.sharing > budget.share_noise:
+        message = f"the run shares the noise among {fit.sharing} sites, and this site has not agreed to so many"
+        raise SiteProblemError("own_noise", message, hint=f"if you trust them, join with --share-noise {fit.sharing}")
+    elif cost_of(fit.epsilon) > budget.available(key_of(run)):
+        raise too_costly(budget, run)
+    return fit
+
+
+def noisy_lines(setup: SiteSetup, run: SiteRun) -> Iterator[str]:
+    """Yield lines for the site's operator: what the run makes the site send, with which noise, and at what cost."""
+    fit = noisy_fit_of(run.started.config)
+    table = run.dataset.table
+    if fit is None or table is None:
+        yield "sends: nothing, because the run has no noise, and this site has a privacy budget"
+        return
+    yield f"sends {len(fit.stages)} times: histograms of these columns, or a gradient or a Hessian, each with noise"
+    yield "scores: stay at the site" if setup.keeps_scores else "sends once: the last model's scores, with noise"
+    cost = cost_of(fit.epsilon)
+    if fit.sharing > 1:
+        # The site's own part has 1 / sharing of the noise's variance, so alone it would cost ``sharing`` times as much.
+        yield (
+            f"noise: {fit.sharing} sites add it together, for ε = {fit.epsilon:g}; if the others are made up, or they "
+            f"or the helper cheat, this site's part gives ε = {epsilon_spent(cost * fit.sharing):.1f}"
+        )
+    else:
+        yield f"noise: this site adds all of it, for ε = {fit.epsilon:g}"
+    budget = setup.budget
+    if budget is None:
+        yield "budget: none; without --epsilon, this site also answers without noise, so its rows have no promise"
+        return
+    whole = cost_of(budget.epsilon)
+    left = max(0.0, budget.available(key_of(run)))
+    yield f"budget: it takes {cost / whole:.0%} of your ε = {budget.epsilon:g}, of which {left / whole:.0%} was left"
+    # Unlike the privacy cost above, this estimates how much the noise will worsen the model.
+    forecast = cost_in_words(fit, study_of(table, run.dataset.scaling), budget.rows * fit.sites)
+    yield f"cost of the noise: if each site has as many rows as this one, {forecast}"

@@ -1,0 +1,143 @@
+"""Read a site's table under the schema of a run, for fits and networks alike.
+
+``single_cells.py`` converts the cells, and ``table_fit.py`` refuses whole columns. No single cell stops a run.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.data.dataset import ImageEntry
+from fedbus.data.examples import Examples, standardise
+from fedbus.data.sites.single_cells import Declared, ReadColumn, read_column
+from fedbus.data.sites.source import SiteSource
+from fedbus.data.tables.content import Contents
+from fedbus.data.tables.encode import positions_of
+from fedbus.data.tables.levels import level_name, nearest_levels
+from fedbus.data.tables.notation import find_notation
+from fedbus.data.tables.origin import Origin
+from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, Scaling, TableSchema, YesNoColumn
+from fedbus.data.tables.table import Table
+from fedbus.data.wording import Note, count_of, quoted
+from fedbus.tools.sites import table_fit
+from fedbus.tools.sites.learner import SiteSetup
+
+Indices = NDArray[np.int64]
+
+
+@dataclass(frozen=True)
+class ReadTable:
+    """All rows of a table, in the order of the file.
+
+    Attributes:
+        contents: the table, with its headers spelt as in the schema.
+        schema: the run's schema with the site's notation, and with a value for the gaps of each column.
+        columns: the inputs, the label and any event, by name.
+    """
+
+    contents: Contents
+    schema: TableSchema
+    columns: Mapping[str, ReadColumn]
+
+    def place(self, row: int) -> str:
+        """Name the file and a row, for the site's operator."""
+        table = self.contents.table
+        return f"{table.source}, {table.row(row)}"
+
+    def note_misfits(self, note: Note) -> None:
+        """Pass a sentence on each column with cells that do not fit."""
+        for name, column in self.columns.items():
+            rows = np.flatnonzero(column.is_misfit)
+            if len(rows):
+                (cell,) = column.texts(rows[:1])
+                example = f"such as {quoted(cell)} in {self.place(rows[0])}"
+                note(f"{name}: the run's schema does not fit {count_of(len(rows), 'cell')}, {example}")
+
+    def examples(self, rows: Indices, scaling: Scaling | None) -> Examples:
+        """Return those of the rows that have a label as the vectors of a network.
+
+        A class that the schema lacks keeps the site's spelling.
+        """
+        label = self.columns[self.schema.label.name]
+        has_label = ~np.isnan(label.values) if label.words is None else label.words >= 0
+        rows = rows[has_label[rows]]
+        labels, classes = self._labels(rows)
+        names = map(self.contents.table.row, rows.tolist())
+        entries = [ImageEntry(id=name, source=name, label=label) for name, label in zip(names, labels, strict=True)]
+        schema = self.schema
+        if isinstance(schema.label, ClassLabel):
+            schema = schema.model_copy(update={"label": schema.label.model_copy(update={"classes": classes})})
+        origin = Origin(self.contents, rows, schema.label.name)
+        examples = Examples(self._vectors(rows), entries, classes, schema.value_names, table=schema, origin=origin)
+        return standardise([examples], scaling)[0] if scaling else examples
+
+    def _labels(self, rows: Indices) -> tuple[Sequence[str], tuple[str, ...]]:
+        """Return the name of each row's class or level, and all such names."""
+        declared = self.schema.label
+        column = self.columns[declared.name]
+        if not isinstance(declared, ClassLabel):
+            return nearest_levels(column.values[rows], declared.levels), tuple(map(level_name, declared.levels))
+        assert column.words is not None
+        _, firsts, words = np.unique(column.words[rows], return_index=True, return_inverse=True)
+        names = []
+        for row in rows[firsts]:
+            (own_spelling,) = column.texts(np.array([row]))
+            names.append(own_spelling if column.is_misfit[row] else declared.classes[int(column.values[row])])
+        own_classes = sorted({*names} - {*declared.classes})
+        return [names[word] for word in words.tolist()], (*declared.classes, *own_classes)
+
+    def _vectors(self, rows: Indices) -> NDArray[np.float32]:
+        """Return the inputs [rows, values], with categories one-hot and with gaps filled."""
+        vectors = np.empty((len(rows), len(self.schema.value_names)), np.float32)
+        for column, positions in positions_of(self.schema.columns):
+            width = positions.stop - positions.start
+            values = self.columns[column.name].values[rows]
+            if isinstance(column, CategoryColumn):
+                vectors[:, positions] = values[:, None] == np.arange(width)
+            else:
+                vectors[:, positions] = np.where(np.isnan(values), column.gap or 0.0, values).reshape(-1, width)
+        return vectors
+
+
+def declared_columns(schema: TableSchema) -> list[Declared]:
+    """Return the inputs, the label, and for survival times the column that says whether the event occurred."""
+    events = [YesNoColumn(name=schema.event)] if schema.event else []
+    return [*schema.columns, schema.label, *events]
+
+
+def read_table(table: Table, schema: TableSchema, source: SiteSource, setup: SiteSetup) -> ReadTable:
+    """Read one of the source's tables.
+
+    Raises:
+        SiteProblemError: a column is missing, withheld or an id, or most of its cells have another type or unit.
+    """
+    declared = declared_columns(schema)
+    names = [column.name for column in declared]
+    table_fit.check_names_once(names)
+    table_fit.check_allowed(source.contents, names, setup)
+    table = table_fit.with_columns(table, names, setup)
+    contents = source.contents
+    if table is not source.data:
+        # A separate file may have its own notation of numbers and dates.
+        contents = Contents(table, find_notation(table, names, usual=contents.notation))
+    columns = {}
+    for column in declared:
+        table_fit.check_width(table, column)
+        columns[column.name] = read_column(column, table, contents.notation)
+        table_fit.check_type(table, column, columns[column.name], setup.min_count)
+    filled = tuple(map(_with_fill_value, schema.columns))
+    return ReadTable(contents, schema.model_copy(update={"columns": filled, **contents.notation._asdict()}), columns)
+
+
+def _with_fill_value(column: Column) -> Column:
+    """Give a column a value for its missing cells (``gap``), even if the schema has none and would skip their rows.
+
+    Otherwise, a coordinator could declare nearly all values to be missing, so that only chosen rows remain.
+    """
+    if isinstance(column, CategoryColumn) or column.gap is not None:
+        return column
+    return column.model_copy(update={"gap": 0.0})

@@ -1,0 +1,58 @@
+"""Give a site's worker threads the stored objects of a run, such as its models and the settings of its tasks.
+
+A site is an institution that trains on its own data, and downloads these objects from the coordinator's gateway. It
+trains and reads in threads, but downloads in the event loop. This module connects the two.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import TypeVar
+
+from pydantic import BaseModel, ValidationError
+
+from fedbus.agents.runtime.address import GatewayUnreachableError
+from fedbus.agents.runtime.gateway_connection import patiently
+from fedbus.bus.errors import ObjectCorruptError
+from fedbus.bus.schemas.values import Ref
+from fedbus.tools.sites.context import SiteContext
+from fedbus.tools.sites.outdated import unreadable_error
+
+M = TypeVar("M", bound=BaseModel)
+
+
+class RunObjects:
+    """Downloads objects for threads. Create it in the event loop, but never call it there, because it would deadlock.
+
+    Args:
+        check: is called before each attempt to download. It raises an error to end the wait.
+    """
+
+    def __init__(self, site: SiteContext, check: Callable[[], None]) -> None:
+        self._site = site
+        self._check = check
+        self._loop = asyncio.get_running_loop()
+
+    def document(self, kind: type[M], ref: Ref) -> M:
+        """Parse a JSON object. An unknown field raises SiteProblemError, because it could change the training."""
+        try:
+            return kind.model_validate_json(self.file_of(ref).read_bytes())
+        except ValidationError as error:
+            raise unreadable_error(f"this site cannot read the run's {kind.__name__}", error) from None
+
+    def file_of(self, ref: Ref) -> Path:
+        """Return the local file with an object. This blocks for as long as the gateway is unreachable."""
+        download = patiently(partial(self._download, ref))
+        return asyncio.run_coroutine_threadsafe(download, self._loop).result()
+
+    async def _download(self, ref: Ref) -> Path:
+        self._check()
+        try:
+            return await self._site.objects.path(ref)
+        except ObjectCorruptError as error:
+            # The gateway only sends bytes that match their digest, so a proxy must have replaced them. This error makes
+            # ``patiently`` try again, as after an outage.
+            raise GatewayUnreachableError(error.message) from None

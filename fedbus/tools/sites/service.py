@@ -1,0 +1,236 @@
+"""Run a site for ``fedbus site join``, until it is stopped.
+
+The site locks its folder, and connects to the gateway of the coordinator. Four tasks then run side by side: the
+WebSocket client receives training tasks, ``DataWatch`` notices changed files, ``SummaryOffer`` sends the summary of the
+data, and a loop polls the gateway for the runs that name the site. ``RunRoster`` adds a task for each of these runs.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
+
+from fedbus.agents.client.handshake import GatewayRefusedError, TokenRefusedError
+from fedbus.agents.client.objects import ClientObjects, default_cache
+from fedbus.agents.core.schemas.real_users import SiteRuns
+from fedbus.agents.runtime.address import Address, GatewayUnreachableError
+from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.agents.runtime.gateway_connection import (
+    FIRST_PAUSE_S,
+    MAX_RUNS,
+    ForeignAnswerError,
+    RequestRefusedError,
+    Retries,
+    http_client,
+    patiently,
+)
+from fedbus.bus.process.file_names import from_file_name
+from fedbus.bus.process.logs import without_login
+from fedbus.bus.process.systems import locked_file, open_to_append
+from fedbus.bus.process.tasks import raise_first
+from fedbus.bus.schemas.tokens import POLL_S
+from fedbus.tools.sites.audit import SENT_LOG, append_entry, has_answered, last_note, write_note
+from fedbus.tools.sites.budget import Budget, Ledger
+from fedbus.tools.sites.connection import SiteGateway
+from fedbus.tools.sites.context import SiteContext
+from fedbus.tools.sites.data_watch import DataWatch
+from fedbus.tools.sites.followed_run import WORK
+from fedbus.tools.sites.learner import SiteLearner, SiteRun, SiteSetup
+from fedbus.tools.sites.protections import Protections
+from fedbus.tools.sites.run_roster import OnlyRunEnded, RunRoster
+from fedbus.tools.sites.seed_secret import with_secret
+from fedbus.tools.sites.site_client import SiteClient
+from fedbus.tools.sites.study_book import OPEN, StudyBook, operator
+from fedbus.tools.sites.summary_offer import SummaryOffer
+
+_NEW_TOKEN = "ask the coordinator for a new token: fedbus site invite NAME"
+log = logging.getLogger(__name__)
+
+
+async def serve_site(
+    address: Address,
+    setup: SiteSetup,
+    folder: Path,
+    open_learner: Callable[[SiteSetup, SiteRun], SiteLearner],
+    *,
+    data: DataWatch,
+    protections: Protections,
+    asks: bool | None = None,
+) -> None:
+    """Run a site until it is cancelled, or until the only run that it takes part in has ended.
+
+    Args:
+        setup: the operator's options for the data, including any privacy budget.
+        folder: gets the log of all messages, and a folder for each run.
+        open_learner: creates the object that trains and evaluates for one run.
+        data: tracks which version of the site's files may be used.
+        protections: the options that the folder has to remember. ``setup`` already follows them.
+        asks: whether each study needs the operator's approval. By default, as at the last start in this folder.
+
+    Raises:
+        GatewayRefusedError: the token is wrong or revoked, or the address has no gateway for sites.
+        SiteProblemError: the site cannot take part in its only run, or that run has failed.
+        DiskFullError: the site has to wait for space, and start again. An OSError can mean the same.
+    """
+    async with contextlib.AsyncExitStack() as stack:
+        stack.enter_context(_locked(folder))
+        protections.keep(folder)
+        # The book stores in the folder which runs (studies) were requested, and what the site's operator has decided.
+        book = StudyBook(folder)
+        _choose_asking(book, asks)
+        _keep_budget(setup.budget, folder)
+        # A secret in the folder keeps the coordinator from computing the random numbers of the site's own code.
+        setup = with_secret(setup, folder)
+
+        gateway = SiteGateway(await stack.enter_async_context(http_client(address)), partial(append_entry, folder))
+        objects = ClientObjects(address, default_cache())
+        stack.push_async_callback(objects.close)
+        coordinator = without_login(address.url)
+        listed = await _introduce(gateway, is_known=book.has_reached(coordinator))
+        book.note_reached(coordinator)
+        site = SiteContext(
+            name=listed.site,
+            coordinator=coordinator,
+            setup=setup,
+            folder=folder,
+            policy=protections.policy,
+            only_run=protections.only_run,
+            gateway=gateway,
+            objects=objects,
+            open_learner=open_learner,
+            data=data,
+        )
+        try:
+            await _serve(address, site, listed)
+        except OnlyRunEnded:
+            return
+        except RequestRefusedError as error:
+            raise GatewayRefusedError(error.message, hint=_NEW_TOKEN if error.concerns_token else "") from None
+        except TokenRefusedError as error:
+            raise GatewayRefusedError(error.message, hint=_NEW_TOKEN) from None
+
+
+@contextlib.contextmanager
+def _locked(folder: Path) -> Iterator[None]:
+    """Create the log of sent messages. Its lock keeps a second process out of the site's folder."""
+    folder.mkdir(parents=True, exist_ok=True)
+    path = folder / SENT_LOG
+    with open(path, "ab", opener=open_to_append), locked_file(path) as is_locked:
+        if not is_locked:
+            raise WrongUsageError(f"a site is already running in {folder.absolute()}", hint="stop it, or use --out")
+        yield
+
+
+def _keep_budget(budget: Budget | None, folder: Path) -> None:
+    """Store the privacy budget of ``--epsilon``, note a changed ε in the audit trail, and log how much is left."""
+    if budget is None:
+        return
+    is_first = Ledger.of_site(folder) is None
+    if is_first and has_answered(folder):
+        log.warning("this site has answered without noise before, and --epsilon cannot take that back")
+    # The note comes second, because one without a ledger means that the ledger is lost.
+    budget.keep()
+    lines = [f"ε = {budget.epsilon:g}"]
+    noted = last_note(folder, "budget")
+    if noted is None or noted["lines"] != lines:
+        write_note(folder, "budget", by=operator(), lines=lines)
+    for line in budget.ledger.in_words():
+        log.info("%s", line)
+
+
+def _choose_asking(book: StudyBook, asks: bool | None) -> None:
+    """Store the choice of ``--ask`` or ``--no-ask``, and remind the operator of what applies."""
+    if asks is not None:
+        book.set_asking(asks)
+    if not book.asks:
+        log.info("this site takes part in every study that you have not refused; to approve each one first, add --ask")
+    elif asks is None:
+        log.info("this site asks before each study, as it did before in this folder; --no-ask ends that")
+
+
+async def _introduce(gateway: SiteGateway, *, is_known: bool) -> SiteRuns:
+    """Return the gateway's first list of runs, which also has the site's name. Wait while it is unreachable.
+
+    An answer from something other than a gateway counts as a refusal here, because the address may be wrong. Later
+    requests only retry after such an answer. So does this one if the address ``is_known`` from an earlier start,
+    because a site's machine can boot while a proxy shows its maintenance page.
+
+    Raises:
+        GatewayRefusedError: the request was refused twice. One refusal is tolerated, because a new token takes a moment
+            to reach the gateway.
+    """
+    retries = Retries()
+    was_refused = False
+    while True:
+        try:
+            return await gateway.site_runs()
+        except RequestRefusedError as error:
+            refusal = GatewayRefusedError(error.message, hint=f"copy the whole token again, or {_NEW_TOKEN}")
+        except ForeignAnswerError as error:
+            if is_known:
+                await retries.pause(f"cannot reach the coordinator: {error.message}")
+                continue
+            hint = "check the address; if it is right, the coordinator has to check its proxy, or upgrade fedbus"
+            refusal = GatewayRefusedError(error.message, hint=hint)
+        except GatewayUnreachableError as error:
+            await retries.pause(f"cannot reach the coordinator: {error.message}")
+            continue
+        if was_refused:
+            raise refusal
+        was_refused = True
+        await asyncio.sleep(2 * POLL_S)
+
+
+async def _serve(address: Address, site: SiteContext, listed: SiteRuns) -> None:
+    """Run the site's tasks until one of them raises an error or ``OnlyRunEnded``."""
+    # The summary describes the site's data to the coordinator. It is updated once now, and later by ``offer.serve``.
+    await site.data.begin()
+    offer = SummaryOffer(site, listed)
+    await offer.update()
+    log.info("%s is connected to %s, and waits for runs", site.name, site.coordinator)
+    try:
+        async with asyncio.TaskGroup() as group:
+            runs = RunRoster(site, group)
+            client = SiteClient(address, site.name, runs, site.gateway, runs.log_rejection)
+            group.create_task(client.run())
+            group.create_task(site.data.watch())
+            group.create_task(offer.serve())
+            for name in _runs_to_resume(site):
+                # This begins to follow the run, unless the site already does.
+                runs.followed(name)
+            await _watch_list(site.gateway, runs, listed, offer)
+    except BaseExceptionGroup as failures:
+        raise_first(failures)
+
+
+def _runs_to_resume(site: SiteContext) -> list[str]:
+    """Return the runs to follow even if the gateway does not list them. They may have ended while the site was away."""
+    # A run's working folder exists from the site's consent until the model is exported.
+    joined = [from_file_name(path.parent.name) for path in site.folder.glob(f"*/{WORK}*")]
+    # The site has refused these runs or waits to join them, and the book has not recorded their end.
+    waiting = [request.name for request in site.book.requests() if request.progress == OPEN]
+    return [site.only_run] if site.only_run else joined + waiting
+
+
+async def _watch_list(gateway: SiteGateway, runs: RunRoster, listed: SiteRuns, offer: SummaryOffer) -> None:
+    """Follow each run that the gateway lists, until cancelled."""
+    while True:
+        for name in listed.runs[:MAX_RUNS]:
+            runs.followed(name)
+        runs_before = listed.runs
+        failures_before = gateway.failures
+        # The gateway should answer only after a change. The pause prevents a busy loop if it answers at once.
+        await asyncio.sleep(FIRST_PAUSE_S)
+        # ``patiently`` repeats this long poll during an outage. ``gateway.failures`` counts failed requests.
+        listed = await patiently(partial(gateway.site_runs, waits=True))
+        # Another list or an outage can mean that the coordinator was restored from a backup. Runs that the site has
+        # left can then be open again, which ``review`` checks.
+        may_be_restored = listed.runs != runs_before or gateway.failures != failures_before
+        if may_be_restored:
+            runs.review(listed.runs)
+        # The list also names the summary of the data that the gateway holds. It has none after its restart.
+        offer.compare_with(listed)

@@ -1,0 +1,276 @@
+"""Word the request that a site's operator approves or refuses: to send the summary of the data, or to join a run.
+
+A request lists in plain words everything that would leave the site. Its digest covers the coordinator's settings and
+the site's own options, so an approval ends when either changes. ``study_book.py`` stores requests and decisions.
+
+A *site* is an institution with its own data, and the *coordinator* runs the server.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import math
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from dataclasses import asdict, dataclass
+
+from fedbus.agents.core.privacy.accounting import terms_of
+from fedbus.agents.core.privacy.client_rules import ClientPolicy
+from fedbus.agents.core.privacy.row_budget import SUMMARY_SHARE
+from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.run_config import SCAFFOLD, RunConfig
+from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.views.contents import contents_of
+from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.data.tables.schema import CategoryColumn, ClassLabel, NumberColumn, TableSchema
+from fedbus.data.wording import count_of, one_line
+from fedbus.tools.sites.learner import SiteRun, SiteSetup
+from fedbus.tools.sites.opening import adds_noise
+from fedbus.tools.sites.study import data_lines, model_line, settings_line
+from fedbus.tools.sites.study_book import SUMMARY, Request
+
+_COLUMN_KINDS = {"number": "numbers", "yes-no": "yes or no", "date": "dates"}
+
+
+@dataclass(frozen=True)
+class SiteTerms:
+    """The site's side of a request: the coordinator's address, and the site's own options.
+
+    ``policy`` has its demands on secure aggregation, in which separate parties, the *helpers*, remove the masks from
+    the total of the updates. Its ``pins`` are the helpers whose keys the site insists on.
+    """
+
+    coordinator: str
+    setup: SiteSetup
+    policy: ClientPolicy
+
+    @property
+    def choices(self) -> dict[str, object]:
+        """The options that decide what leaves in a run. An approval does not outlast a change of these.
+
+        ``min_count`` is the fewest rows that must share a value. ``without`` drops columns, ``allowed`` releases
+        columns that could identify a person, and ``mapping`` replaces values.
+        """
+        setup = self.setup
+        choices = {
+            "min_count": setup.min_count,
+            "shares_min_count": setup.shares_min_count,
+            "keeps_scores": setup.keeps_scores,
+            "without": sorted(setup.without),
+            "allowed": sorted(setup.allowed),
+            "mapping": sorted(setup.mapping),
+            "has_budget": setup.budget is not None,
+            **asdict(self.policy),
+        }
+        # Unset options are left out, so that one which a later version adds changes no digest.
+        return {name: value for name, value in choices.items() if value}
+
+
+def summary_request(terms: SiteTerms, summary: bytes) -> Request:
+    """Return the request to send a summary."""
+    lines = [
+        f"asked by: the coordinator at {terms.coordinator}, to agree with the other sites on the columns",
+        *_summary_lines(terms.setup),
+        *reading_lines(terms.setup),
+    ]
+    request = _request(SUMMARY, "the coordinator", lines, summary.decode(), terms)
+    request.misfits = _misfits(terms.setup, None)
+    return request
+
+
+def reading_lines(setup: SiteSetup) -> list[str]:
+    """Describe the formats that a site with a privacy budget has fixed for its files."""
+    if setup.budget is None:
+        return []
+    # Imported here, because it loads the readers of data files.
+    from fedbus.tools.sites.fixed_formats import format_lines
+
+    return [*format_lines(setup.budget)]
+
+
+def _misfits(setup: SiteSetup, schema: TableSchema | None) -> list[str]:
+    """Describe what a site with a privacy budget cannot read, for its operator alone. An error would reveal it."""
+    if setup.budget is None:
+        return []
+    from fedbus.tools.sites.private.reading import misfits
+
+    return [*map(one_line, misfits(setup, schema))]
+
+
+def run_request(terms: SiteTerms, run: SiteRun, start_id: str) -> Request:
+    """Return the request to take part in a run. Its digest does not depend on the site's data.
+
+    ``start_id`` is the ID of the run's first event, so that an approval does not cover a later run of the same name.
+    """
+    started = run.started
+    by = started.by or "an unnamed person"
+    lines = [
+        f"asked by: {by!r}, as the coordinator at {terms.coordinator} states",
+        *_data_lines(run.dataset),
+    ]
+    if terms.setup.mapping:
+        lines.append(f"your --map: {_names(terms.setup.mapping)}")
+    lines += [
+        model_line(run),
+        *_answer_lines(terms, run),
+        _mask_line(terms, started),
+        settings_line(started.config),
+    ]
+    content = {
+        "id": start_id,
+        "run": started.model_dump(mode="json", exclude_defaults=True),
+        "dataset": run.dataset.model_dump(mode="json", exclude_unset=True),
+        "site": terms.choices,
+    }
+    request = _request(started.run, by, lines, json.dumps(content, indent=1, sort_keys=True), terms)
+    if run.dataset.table:
+        request.misfits = _misfits(terms.setup, run.dataset.table)
+    return request
+
+
+def _request(name: str, by: str, lines: Iterable[str], content: str, terms: SiteTerms) -> Request:
+    """Return a request. The operator reads its ``lines``, and the approval is bound to the digest of its ``content``.
+
+    ``one_line`` keeps a text of the coordinator from posing as further lines.
+    """
+    digest = hashlib.sha256(json.dumps([name, terms.coordinator, content]).encode()).hexdigest()
+    return Request(name=name, by=one_line(by), digest=digest, lines=[*map(one_line, lines)], content=content)
+
+
+def _names(names: Iterable[object]) -> str:
+    return ", ".join(map(repr, names))
+
+
+def _data_lines(dataset: RunDataset) -> Iterator[str]:
+    """Describe the label and the columns that the run reads.
+
+    Every class, category and gap code (a number that stands for a missing value) is named in full, because a
+    coordinator could use any of them to single out a person.
+    """
+    # Take the general description of the data. For a table, its lines on the columns are replaced by fuller ones.
+    label_line, *column_lines = data_lines(dataset, _names)
+    yield label_line
+    if dataset.table is None:
+        yield from column_lines
+        return
+    label = dataset.table.label
+    if isinstance(label, ClassLabel) and label.classes != dataset.classes:
+        yield f"classes of the model: {_names(dataset.classes)}"
+    by_kind = defaultdict(list)
+    for column in dataset.table.columns:
+        if isinstance(column, CategoryColumn):
+            yield f"column: {column.name!r}, with the categories {_names(column.categories)}"
+        elif isinstance(column, NumberColumn) and column.gap_codes:
+            yield f"column: {column.name!r}, numbers, of which these count as missing: {_names(column.gap_codes)}"
+        else:
+            by_kind[_COLUMN_KINDS[column.type]].append(column.name)
+    for kind, names in by_kind.items():
+        yield f"columns: {_names(names)} ({kind})"
+
+
+def _summary_lines(setup: SiteSetup) -> Iterator[str]:
+    if setup.budget is None:
+        yield (
+            "sends once: for each column its name, type, counts, sum and sum of squares, and the values that at least "
+            f"{setup.min_count} rows share; without masks"
+        )
+        yield "noise: none"
+        return
+    yield (
+        "sends once: for each column its name, type and unit; with noise, the number of rows, how many numbers have "
+        "each order of magnitude, and the words whose counts stand out from the noise"
+    )
+    yield f"budget: it takes {SUMMARY_SHARE:.0%} of your ε = {setup.budget.epsilon:g}"
+
+
+def _answer_lines(terms: SiteTerms, run: SiteRun) -> Iterable[str]:
+    """Describe what the site would send in a run, and which noise protects it."""
+    # The site adds noise itself if it has a privacy budget, or if the run sets an ε for each row.
+    if not adds_noise(terms.setup, run):
+        return [*_sent_lines(terms, run), _noise_line(run.started)]
+    # Imported here, because it loads the readers of data files, which a site with custom training code does not need.
+    from fedbus.tools.sites.private.terms import noisy_lines
+
+    return noisy_lines(terms.setup, run)
+
+
+def _sent_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
+    """Describe what leaves in a run without noise from the site, and how often."""
+    config = run.started.config
+    yield "sends on joining: its numbers of examples, and the kinds of any problems or doubts"
+    if config.fit:
+        # The run estimates a statistical model from sums over a table's rows.
+        update = "counts, sums and histograms of these columns, and the model's gradient and Hessian over all rows"
+    elif config.has_class_sums:
+        # The run solves for a linear classifier from the summed vectors of a frozen encoder.
+        update = (
+            f"for each class with at least {count_of(terms.setup.min_count, 'example')}, their number and the sum of "
+            "their vectors from the encoder; over all these vectors, the total length and the sums of products (the "
+            "Gram matrix)"
+        )
+    elif config.strategy == SCAFFOLD:
+        update = "the change of all trained parameters, and its control variate"
+    else:
+        update = "the change of all trained parameters"
+    times = "once" if config.rounds == 1 else f"up to {config.rounds:,} times"
+    yield f"sends {times}: {update}"
+    if config.fit:
+        yield from _fit_lines(terms.setup, config)
+    if config.has_class_sums:
+        yield _revealed_line(run)
+    if terms.setup.keeps_scores:
+        yield "scores: stay at the site"
+        return
+    scores = "losses, counts and histograms"
+    if config.code_digest:
+        scores += ", or the means that your code returns"
+    alone = "" if config.skip_alone else ", also for a model that it trains alone"
+    # The base model is scored too, so there is one more score than there are rounds.
+    yield f"sends up to {config.rounds + 1:,} times: a model's scores on its held-out examples ({scores}){alone}"
+    if config.fit:
+        yield "sends with the last scores: predicted and observed means in groups of held-out rows"
+
+
+def _fit_lines(setup: SiteSetup, config: RunConfig) -> Iterator[str]:
+    if setup.shares_min_count_in(config):
+        yield (
+            f"minimum: {config.share_min_count} rows in the total of all {config.users} sites, instead of your own "
+            "(--share-min-count). The coordinator first gets that total's counts, also those below the minimum"
+        )
+    yield "sends on joining: the names of columns with small cells, or with cells that do not fit"
+
+
+def _revealed_line(run: SiteRun) -> str:
+    """Describe what class sums reveal. The Gram matrix of fewer vectors than features spans exactly these vectors."""
+    # ``step.features`` is the shape of the encoder's vector for one example.
+    step = run.manifest.step if isinstance(run.manifest, ArtifactManifest) else None
+    few = f"fewer than about {math.prod(step.features):,}" if step else "few"
+    return (
+        f"reveals: how frequent each class is, and its average content. If a Gram matrix has {few} "
+        "examples, it exposes their vectors: whoever has it can test whether a given example is among "
+        "them, find its class, and may reconstruct content. With more, unusual examples can still stand out, and a "
+        "crafted encoder can single out any"
+    )
+
+
+def _mask_line(terms: SiteTerms, started: RunStarted) -> str:
+    """Describe the secure aggregation, in which helpers hold the keys to the masks of the updates."""
+    helpers = contents_of(started).helpers
+    if not helpers:
+        return "masks: none; the coordinator sees what this site sends"
+    # ``terms_of`` returns the limits that the run's helpers enforce. It is unrelated to the site's ``terms``.
+    promise = (
+        f"masks: the coordinator gets only the total of at least {terms_of(started.config).min_users} sites' updates "
+        f"(helpers: {_names(helpers)}); scores have no masks"
+    )
+    if terms.policy.pins:
+        return f"{promise}; the site checks the key of {_names(terms.policy.pins)}"
+    return f"{promise}; without --helper NAME:KEY, the site cannot rule out that the coordinator is the helper"
+
+
+def _noise_line(started: RunStarted) -> str:
+    noise = terms_of(started.config).noise if contents_of(started).helpers else 0
+    if noise:
+        return f"noise: none from this site; the helpers promise to add some to each total (multiplier {noise:.3g})"
+    return "noise: none"

@@ -1,0 +1,42 @@
+"""Write the summary of a site's data: the names, types, counts and sums of its columns, as JSON.
+
+A site is an institution that keeps its rows, and ``SiteSetup`` contains its command-line options. The coordinator
+merges the summaries of all sites into a common schema with ``fedbus site schema``.
+"""
+
+from __future__ import annotations
+
+from fedbus.agents.core.schemas.real_users import MAX_SITE_BYTES
+from fedbus.bus.process.server_features import with_server_note
+from fedbus.data import errors
+from fedbus.data.sites.summary import Summary, summarise
+from fedbus.data.tables.table import Table
+from fedbus.tools.sites.data_files import opened_data
+from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
+
+
+def summary_of(setup: SiteSetup) -> bytes:
+    """Return the counts and sums of the training data as readable JSON. Raise SiteProblemError if there are none."""
+    with opened_data(setup) as (source, _):
+        if isinstance(source.data, Table):
+            for name in setup.allowed:
+                # The lookup raises an error if --allow names a column that the table lacks.
+                source.data.column(name, "--allow")
+        summary = summarise(source, setup.min_count, setup.allowed)
+        # The summary of images has a single column, which counts their labels.
+        if summary.data == "images" and not summary.columns[0].count:
+            hint = "name a folder that has a folder for each class, or label them first: fedbus data labels run"
+            raise errors.PreparationError(f"the images in {setup.data} have no labels", hint=with_server_note(hint))
+    return summary_json(summary, setup)
+
+
+def summary_json(summary: Summary, setup: SiteSetup) -> bytes:
+    """Return a summary as JSON with one line for each column. Raise SiteProblemError if it is too large."""
+    # Cut off the closing brace of the other fields, to append the columns in their compact form.
+    head = summary.model_dump_json(indent=1, exclude_unset=True, exclude={"columns"}).removesuffix("\n}")
+    columns = ",\n  ".join(column.model_dump_json(exclude_unset=True) for column in summary.columns)
+    content = f'{head},\n "columns": [\n  {columns}\n ]\n}}'.encode()
+    if len(content) > MAX_SITE_BYTES:
+        message = f"the summary of {setup.data} has more than {MAX_SITE_BYTES >> 20} MiB"
+        raise SiteProblemError("unfit_data", message, hint="leave columns out with --without, or raise --min-count")
+    return content

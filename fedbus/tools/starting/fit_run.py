@@ -1,0 +1,111 @@
+"""Give a request the settings of a fit: ``--model linear`` or ``--model additive``.
+
+The server solves a fit from sums over the rows of a table, so nothing is trained or averaged. Simulations and runs at
+sites share these steps: ``read_fit`` comes first, and ``with_task_type`` once the table's columns are known.
+
+A request is immutable, and its ``draft`` has the settings given so far. Each constant of ``fields`` names one setting.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import cast
+
+from fedbus.agents.core.rounds.fit_settings import FIXED, OF_AVERAGING
+from fedbus.agents.core.schemas import fields
+from fedbus.agents.core.schemas.draft import SettingField
+from fedbus.agents.core.schemas.fits import CONCORDANCE, FITS, FitName
+from fedbus.agents.core.schemas.setting_list import all_settings
+from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.artifacts.task_type_names import TASK_TYPES_OF_FITS
+from fedbus.data.dataset import DatasetManifest
+from fedbus.tools.run_control.fit_start import planned_fit
+from fedbus.tools.starting.request import DEMO, RunRequest
+
+_CRITERIA_AT_SITES = {"classes": "auc", "quantity": "accuracy", "survival": f"max:{CONCORDANCE}"}
+"""The score that displays show first, by the kind of the label. For a number (quantity), "accuracy" stands for R².
+
+It selects no round, because the last model of a fit is its result."""
+
+
+def names_fit(request: RunRequest) -> bool:
+    """Return whether the request's model is a fit, and not the folder of a pretrained model with the same name."""
+    # ``source`` reads the setting as a path, and ``written`` returns it as it was typed.
+    folder = request.source(fields.MODEL)
+    is_saved_model = folder is not None and (folder / "config.json").is_file()
+    return str(request.draft.written(fields.MODEL)) in FITS and not is_saved_model
+
+
+def read_fit(request: RunRequest, note: Callable[[str], None]) -> RunRequest:
+    """If the request's model is a fit, move its name to the setting ``fit``, and drop the settings of averaging.
+
+    These are the settings of federated averaging, such as the rounds and the strategy. They cause only a note and no
+    error, because an experiment gives the same settings to a fit and to the runs that it is compared with.
+    """
+    if not names_fit(request):
+        return request
+    name = cast(FitName, str(request.draft.written(fields.MODEL)))
+    # ``knows_sites`` is true for a run at real or simulated sites (institutions with their own data). There,
+    # ``_check_can_fit`` refuses the files of a neural network (artifacts). Elsewhere they are dropped with a note.
+    if not request.knows_sites:
+        if request.draft.is_on(fields.ARTIFACTS):
+            note(f"the {name} model does not use the training artifacts")
+        request = request.without(fields.ARTIFACTS)
+    _check_can_fit(request, name)
+    request = _without_averaging(request, name, note)
+    # ``FIXED`` sets the limit of rounds and the training settings that all fits share.
+    return request.without(fields.MODEL).changed(FIXED, fields.FIT.to(name))
+
+
+def _check_can_fit(request: RunRequest, name: FitName) -> None:
+    """Refuse a second model, users who cannot compute sums, and a simulation without data."""
+    # The first four settings belong to a neural network or to custom code. Users at edges train on ordinary clients.
+    # ``is_on`` is true for a value that is not false, zero or empty.
+    for field in (fields.ARTIFACTS, fields.CODE, fields.INITIAL, fields.PYTHON, fields.EDGES):
+        if request.draft.is_on(field):
+            raise WrongUsageError(f"the {name} model cannot have `{field.key}`", hint="leave one of them out")
+    # A live run trains on native clients and browser tabs, unless it has sites. So does ``fedbus demo``, whose requests
+    # are recognised by their conventions for reading the settings.
+    trains_on_clients = request.is_live or request.conventions == DEMO
+    if trains_on_clients and not request.knows_sites:
+        raise WrongUsageError(
+            f"the {name} model needs sites or a simulation, because clients and tabs do not compute sums",
+            hint="use fedbus simulate, or fedbus run start --sites all --like schema.json",
+        )
+    if not (request.knows_sites or request.draft.is_on(fields.DATA)):
+        raise WrongUsageError(f"the {name} model needs a table", hint="add `sources.data=FILE`")
+
+
+def _without_averaging(request: RunRequest, name: FitName, note: Callable[[str], None]) -> RunRequest:
+    """Drop the settings that a fit ignores, and name them in a note."""
+    ignored = list(OF_AVERAGING)
+    if not request.knows_sites:
+        # A fit restarts whenever other users answer than in the round before. With a quorum, that could be every round.
+        ignored.append(fields.QUORUM.path)
+    remaining = request.without(*map(SettingField, ignored))
+    # An ignored name can stand for a group of settings. Comparing both drafts shows which ones were actually given.
+    kept_paths = remaining.draft.paths()
+    dropped_paths = [path for path in request.draft.paths() if path not in kept_paths]
+    keys = [f"`{all_settings()[path].key}`" for path in dropped_paths if path in all_settings()]
+    if keys:
+        note(f"the {name} model ignores {', '.join(keys)}: it comes from sums, and ends when it has converged")
+    return remaining
+
+
+def with_task_type(request: RunRequest, dataset: DatasetManifest) -> RunRequest:
+    """Return a fit's request with the task type of its data. Raise FedbusError if the fit cannot take these."""
+    draft = request.draft
+    name = draft.get(fields.FIT)
+    # ``get`` gives None for an invalid value, and ``written`` returns it as the user wrote it.
+    if name is None:
+        raise WrongUsageError(
+            f"there is no fit {draft.written(fields.FIT)!r}", hint=f"set `sources.model` to {' or '.join(FITS)}"
+        )
+    # The study describes the table's variables, and its ``family`` is the kind of the label.
+    study, _ = planned_fit(name, dataset)
+    if draft.is_on(fields.SITES):
+        request = request.with_defaults(fields.BEST_BY.to(_CRITERIA_AT_SITES[study.family]))
+    # If a run file sets ``fit`` itself, ``read_fit`` has not added ``FIXED``. Add it as defaults here, but leave a
+    # section ``training`` of that file as it is.
+    defaults = FIXED.without(fields.TRAINING) if fields.TRAINING in draft else FIXED
+    return request.with_defaults(defaults).changed(fields.TASK_TYPE.to(TASK_TYPES_OF_FITS[study.family]))

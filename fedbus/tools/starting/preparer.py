@@ -1,0 +1,101 @@
+"""Turn a request into a run that ``begin_run`` can start or ``simulate`` can carry out.
+
+The settings move in one direction:
+
+1. ``RunRequest`` has parsed them into a ``Draft``, which holds only what the requester has chosen.
+2. ``RunPreparer.prepare`` takes the steps that several kinds of runs share, and selects a ``RunKind``.
+3. The kind adds its defaults, and provides the model and the data. Each of its steps returns a new request.
+4. ``resolving.py`` turns the last draft into the ``RunConfig``.
+
+Before slow work, a kind also resolves its draft on trial, so that a typing error costs no minutes.
+
+The kind depends on who holds the examples: the server, *sites* (invited institutions such as hospitals), or the
+anonymous *visitors* of a web page. In each case, a *user* is a participant that contributes one update to a round.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from fedbus.agents.core.rounds.visitor_settings import with_places
+from fedbus.agents.core.schemas import fields
+from fedbus.tools.run_control.counts import convert_counts
+from fedbus.tools.run_control.resolving import STORED_OBJECTS, PreparedRun, resolve
+from fedbus.tools.starting.fit_run import read_fit
+from fedbus.tools.starting.listener import PreparationListener
+from fedbus.tools.starting.request import RunRequest
+from fedbus.tools.starting.run_kind import RunKind
+from fedbus.tools.starting.server_run import RunOnServer
+from fedbus.tools.starting.site_run import FitAtSites, TrainingAtSites
+from fedbus.tools.starting.visitor_run import RunWithVisitors, check_visitor_sources
+from fedbus.tools.starting.workspace import Workspace
+
+
+class RunPreparer:
+    """Prepares requests. The runs of an experiment share one preparer, so that data and models are built only once.
+
+    Args:
+        data_folder: where the datasets of a single request are kept. By default, they are deleted by ``close``, or
+            when the program ends.
+    """
+
+    def __init__(self, listener: PreparationListener | None = None, data_folder: Path | None = None) -> None:
+        self._workspace = Workspace(listener or PreparationListener(), data_folder)
+        # This kind remembers its datasets and models for later requests.
+        self._on_server = RunOnServer(self._workspace)
+
+    def close(self) -> None:
+        """Delete the temporary datasets."""
+        self._workspace.close()
+
+    def prepare(
+        self, request: RunRequest, before_labels: Callable[[PreparedRun], object] = lambda run: None
+    ) -> PreparedRun:
+        """Return the config of the requested run, and the folders of its data and model.
+
+        Args:
+            before_labels: called with the result before held-out examples are labelled, which can take minutes.
+
+        Raises:
+            RunFileError: a setting is unknown or has an invalid value.
+            FedbusError: settings contradict each other, or data, model or labeller cannot be used.
+        """
+        # A "fit" is a linear or additive model, which is solved from sums instead of being trained. If the request
+        # names such a model, this turns the setting FIT on.
+        request = read_fit(request, self._workspace.note_once)
+        check_visitor_sources(request)
+        if request.knows_sites or request.is_for_visitors:
+            # The number of users is already final: one for each site, or one for each visitor that a round admits (its
+            # "places"). So a quorum that counts updates can become a fraction now. For data on the server, this has to
+            # wait until they are partitioned.
+            draft = with_places(request.draft)
+            request = replace(request, draft=convert_counts(draft))
+            if STORED_OBJECTS in request.draft:
+                # The run file of an earlier run has all settings, and names a model in the object store. Nothing is
+                # left to build.
+                return resolve(request.draft, request.folder, request.origin)
+        kind = self._kind_of(request)
+        run = kind.prepare(request)
+        before_labels(run)
+        kind.label(run)
+        return run
+
+    def fit_shared(self, request: RunRequest, *, needs_artifacts: bool = True) -> dict[str, Any]:
+        """Adapt the settings that an experiment's runs share to its data, and return them as the tables of a run file.
+
+        "Fit" means "adapt" in this name. Without ``needs_artifacts``, the data are not read and no model is built.
+        """
+        return self._on_server.shared_settings(request, needs_artifacts=needs_artifacts).as_tables()
+
+    def _kind_of(self, request: RunRequest) -> RunKind:
+        """Choose the kind of run. ``knows_sites`` is true for a run at sites, once their names are settled."""
+        if request.is_for_visitors:
+            return RunWithVisitors(self._workspace)
+        if not request.knows_sites:
+            return self._on_server
+        if request.draft.is_on(fields.FIT):
+            return FitAtSites(self._workspace)
+        return TrainingAtSites(self._workspace)

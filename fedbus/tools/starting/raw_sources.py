@@ -1,0 +1,165 @@
+"""Turn files as people have them, and the name of a pretrained model, into datasets and artifacts.
+
+Such files are called raw. They become two datasets: one on which the simulated users train, and one that is held out
+for evaluation. Artifacts are the files of a trainable model. A ``listener`` shows the progress to the operator.
+"""
+
+from __future__ import annotations
+
+import zipfile
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from difflib import get_close_matches
+from pathlib import Path
+
+from fedbus.agents.core.schemas.fits import FITS
+from fedbus.artifacts.manifest import load_manifest
+from fedbus.bus.process.temporary_folders import temporary_folder
+from fedbus.data.class_descriptions import DescribedClasses
+from fedbus.data.class_names import FolderLookup, labels_in, sorted_names
+from fedbus.data.dataset import JOURNAL_NAME, MANIFEST_NAME, USERS
+from fedbus.data.errors import PreparationError, QuestionError
+from fedbus.data.formats.archives import is_archive, unpack
+from fedbus.data.formats.part_names import TEST
+from fedbus.data.images.recognising import image_suffixes
+from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation, SourceOptions
+from fedbus.data.preparing.sources import read_source, read_sources
+from fedbus.data.preparing.text_examples import LabelledTexts
+from fedbus.tools.run_control.data_preparation import prepare_data
+from fedbus.tools.run_control.prepared_data import PreparedData
+from fedbus.tools.run_control.pretrained_artifacts import build_pretrained
+from fedbus.tools.run_control.pretrained_input import check_input
+from fedbus.tools.starting.listener import PreparationListener
+
+
+def is_raw(data: Path | None) -> bool:
+    """Return whether a path exists, and is neither a dataset nor a folder with two that were prepared together."""
+    # A dataset has a manifest, or a journal if its preparation was interrupted.
+    names = (MANIFEST_NAME, JOURNAL_NAME, f"{USERS}/{MANIFEST_NAME}")
+    return data is not None and data.exists() and not any((data / name).is_file() for name in names)
+
+
+def photo_classes(source: Path, options: SourceOptions) -> tuple[str, ...] | None:
+    """Return the classes that the subfolders of photos name, () if there are fewer than two, or None for other data."""
+    photos = read_source(source, options) if source.is_dir() else None
+    # Only photos are read as a list.
+    if not isinstance(photos, list):
+        return None
+    classes = labels_in(photos)
+    return classes if len(classes) > 1 else ()
+
+
+def prepare_raw(
+    preparation: Preparation,
+    model: str | None,
+    listener: PreparationListener,
+    *,
+    has_labels: bool,
+    classes: DescribedClasses | None = None,
+) -> tuple[PreparedData, Path | None]:
+    """Write the datasets of the users and of the evaluation. Return them, and the artifacts of ``model``.
+
+    Args:
+        model: name of an image classifier or a text encoder on the Hugging Face hub, or a folder with one.
+        has_labels: whether the labels are those of the source, such as the names of the photos' folders. The model then
+            gets a new head for them. Otherwise a labeller finds them among the model's classes.
+        classes: the classes of a new head for photos that a labeller labels.
+
+    Raises:
+        ExportError: the model cannot be loaded or built.
+        FedbusError: the source cannot be read, or does not fit the model.
+    """
+    artifacts = None
+    if model is not None and classes is not None:
+        artifacts = _build(model, classes, listener, has_texts=False)
+        preparation = replace(preparation, known_classes=classes.names)
+    elif model is not None:
+        artifacts = _build_for(preparation, model, listener, has_labels=has_labels)
+        if not has_labels:
+            preparation = _with_sorted_test_part(preparation, artifacts)
+    # Without a pretrained model, one will be built to suit the data. `for_new_model` then keeps the photos' colours,
+    # instead of reducing them to the small grey images of the bundled model.
+    preparation = replace(preparation, model=artifacts, default_share=HELD_OUT_SHARE, for_new_model=model is None)
+    with listener.reading(preparation) as progress:
+        try:
+            data = prepare_data(preparation, progress=progress)
+        except QuestionError as question:
+            if has_labels or artifacts is None or question.option != "classes-from":
+                raise
+            # The model's classes answer which folders are classes.
+            known_classes = load_manifest(artifacts, verify=False).model.classes
+            data = prepare_data(replace(preparation, known_classes=known_classes), progress=progress)
+    listener.prepared(preparation, data, has_labels=has_labels)
+    return data, artifacts
+
+
+def _with_sorted_test_part(preparation: Preparation, artifacts: Path) -> Preparation:
+    """Keep a part ``test/`` whose folders name the model's classes, even if those of ``train/`` are albums."""
+    assert isinstance(preparation.source, Path)
+    classes = load_manifest(artifacts, verify=False).model.classes
+    lookup = FolderLookup(classes)
+    named = [folder for folder in preparation.source.glob(f"{TEST}/*/") if lookup.find(folder.name)]
+    return replace(preparation, known_classes=classes) if len(named) > 1 else preparation
+
+
+def _build_for(preparation: Preparation, model: str, listener: PreparationListener, *, has_labels: bool) -> Path:
+    """Return the artifacts of a pretrained model for the photos or texts of a source."""
+    source = preparation.source
+    assert isinstance(source, Path)
+    _refuse_misspelt_fit(model)
+    if _has_photos(source):
+        classes = photo_classes(source, preparation) if has_labels else None
+        has_texts = False
+    else:
+        classes = _text_classes(source, preparation)
+        has_texts = classes is not None
+        if source.is_dir() and not has_texts:
+            hint = "leave out `sources.model` for other data"
+            raise PreparationError(f"{source} has no photos, and no texts with labels", hint=hint)
+    return _build(model, classes or None, listener, has_texts=has_texts)
+
+
+def _build(
+    model: str, classes: Sequence[str] | DescribedClasses | None, listener: PreparationListener, *, has_texts: bool
+) -> Path:
+    """Return the artifacts of a pretrained model. Without classes, it keeps its own head."""
+    with listener.building() as stage:
+        artifacts = build_pretrained(model, classes, report=listener.note, stage=stage, takes_texts=has_texts)
+    check_input(model, artifacts, has_texts=has_texts)
+    return artifacts
+
+
+def _refuse_misspelt_fit(model: str) -> None:
+    """Refuse a near miss of a statistical model in ``FITS``, such as "Linear". It would be looked up on the hub."""
+    if "/" in model or Path(model).exists():
+        return
+    if near := get_close_matches(model.lower(), FITS, n=1):
+        raise PreparationError(f"there is no model {model!r} for these data", hint=f"did you mean {near[0]}?")
+
+
+def may_have_photos(source: Path) -> bool:
+    """Return whether a source has photos. Archives without a readable index count, since they take long to search."""
+    if not is_archive(source):
+        return _has_photos(source)
+    with suppress(zipfile.BadZipFile, OSError, ValueError), zipfile.ZipFile(source) as archive:
+        return any(Path(name).suffix.lower() in image_suffixes() for name in archive.namelist())
+    return True
+
+
+def _has_photos(source: Path) -> bool:
+    return source.is_dir() and any(path.suffix.lower() in image_suffixes() for path in source.rglob("*"))
+
+
+def _text_classes(source: Path, options: SourceOptions) -> tuple[str, ...] | None:
+    """Return the classes of the users' texts, or None for other data."""
+    with temporary_folder("unpacked") as folder:
+        content = unpack(source, folder).content if is_archive(source) else source
+        # Drop the notes on guesses. The preparation reads the source again, and reports them then.
+        texts, *_ = read_sources(content, None, options, note=lambda sentence: None)
+    if not isinstance(texts, LabelledTexts):
+        return None
+    classes = texts.classes or sorted_names(texts.labels)
+    if len(classes) < 2:
+        raise PreparationError(f"all texts of {source} have one class", hint="add texts of another class")
+    return classes

@@ -1,0 +1,133 @@
+"""Define the request for a new run: its parsed settings, and the way in which they were given.
+
+Commands, Python functions, run files and the dashboard each make a ``RunRequest``, and pass it to ``RunPreparer``. A
+request is immutable. Its *draft* contains the settings that have been chosen so far, without defaults, and each step of
+the preparation returns a request with a more complete draft. The constants in ``fields`` are the keys of a draft.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from fedbus.agents.core.schemas import fields
+from fedbus.agents.core.schemas.draft import AnyField, Draft, SettingField
+from fedbus.agents.core.schemas.setting_tables import Settings
+from fedbus.bus.client import Bus
+from fedbus.tools.run_control.parsing import parse_draft
+from fedbus.tools.run_control.run_file import read_toml
+from fedbus.tools.run_control.site_lookup import SiteDirectory, with_invited
+
+
+@dataclass(frozen=True, kw_only=True)
+class Conventions:
+    """The ways in which commands, Python functions, run files and the dashboard read the same settings differently.
+
+    They cannot be unified, because existing scripts and run files must keep giving the same runs.
+
+    Attributes:
+        prefers_default_partition: the partition, which divides a prepared dataset among the users, is normally adapted
+            to that dataset. With this flag, it keeps its default if the request names the artifacts of a model, or if
+            the dataset suits the model that comes with fedbus and has enough examples.
+        converts_counts: numbers are converted from the way in which people count. ``users`` may include users who are
+            held out for evaluation, and does not include those at edge sites (other locations with their own broker).
+            A quorum above 1 is a number of updates, and not a fraction.
+        stores_defaults: the run's stored config also lists the strategy's default settings, and has no label noise if
+            a labeller supplies the labels. This changes the config's digest, but not the trained model.
+        always_recommends: the training settings of ``recommended_settings`` are defaults for every model, and not only
+            for one that the setting ``sources.model`` names.
+    """
+
+    prefers_default_partition: bool = False
+    converts_counts: bool = False
+    stores_defaults: bool = False
+    always_recommends: bool = False
+
+
+ARGUMENTS = Conventions()
+"""For a Python function that gets the argument ``data``. Without that argument, it uses ``RUN_FILE``."""
+RUN_FILE = Conventions(prefers_default_partition=True)
+"""For a TOML file with the settings of a run."""
+FORM = Conventions(prefers_default_partition=True, stores_defaults=True)
+"""For the dashboard's form."""
+OPTIONS = Conventions(converts_counts=True, stores_defaults=True)
+"""For the options of a command."""
+DEMO = replace(OPTIONS, always_recommends=True)
+"""For the options of ``fedbus demo``."""
+
+
+@dataclass(frozen=True)
+class RunRequest:
+    """The settings of a new run, as a command, a program, a file or the form gave them.
+
+    Attributes:
+        draft: only the chosen settings. Those in the table ``sources`` name data and model.
+        folder: the folder that paths in the settings are relative to.
+        origin: where the settings come from, such as the path of the run file, for error messages.
+        knows_sites: whether the run trains at sites, such as hospitals, whose names are settled. Either ``at_invited``
+            has checked their invitations, or the requester will simulate them.
+        is_live: whether the run starts on a running fedbus, and not in a simulation.
+    """
+
+    draft: Draft
+    conventions: Conventions
+    folder: Path = Path()
+    origin: str = "settings"
+    knows_sites: bool = False
+    is_live: bool = False
+
+    @classmethod
+    def from_file(cls, path: Path) -> RunRequest:
+        """Read a run file. Raise RunFileError if it is not valid TOML."""
+        return cls(parse_draft(read_toml(path)), RUN_FILE, path.parent, str(path))
+
+    @classmethod
+    def from_settings(cls, settings: Settings, conventions: Conventions, folder: Path = Path()) -> RunRequest:
+        """Parse settings with the structure of a run file. Raise RunFileError if that structure is wrong."""
+        return cls(parse_draft(settings), conventions, folder)
+
+    @classmethod
+    def from_options(cls, settings: Settings, conventions: Conventions = OPTIONS) -> RunRequest:
+        """Take the settings of options or of a form, which already have the names and values of ``RunConfig``."""
+        return cls(Draft(settings), conventions)
+
+    @property
+    def is_for_visitors(self) -> bool:
+        """Whether the visitors of a web page will train."""
+        return self.is_live and fields.VISITORS in self.draft
+
+    @property
+    def pretrained_model(self) -> str | None:
+        """The folder that ``sources.model`` names if it exists, or else that name, for the Hugging Face hub."""
+        folder = self.source(fields.MODEL)
+        if folder and folder.exists():
+            return str(folder)
+        return self.draft.get(fields.MODEL)
+
+    def source(self, field: SettingField[Path] | SettingField[str]) -> Path | None:
+        """Return the path in a setting of the table ``sources``, or None if it is not set or is no path.
+
+        A value of a wrong type raises no error here, because all settings are validated together later.
+        """
+        value = self.draft.written(field)
+        return self.folder / value if isinstance(value, str | Path) else None
+
+    def changed(self, *changes: Draft) -> RunRequest:
+        """Return the request with further settings, which replace those that it has."""
+        return replace(self, draft=self.draft.changed(*changes))
+
+    def with_defaults(self, *defaults: Draft) -> RunRequest:
+        """Return the request with those of the further settings that it lacks."""
+        return replace(self, draft=self.draft.with_defaults(*defaults))
+
+    def without(self, *settings: AnyField) -> RunRequest:
+        """Return the request without these settings or tables."""
+        return replace(self, draft=self.draft.without(*settings))
+
+    async def at_invited(self, bus: Bus | SiteDirectory) -> RunRequest:
+        """Mark the request as live, and replace its setting ``sites``, if any, by the sorted names of the sites.
+
+        Raises WrongUsageError if one of them has no valid invitation to this fedbus.
+        """
+        draft = await with_invited(bus, self.draft)
+        return replace(self, draft=draft, knows_sites=draft.is_on(fields.SITES), is_live=True)

@@ -1,0 +1,303 @@
+"""Turn the data that a request names into what a run on the server needs: datasets, artifacts and a partition.
+
+*Raw* data are files as people have them, such as a folder of photos. They become two *datasets*, one for the users and
+one that is held out. *Artifacts* are the files of a trainable model. The *partition* divides the first dataset among
+the users. ``RunOnServer`` calls ``with_datasets``, ``with_artifacts_and_partition`` and ``label_once``, in this order.
+Each of them does nothing if the request does not need it.
+
+A request is immutable, and its ``draft`` has the settings as they were written, before validation. Each constant of
+``fields`` names one setting, and ``request.source`` reads a setting as a path.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import replace
+from numbers import Real
+from pathlib import Path
+from typing import NamedTuple
+
+from pydantic import ValidationError
+
+from fedbus.agents.core.learning.augment import default_augmentation
+from fedbus.agents.core.rounds.protected_settings import check_protection
+from fedbus.agents.core.schemas import fields
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.draft import Draft, SettingField
+from fedbus.agents.core.schemas.run_config import OWN_LABELLER, LabellingSpec, RunConfig
+from fedbus.agents.core.strategies.registry import create_strategy
+from fedbus.agents.labeller.providers import check_provider
+from fedbus.agents.labeller.settings import LabellerSettings
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
+from fedbus.artifacts.task_type_names import OWN_CODE
+from fedbus.data.class_descriptions import DescribedClasses
+from fedbus.data.dataset import MANIFEST_NAME, load_dataset
+from fedbus.data.errors import PreparationError
+from fedbus.data.preparing.options import Preparation
+from fedbus.data.splits import note_common_users
+from fedbus.tools.run_control.data_defaults import (
+    BY_USER,
+    DEFAULT_EXAMPLES,
+    DEFAULT_USERS,
+    UserExamples,
+    partition_for,
+    partition_of_all,
+    users_in,
+    without_held_out,
+)
+from fedbus.tools.run_control.default_model import ensure_artifacts
+from fedbus.tools.run_control.manifest_cache import manifest_in
+from fedbus.tools.run_control.resolving import resolve
+from fedbus.tools.run_control.run_sources import RunSources
+from fedbus.tools.run_control.unused_examples import unused_in
+from fedbus.tools.starting.own_classes import own_classes
+from fedbus.tools.starting.photo_labels import check_labels, label_held_out
+from fedbus.tools.starting.raw_sources import is_raw, may_have_photos, prepare_raw
+from fedbus.tools.starting.request import RunRequest
+from fedbus.tools.starting.workspace import Workspace
+
+
+class _Conversion(NamedTuple):
+    """All that decides which datasets raw data become. ``labelling`` is None if the files' own labels are used."""
+
+    data: Path
+    held_out: Path | None
+    model: str | None
+    classes: DescribedClasses | None
+    seed: int
+    labelling: LabellingSpec | None
+
+
+class _Converted(NamedTuple):
+    """The users' dataset that was made from raw data, and the artifacts of a pretrained model for it."""
+
+    users: Path
+    artifacts: Path | None
+
+
+class ServerData:
+    """Provides the data of requests. It remembers the slow work, which the runs of an experiment share.
+
+    The workspace provides folders for new datasets, and its ``listener`` shows notes and progress.
+    """
+
+    def __init__(self, workspace: Workspace) -> None:
+        self._workspace = workspace
+        self._listener = workspace.listener
+        self._converted: dict[_Conversion, _Converted] = {}
+        self._artifacts_by_data: dict[Path, Path] = {}
+        self._unlabelled: dict[Path, Mapping[str, str]] = {}
+        """The held-out datasets that still need labels, each with the descriptions of its classes."""
+
+    def with_datasets(self, request: RunRequest) -> RunRequest:
+        """Return the request with datasets and artifacts in place of raw data and a pretrained model."""
+        data = request.source(fields.DATA)
+        if data is None or not is_raw(data):
+            return request
+        config = _trial_config(request)
+        held_out = _raw_held_out(request)
+        converted = self._convert_once(data, held_out, request.pretrained_model, own_classes(request), config)
+
+        request = request.without(fields.MODEL).changed(fields.DATA.to(converted.users))
+        if held_out:
+            # The held-out dataset is now beside that of the users, where a run looks for it by default.
+            request = request.without(fields.HELD_OUT)
+        if converted.artifacts:
+            request = request.changed(fields.ARTIFACTS.to(converted.artifacts))
+        # Conventions are the ways in which commands, run files and the dashboard read settings differently. Clearing
+        # this one makes ``with_artifacts_and_partition`` adapt the partition to the converted data in any case.
+        return replace(request, conventions=replace(request.conventions, prefers_default_partition=False))
+
+    def with_artifacts_and_partition(self, request: RunRequest) -> RunRequest:
+        """Return the request with the artifacts and the partition that its dataset needs, unless it names them."""
+        data = request.source(fields.DATA)
+        if data is None:
+            return request
+        draft = request.draft
+        # A fit is a statistical model, such as a linear one. Neither it nor a user's own code needs a network built.
+        is_fit = fields.FIT in draft
+        has_model = is_fit or fields.ARTIFACTS in draft or draft.get(fields.TASK_TYPE) == OWN_CODE
+        is_dataset = (data / MANIFEST_NAME).is_file()
+
+        # The partition is normally adapted to the dataset. Run files and the dashboard prefer the default one instead,
+        # so that existing run files give the same runs as before.
+        if request.conventions.prefers_default_partition and not is_fit and request.source(fields.CODE) is None:
+            if has_model or not is_dataset:
+                return request
+            artifacts = self._artifacts_once(draft, data)
+            # Without a named model, the default partition stays only if the bundled model suits the dataset and that is
+            # large enough. A manifest's ``images`` lists its examples of any type.
+            if artifacts != DEFAULT_ARTIFACTS or _needed_examples(draft) > len(manifest_in(data).images):
+                request = self._with_partition(request, data)
+            return _with_artifacts(request, artifacts)
+
+        if not is_dataset:
+            # This raises an error that explains what the folder has instead.
+            load_dataset(data)
+        request = self._with_partition(request, data)
+        if has_model:
+            return request
+        return _with_artifacts(request, self._artifacts_once(draft, data))
+
+    def label_once(self, held_out: Path, labelling: LabellingSpec) -> None:
+        """Label a held-out dataset, if ``with_datasets`` has left it without labels."""
+        if held_out in self._unlabelled:
+            label_held_out(held_out, labelling, self._listener, descriptions=self._unlabelled[held_out])
+            del self._unlabelled[held_out]
+
+    def _convert_once(
+        self, data: Path, held_out: Path | None, model: str | None, classes: DescribedClasses | None, config: RunConfig
+    ) -> _Converted:
+        """Convert raw data, or reuse an equal conversion. Record held-out data that ``label_once`` must label."""
+        labelling = config.labelling
+        # The provider "truth" stands for the labels in the files.
+        has_labels = labelling.provider == "truth"
+        if labelling.provider == OWN_LABELLER and not may_have_photos(data):
+            # The label column of a table or of texts still gives the classes, and the truth of the held-out examples.
+            has_labels = True
+        conversion = _Conversion(
+            data=data.resolve(),
+            held_out=held_out.resolve() if held_out else None,
+            model=model,
+            classes=classes,
+            seed=config.seed,
+            labelling=None if has_labels else labelling,
+        )
+        if conversion not in self._converted:
+            check_provider(labelling.provider, LabellerSettings(), model=labelling.model)
+            preparation = Preparation(data, self._workspace.new_folder(), held_out=held_out, seed=config.seed)
+            prepared, artifacts = prepare_raw(
+                preparation, model, self._listener, has_labels=has_labels, classes=classes
+            )
+            # The first prepared dataset is that of the users, and the second one is held out.
+            check_labels(prepared.manifests[0], labelling)
+            self._converted[conversion] = _Converted(prepared.folders[0], artifacts)
+            if not has_labels:
+                self._unlabelled[prepared.folders[1]] = classes.descriptions if classes else {}
+        return self._converted[conversion]
+
+    def _is_converted(self, data: Path) -> bool:
+        return any(converted.users == data for converted in self._converted.values())
+
+    def _artifacts_once(self, draft: Draft, data: Path) -> Path:
+        """Return the bundled artifacts if they suit the dataset, or else those of a model that is built for it."""
+        if data not in self._artifacts_by_data:
+            _check_protection_early(draft)
+            is_temporary = self._is_converted(data) and self._workspace.is_temporary
+            with self._listener.building() as stage:
+                self._artifacts_by_data[data] = ensure_artifacts(
+                    data, report=self._listener.note, stage=stage, is_temporary=is_temporary
+                )
+        return self._artifacts_by_data[data]
+
+    def _with_partition(self, request: RunRequest, data: Path) -> RunRequest:
+        """Return the request with numbers of users and examples, and a scheme, that the dataset is large enough for."""
+        self._warn_of_common_users(data, request.source(fields.HELD_OUT))
+        draft = request.draft
+        users = _count(draft, fields.USERS)
+        examples = _count(draft, fields.EXAMPLES_PER_USER)
+        # ``written`` returns a value as it was typed. For a setting that was left out, both sides are None.
+        if users != draft.written(fields.USERS) or examples != draft.written(fields.EXAMPLES_PER_USER):
+            # A count is not a positive whole number. Either there are 0 users, because only edge sites (locations with
+            # their own broker) train, or the value is invalid and is refused later.
+            return request
+        # The scheme says how examples are dealt to users, such as "iid". ``partition_for`` chooses whatever is None.
+        written_scheme = draft.written(fields.PARTITION)
+        scheme = None if written_scheme is None else str(written_scheme or "")
+
+        dataset = manifest_in(data)
+        if fields.CLASSES in draft and users is None and examples is None:
+            chosen = partition_of_all(dataset, scheme)
+        else:
+            chosen = partition_for(dataset, users=users, examples=examples, partition=scheme)
+        # In these schemes, each person in the data is a user. With ``converts_counts``, the requested number of users
+        # may include the persons who were held out, and who therefore cannot train.
+        if request.conventions.converts_counts and chosen.partition in (BY_USER, "by-folder"):
+            chosen = self._without_held_out_users(chosen, data)
+        if self._is_converted(data):
+            # This raises an error for an impossible partition, before a model or labels cost time and money.
+            unused_in(data, chosen, draft.get(fields.SEED) or 0)
+        # Print the partition only if it differs from what the settings and the usual defaults suggest.
+        expected = UserExamples(
+            users=users or DEFAULT_USERS,
+            examples=examples or DEFAULT_EXAMPLES,
+            partition=scheme or RunSources.partition,
+        )
+        if chosen != expected:
+            self._workspace.note_once(f"{data} has {number_of(len(dataset.images), 'examples')}: {chosen}")
+
+        request = request.changed(fields.USERS.to(chosen.users), fields.EXAMPLES_PER_USER.to(chosen.examples))
+        return request if scheme else request.changed(fields.PARTITION.to(chosen.partition))
+
+    def _warn_of_common_users(self, data: Path, held_out: Path | None) -> None:
+        """Warn if the same persons have examples in both the training data and the held-out data."""
+        dataset = manifest_in(data)
+        if held_out is None:
+            return
+        if owners := users_in(dataset):
+            evaluated = users_in(load_dataset(held_out, verify=False).manifest)
+            note_common_users(owners, evaluated, self._workspace.warn_once)
+
+    def _without_held_out_users(self, asked: UserExamples, data: Path) -> UserExamples:
+        """Reduce the number of users, with a warning, if it counts persons whose examples are all held out."""
+        users = without_held_out(asked.users, manifest_in(data), data)
+        if users < asked.users:
+            self._listener.warn(
+                f"{users} users train instead of {asked.users}, because the others are held out; to train all, "
+                "prepare the data with --split within-users"
+            )
+        return asked._replace(users=users)
+
+
+def _trial_config(request: RunRequest) -> RunConfig:
+    """Check the settings before the slow work, and return them without users and quorum, which depend on the data."""
+    draft = request.draft.without(fields.USERS, fields.QUORUM)
+    config = resolve(draft, request.folder, request.origin).config
+    # This raises an error for an unknown strategy, or for an invalid setting of it.
+    create_strategy(config.strategy, config.strategy_settings)
+    _check_protection_early(draft)
+    return config
+
+
+def _check_protection_early(draft: Draft) -> None:
+    """Raise ProtectionConflictError if a setting needs single updates, which secure aggregation hides in their sum."""
+    draft = draft.without(fields.SOURCES, fields.USERS, fields.QUORUM)
+    content = draft.with_defaults(fields.AUGMENTATION.to(default_augmentation())).as_tables()
+    # The settings of an experiment can also name the simulated devices, which are not a part of RunConfig.
+    content.pop("devices", None)
+    # Invalid values are refused later, with the other settings.
+    with suppress(ValidationError):
+        # The number of users was removed above, so the checks that need it are skipped.
+        check_protection(RunConfig.model_validate(content), knows_users=False)
+
+
+def _raw_held_out(request: RunRequest) -> Path | None:
+    """Return the held-out data if they need a conversion too."""
+    held_out = request.source(fields.HELD_OUT)
+    if held_out and not held_out.exists():
+        raise PreparationError(
+            f"`sources.held_out={held_out}` does not exist", hint="fedbus data prepare takes a fraction too"
+        )
+    return held_out if is_raw(held_out) else None
+
+
+def _with_artifacts(request: RunRequest, artifacts: Path) -> RunRequest:
+    # Relative paths in the settings start at the request's folder.
+    path = artifacts if request.folder == Path() else artifacts.absolute()
+    return request.changed(fields.ARTIFACTS.to(path))
+
+
+def _needed_examples(draft: Draft) -> int:
+    users = _count(draft, fields.USERS) or DEFAULT_USERS
+    examples = _count(draft, fields.EXAMPLES_PER_USER) or DEFAULT_EXAMPLES
+    return users * examples
+
+
+def _count(draft: Draft, field: SettingField[int]) -> int | None:
+    """Return a setting, rounded down, if it is written as a positive number."""
+    value = draft.written(field)
+    if isinstance(value, Real) and 0 < float(value) < math.inf:
+        return int(float(value))
+    return None

@@ -1,0 +1,160 @@
+"""Prepare a run whose examples are on the server, where they are divided among simulated users.
+
+In the other kinds of run, the data belong to sites, such as hospitals, or to the visitors of a website. This kind can
+be live, on a broker, or a simulation. Its users train a model from artifacts (its ONNX files), or run the requester's
+own code, or compute the sums from which the server solves a *fit*, which is a linear or additive model.
+
+A request's ``draft`` contains its settings before validation, and ``fields`` has their keys. A *source* is a setting
+that names an input, such as the data or the model. ``request.source`` returns its path, or None.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from fedbus.agents.core.schemas import fields
+from fedbus.agents.core.schemas.draft import Draft
+from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.data.errors import PreparationError
+from fedbus.tools.run_control.counts import convert_counts, quorum_count
+from fedbus.tools.run_control.manifest_cache import manifest_in
+from fedbus.tools.run_control.resolving import PreparedRun, resolve, resolve_and_check, sources_in
+from fedbus.tools.run_control.run_sources import RunSources
+from fedbus.tools.starting.code_run import read_code, with_code
+from fedbus.tools.starting.fit_run import names_fit, with_task_type
+from fedbus.tools.starting.own_classes import check_own_classes, with_strategy
+from fedbus.tools.starting.raw_sources import is_raw
+from fedbus.tools.starting.recommended import recommended_settings
+from fedbus.tools.starting.request import RunRequest
+from fedbus.tools.starting.run_kind import RunKind
+from fedbus.tools.starting.server_data import ServerData
+from fedbus.tools.starting.workspace import Workspace
+
+
+class RunOnServer(RunKind):
+    """Prepares runs with data on the server. Requests for the same data share datasets and artifacts.
+
+    ``RunPreparer`` calls ``prepare`` and then ``label`` for each request.
+    """
+
+    def __init__(self, workspace: Workspace) -> None:
+        super().__init__(workspace)
+        self._data = ServerData(workspace)
+
+    def prepare(self, request: RunRequest) -> PreparedRun:
+        """Return the run, after converting raw files into datasets and building a model if the request needs that."""
+        # ``code`` is None unless a simulation trains with the requester's own Python code.
+        request, code = read_code(request)
+        check_sources(request)
+        # Read this now, because ``_with_data`` replaces ``sources.model`` by the artifacts that it builds.
+        is_pretrained = request.source(fields.MODEL) is not None
+        has_own_classes = fields.CLASSES in request.draft
+
+        if code and code.data:
+            # The requester's code loads the data itself, so no dataset has to be prepared. Only a quorum that is a
+            # number of updates has to become a fraction.
+            request = replace(request, draft=convert_counts(request.draft))
+        else:
+            request = self._with_data(request)
+
+        if request.draft.is_on(fields.FIT):
+            # The training dataset (``users``) decides the task type of a fit, such as classification or regression.
+            training_folder = sources_in(request.draft, request.folder).users
+            request = with_task_type(request, manifest_in(training_folder))
+        elif has_own_classes:
+            request = with_strategy(request, self._workspace.note_once)
+        elif is_pretrained or request.conventions.always_recommends:
+            # Recommended training settings are defaults for a pretrained model, and in the demo for every model.
+            request = self._with_recommendations(request)
+
+        # ``conventions`` has the differences between commands, Python functions and run files. Both resolvers validate
+        # the draft. The first also writes the default settings of the strategy into the run's config.
+        resolver = resolve_and_check if request.conventions.stores_defaults else resolve
+        run = resolver(request.draft, request.folder, request.origin)
+        return with_code(run, code) if code else run
+
+    def label(self, run: PreparedRun) -> None:
+        """Label the held-out examples as the run's settings say, if ``prepare`` has converted them without labels."""
+        # Only ``RunSources`` are local datasets. ``evaluated_on`` is the folder of the held-out one.
+        if isinstance(run.sources, RunSources):
+            self._data.label_once(run.sources.evaluated_on, run.config.labelling)
+
+    def shared_settings(self, request: RunRequest, *, needs_artifacts: bool) -> Draft:
+        """Adapt the settings that all runs of an experiment share to its data.
+
+        Raw files are not converted into datasets yet, because each run may label them differently.
+
+        Args:
+            needs_artifacts: false if the experiment compares only fits, so that no model has to be built.
+        """
+        # ``names_fit`` means that ``sources.model`` is "linear" or "additive", and not a pretrained model.
+        trains_artifacts = request.source(fields.CODE) is None and not names_fit(request)
+        if needs_artifacts and trains_artifacts and not is_raw(request.source(fields.DATA)):
+            check_sources(request)
+            return self._with_data(request).draft
+        draft = request.draft
+        # With ``converts_counts``, a quorum above 1 means a number of updates. Otherwise, it is a fraction already.
+        if not request.conventions.converts_counts:
+            return draft
+        # A quorum that is a number of updates becomes a fraction of the users, whose number only a dataset can supply.
+        if quorum_count(draft) and fields.USERS not in draft:
+            raise WrongUsageError("with data that are not prepared, a count for `quorum.fraction` needs `users`")
+        return convert_counts(draft)
+
+    def _with_data(self, request: RunRequest) -> RunRequest:
+        """Return the request with prepared data, artifacts, a partition and a quorum that suit each other."""
+        request = self._data.with_datasets(request)
+        request = self._data.with_artifacts_and_partition(request)
+        if request.conventions.converts_counts:
+            # A run's config needs the quorum as a fraction. Its ``users`` must also include those whose examples are on
+            # a remote branch of the server (an edge site), which the requester does not count.
+            return replace(request, draft=convert_counts(request.draft))
+        return request
+
+    def _with_recommendations(self, request: RunRequest) -> RunRequest:
+        """Add recommended values for settings that the request leaves open, and report each to the requester."""
+        sources = sources_in(request.draft, request.folder)
+        subject = "the demo" if request.conventions.always_recommends else "this model"
+        for recommendation in recommended_settings(request.draft, sources.users, sources.artifacts):
+            self._workspace.note_once(recommendation.sentence(subject))
+            request = request.changed(recommendation.draft)
+        return request
+
+
+def check_sources(request: RunRequest) -> None:
+    """Raise FedbusError if a request names users or sources that a run on the server cannot have, or cannot combine."""
+    if request.draft.is_on(fields.SITES):
+        raise WrongUsageError(
+            "only a live run can have `sites`", hint="use fedbus run start, or fedbus.simulate(sites={NAME: FILE})"
+        )
+    if request.draft.is_on(fields.VISITORS):
+        raise WrongUsageError("only a live run can have visitors", hint="use fedbus run start")
+    # These are the description of the data, own training code, its first model and its interpreter. They belong to
+    # runs at sites. A simulation with own code may use the last three too.
+    for field in (fields.SCHEMA, fields.CODE, fields.INITIAL, fields.PYTHON):
+        if request.source(field) is None:
+            continue
+        if request.is_live or field == fields.SCHEMA:
+            raise WrongUsageError(f"`{field.key}` is only for runs at sites", hint="name them with `sites`")
+        if request.source(fields.CODE) is None:
+            raise WrongUsageError(f"`{field.key}` is for own code", hint="add `sources.code`")
+    check_own_classes(request)
+    if request.source(fields.MODEL) and not names_fit(request):
+        _check_pretrained(request)
+
+
+def _check_pretrained(request: RunRequest) -> None:
+    """Check that a pretrained model comes with raw data, and without artifacts."""
+    if request.source(fields.ARTIFACTS):
+        raise WrongUsageError(
+            "`sources.model` builds a model, and `sources.artifacts` names one; leave out one of them"
+        )
+    data = request.source(fields.DATA)
+    if data is not None and not data.exists():
+        raise PreparationError(f"{data} does not exist", hint="name a folder of photos, or a file with texts")
+    if not is_raw(data):
+        raise WrongUsageError(
+            "`sources.model` needs photos or texts (`sources.data=PATH`); for a prepared dataset, build the model "
+            "with fedbus artifacts build",
+            hint="for a table, the model is linear or additive",
+        )

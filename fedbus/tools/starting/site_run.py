@@ -1,0 +1,181 @@
+"""Prepare a run at sites: invited institutions that keep their data, and each count as one user.
+
+The server sees no example. So the first model follows from a *schema* (``sources.like``), which describes the sites'
+columns or classes, or it comes from *own code* (``sources.code``), of which each site has a copy.
+
+Own code is the participants' training program. Three of its optional functions matter here: ``initial`` returns the
+first model, ``load`` reads a site's data without a schema, and ``evaluate`` scores a model. If no code brings the
+model, the run needs *artifacts*: a folder with the model's exported graphs and weights. A request's ``draft`` holds the
+settings chosen so far, and *resolving* it gives the complete, validated config.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from fedbus.agents.core.rounds.settings import SettingsConflictError
+from fedbus.agents.core.schemas import fields
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.sources_spec import SourcesSpec
+from fedbus.agents.runtime.bundled_files import artifacts_folder
+from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.artifacts.code_manifest import CodeManifest
+from fedbus.artifacts.manifest import load_manifest
+from fedbus.data.sites.schema_files import read_schema
+from fedbus.tools.own_code.model import write_initial
+from fedbus.tools.own_code.source import read_source
+from fedbus.tools.run_control.fit_start import write_fit
+from fedbus.tools.run_control.resolving import PreparedRun, resolve_and_check, sources_spec
+from fedbus.tools.run_control.run_sources import SiteSources
+from fedbus.tools.simulation.update_size import check_update_size
+from fedbus.tools.starting.code_settings import code_of, has_own_model, python_of, with_code_settings
+from fedbus.tools.starting.fit_run import with_task_type
+from fedbus.tools.starting.request import RunRequest
+from fedbus.tools.starting.run_kind import RunKind
+from fedbus.tools.starting.site_criterion import with_criterion
+from fedbus.tools.starting.site_model import artifacts_for, dataset_fields
+
+_OF_SERVER_DATA = (fields.EXAMPLES_PER_USER, fields.DATA, fields.HELD_OUT, fields.PARTITION, fields.EDGES)
+"""Settings that describe examples on the server or on its edge servers, which a run at sites does not have."""
+_SCHEMA_HINT = "write one with fedbus site schema -o schema.json, and add `sources.like=schema.json`"
+
+
+class FitAtSites(RunKind):
+    """Prepares a *fit*: a linear or additive model, which the server solves from sums over each site's rows."""
+
+    def prepare(self, request: RunRequest) -> PreparedRun:
+        """Return the run, after writing the model for its first round, which follows from the schema alone."""
+        _refuse_server_data(request)
+        # ``fields`` has a key for each setting. This returns the path in ``sources.like``.
+        schema = request.source(fields.SCHEMA)
+        if schema is None:
+            name = request.draft.written(fields.FIT)
+            raise WrongUsageError(f"the {name} model needs a schema of the sites' tables", hint=_SCHEMA_HINT)
+        # The schema is read as the description of a dataset, whose label decides the task type.
+        dataset, _ = read_schema(schema)
+        request = with_task_type(request, dataset)
+        # Relative paths begin at ``request.folder``. Errors name ``request.origin`` as the source of the settings.
+        run = resolve_and_check(request.draft, request.folder, request.origin)
+        assert run.config.fit is not None
+        folder = self._workspace.new_folder()
+        manifest = write_fit(run.config.fit, dataset, folder)
+        return replace(run, sources=SiteSources(folder, manifest, dataset_fields(schema)))
+
+
+class TrainingAtSites(RunKind):
+    """Prepares a model whose weights the sites train, with an engine of fedbus or with own code."""
+
+    def prepare(self, request: RunRequest) -> PreparedRun:
+        """Return the run, after loading the first model of its code or building one for its schema."""
+        _refuse_server_data(request)
+        # Sites train on all examples by default, and not only on those that the current model gets wrong.
+        request = request.with_defaults(fields.TRAIN_ON.to("all"))
+        code = code_of(request)
+        functions: frozenset[str] = frozenset()
+        if code:
+            source = read_source(code)
+            functions = source.functions
+            # If the code has ``initial``, or ``sources.initial`` names a file, ``has_own_model`` is true from here on.
+            request = with_code_settings(request, source)
+
+        # Validate the settings before the slow work on the model. A run with artifacts is resolved again below,
+        # because these bring further defaults, such as the learning rate.
+        run = resolve_and_check(request.draft, request.folder, request.origin)
+        config = run.config
+        _check_sources(sources_spec(request.draft), functions, code_has_model=bool(code) and has_own_model(request))
+        # The criterion that chooses the best round has a class name if it is a score of one class, such as its recall.
+        if config.criterion.class_name and "evaluate" in functions:
+            raise SettingsConflictError(f"`best_by={config.best_by}` needs counts by class, and {code} reports means")
+        data_format = _data_format(request.source(fields.SCHEMA))
+        python = python_of(request)
+
+        if code and has_own_model(request):
+            if config.has_stop_rule and "evaluate" not in functions:
+                raise SettingsConflictError(f"stopping early needs scores, and {code} has no function evaluate")
+            folder = self._workspace.new_folder()
+            manifest = self._write_own_model(request, config, code, folder)
+            sources = SiteSources(folder, manifest, data_format, code, python)
+        else:
+            folder, run = self._resolve_with_artifacts(request, for_code=bool(code))
+            sources = SiteSources(folder, load_manifest(folder), data_format, code, python)
+        check_update_size(config, sources.manifest.trainable_count)
+        return replace(run, sources=sources)
+
+    def _write_own_model(self, request: RunRequest, config: RunConfig, code: str, folder: Path) -> CodeManifest:
+        """Write the first model into ``folder``, from the file ``sources.initial`` or the code's ``initial``."""
+        initial = request.source(fields.INITIAL)
+        with self._listener.building() as stage:
+            stage("loading the first model")
+            return write_initial(
+                code, folder, initial=initial, python=python_of(request), seed=config.seed, params=config.params
+            )
+
+    def _resolve_with_artifacts(self, request: RunRequest, *, for_code: bool) -> tuple[Path, PreparedRun]:
+        """Find or build artifacts for the schema. Return their folder, and the run with their defaults.
+
+        ``for_code`` is true if own code will train this model.
+        """
+        schema = request.source(fields.SCHEMA)
+        assert schema is not None, "_check_sources demands a schema or an own model"
+        draft = request.draft
+        named = draft.get(fields.ARTIFACTS)
+        named_folder = artifacts_folder(named, request.folder) if named else None
+        folder = artifacts_for(schema, request.pretrained_model, named_folder, self._listener, for_code=for_code)
+        if not for_code:
+            # For fedbus's own classifier of a table, this makes the AUC the default criterion for the best round.
+            draft = with_criterion(draft, schema)
+        # The artifacts now replace all sources from which they were built.
+        draft = draft.without(fields.SOURCES).changed(fields.ARTIFACTS.to(folder))
+        return folder, resolve_and_check(draft, origin=request.origin)
+
+
+def _refuse_server_data(request: RunRequest) -> None:
+    for field in _OF_SERVER_DATA:
+        if field in request.draft:
+            raise WrongUsageError(
+                f"a run at sites cannot have `{field.key}`: each site trains on all its own examples",
+                hint="leave it out; a site names its data in fedbus site join",
+            )
+
+
+def _data_format(schema: Path | None) -> dict[str, Any]:
+    """Return the fields of ``RunDataset`` with which sites encode their data.
+
+    Raise WrongUsageError if the label is a survival time, which the schema shows by naming an ``event`` column. Only
+    ``FitAtSites`` supports such labels.
+    """
+    if schema is None:
+        # The code's ``load`` reads the data, so the server does not know their classes.
+        return {"classes": ()}
+    data_format = dataset_fields(schema)
+    table = data_format["table"]
+    if table and table.event:
+        raise WrongUsageError(f"{schema} has survival times, which need Cox's model", hint="use `sources.model=linear`")
+    return data_format
+
+
+def _check_sources(spec: SourcesSpec, functions: frozenset[str], *, code_has_model: bool) -> None:
+    """Check that the run has one first model, and one way to read the data. ``functions`` are those of its code."""
+    if not spec.code and (spec.initial or spec.python):
+        raise WrongUsageError("`sources.initial` and `sources.python` are for own code", hint="add `sources.code`")
+    if not (spec.code or spec.like):
+        raise WrongUsageError("a run at sites needs a schema of their data, or `sources.code`", hint=_SCHEMA_HINT)
+    first_models = [model for model in (code_has_model, spec.model, spec.artifacts) if model]
+    if len(first_models) > 1:
+        raise WrongUsageError(
+            "the run has two first models", hint="keep one: that of the code, `sources.model` or `sources.artifacts`"
+        )
+    # Unless the code brings a model, fedbus builds one from the schema. Code that loads the data itself has no schema.
+    if not code_has_model and ("load" in functions or not spec.like):
+        raise WrongUsageError(
+            f"{spec.code} has no function initial, which returns the first model",
+            hint="add it, or pass `sources.initial=FILE`" + ("" if "load" in functions else " or `sources.like`"),
+        )
+    if not spec.like and "load" not in functions:
+        raise WrongUsageError(
+            f"{spec.code} has no function load, so sites need a schema of their data", hint=_SCHEMA_HINT
+        )
+    if spec.like and "load" in functions:
+        raise WrongUsageError(f"{spec.code} reads the data itself, and needs no schema", hint="omit `sources.like`")

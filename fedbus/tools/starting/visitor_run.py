@@ -1,0 +1,241 @@
+"""Prepare a run with visitors: people who open a web page, and whose browsers train on their own examples.
+
+Such a run needs a model and its classes, but no data. A visitor *answers* by confirming or correcting a prediction,
+which labels the example. The operator can add *held-out* examples, which measure the model.
+
+The strategy of *class sums* takes no gradient steps. It solves a linear head from the sums of each class's features.
+With it, the operator can also add *trusted* examples, from which the head starts.
+
+A request's ``draft`` contains only the settings that were chosen. The constants in ``fields`` are its keys, and
+``key.to(value)`` is a draft with one setting. ``request.source(key)`` returns the path in a setting, or None.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+from fedbus.agents.core.rounds.class_sum_settings import OPTION
+from fedbus.agents.core.rounds.protected_settings import PROTECTION
+from fedbus.agents.core.schemas import fields
+from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
+from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND
+from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.artifacts.class_texts import class_texts
+from fedbus.artifacts.manifest import load_manifest
+from fedbus.data.dataset import HELD_OUT, SCHEMA_NAME, Dataset, load_dataset
+from fedbus.data.preparing.options import Preparation
+from fedbus.data.tables.schema import schema_file
+from fedbus.data.wording import count_of, some_of
+from fedbus.tools.run_control.data_checks import DataMismatchError, check_fit, check_labelled
+from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
+from fedbus.tools.run_control.resolving import PreparedRun, resolve_and_check, sources_in
+from fedbus.tools.run_control.run_sources import SiteSources
+from fedbus.tools.starting.given_classes import given_classes
+from fedbus.tools.starting.labelled_files import read_labelled
+from fedbus.tools.starting.listener import PreparationListener
+from fedbus.tools.starting.raw_sources import is_raw
+from fedbus.tools.starting.recommended import recommended_for_visitors
+from fedbus.tools.starting.request import RunRequest
+from fedbus.tools.starting.run_kind import RunKind
+from fedbus.tools.starting.site_model import artifacts_for, dataset_fields
+
+DEFAULTS = (fields.ROUNDS.to(NO_LAST_ROUND), fields.LEARNING_RATE_DECAY.to(1.0))
+"""The run has no end, and its learning rate does not decay, so that a late visitor counts as much as an early one."""
+CLIPPING = (fields.CLIP_TO_MEDIAN.to(1.0), fields.MAX_UPDATE_NORM.to(0.5), fields.NORM_ACTION.to("clip"))
+"""Defaults that limit hostile updates in a run without class sums or secure aggregation.
+
+Clipping to the median norm is not enough. Visitors who only confirm send zeros, which do not count, so a hostile update
+can itself be the median. A fixed limit therefore applies too. It is about the norm of one honest correction."""
+MAX_TRUSTED = 2_000
+"""Most trusted examples. The command computes their features before the run starts."""
+_OTHER_SOURCES = (fields.CODE, fields.DATA, fields.INITIAL, fields.PARTITION, fields.PYTHON, fields.EDGES)
+"""Sources that only other kinds of runs can use."""
+
+
+class RunWithVisitors(RunKind):
+    """Prepares runs that learn from visitors.
+
+    The base class provides ``_workspace`` for new folders, and ``_listener``, which shows notes to the operator.
+    """
+
+    def prepare(self, request: RunRequest) -> PreparedRun:
+        """Return the run, after building its model and converting the operator's examples."""
+        _check_request(request)
+        request = _with_defaults(request)
+        # Validate the settings once before the slow build, without the two tables that depend on the model.
+        trial = request.draft.without(fields.TRAINING, fields.STRATEGY_SETTINGS)
+        resolve_and_check(trial, request.folder, request.origin)
+        self._advise(request)
+
+        artifacts = _artifacts(request, self._listener)
+        manifest = load_manifest(artifacts)
+        request = self._with_recommendations(request, artifacts)
+        # Validate them again, with the built model as the only source.
+        draft = request.draft.without(fields.SOURCES).changed(fields.ARTIFACTS.to(artifacts))
+        run = resolve_and_check(draft, origin=request.origin)
+
+        # For a table, a schema tells browsers how to encode their rows. Photos and texts need only the classes.
+        # ``SiteSources`` serves all runs whose participants keep their data, and stores this format as ``fields``.
+        schema = request.source(fields.SCHEMA)
+        data_format = dataset_fields(schema) if schema else {"classes": manifest.model.classes}
+        return replace(run, sources=self._with_examples(request, SiteSources(artifacts, manifest, data_format)))
+
+    def _advise(self, request: RunRequest) -> None:
+        """Suggest settings that would improve the run. ``OPTION`` is the text of the setting for class sums."""
+        note = self._listener.note
+        if _has_class_sums(request) and not request.source(fields.TRUSTED):
+            note("on a public page, add `sources.trusted`: without a few examples, one visitor can ruin the model")
+        if fields.CLASSES in request.draft and fields.STRATEGY not in request.draft:
+            note(f"{OPTION} would learn new classes from far fewer answers")
+
+    def _with_recommendations(self, request: RunRequest, artifacts: Path) -> RunRequest:
+        """Return the request with the training settings that are recommended for its model, and report each one."""
+        for recommendation in recommended_for_visitors(request.draft, artifacts):
+            self._listener.note(recommendation.sentence("this model"))
+            request = request.changed(recommendation.draft)
+        return request
+
+    def _with_examples(self, request: RunRequest, sources: SiteSources) -> SiteSources:
+        """Return the sources with the held-out and the trusted examples that the request names."""
+        folder = self._workspace.new_folder()
+        if held_out := request.source(fields.HELD_OUT):
+            sources = replace(sources, held_out=_labelled(held_out, sources, folder / HELD_OUT, self._listener))
+        if trusted := request.source(fields.TRUSTED):
+            sources = replace(sources, trusted=_labelled(trusted, sources, folder / "trusted", self._listener))
+            _check_trusted(sources, trusted, self._listener)
+        return sources
+
+
+def check_visitor_sources(request: RunRequest) -> None:
+    """Raise WrongUsageError if a request of any kind has sources that only make sense with visitors."""
+    if request.knows_sites and fields.CLASSES in request.draft and fields.VISITORS not in request.draft:
+        raise WrongUsageError(
+            "`sources.classes` needs `visitors.places`, or photos to label; the schema names the classes of sites",
+            hint="leave it out",
+        )
+    if request.source(fields.TRUSTED) and not (request.is_for_visitors and _has_class_sums(request)):
+        raise WrongUsageError(f"`sources.trusted` needs `visitors.places` and `strategy={CLASS_SUMS}`")
+
+
+def _has_class_sums(request: RunRequest) -> bool:
+    return request.draft.get(fields.STRATEGY) == CLASS_SUMS
+
+
+def _check_request(request: RunRequest) -> None:
+    """Refuse sources that visitors cannot use, and a request that lacks the size of a round, a file or its classes."""
+    draft = request.draft
+    for field in _OTHER_SOURCES:
+        if field in draft:
+            raise WrongUsageError(
+                f"a run with visitors cannot have `{field.key}`: browsers train on their own examples",
+                hint="leave it out; `sources.held_out` names examples that measure the model",
+            )
+    if fields.PLACES not in draft:
+        raise WrongUsageError("a run with visitors needs their number in a round, such as `visitors.places=5`")
+    for examples in (fields.HELD_OUT, fields.TRUSTED):
+        file = request.source(examples)
+        if file and not file.exists():
+            raise WrongUsageError(f"`{examples.key}={file}` does not exist", hint="name labelled examples")
+    names_classes = fields.CLASSES in draft or fields.SCHEMA in draft or fields.ARTIFACTS in draft
+    if _has_class_sums(request) and not names_classes:
+        raise WrongUsageError(
+            f"{OPTION} learns new classes, and would discard a model's own head",
+            hint="add an encoder and your classes, such as `sources.model=sentence-transformers/all-MiniLM-L6-v2` "
+            "`sources.classes=praise,complaint`",
+        )
+
+
+def _with_defaults(request: RunRequest) -> RunRequest:
+    """Add the defaults for visitors, and record whether the server has examples to evaluate on."""
+    # ``PROTECTION`` is secure aggregation, with which the server cannot see single updates to clip them.
+    needs_clipping = not (_has_class_sums(request) or request.draft.is_on(PROTECTION))
+    if needs_clipping:
+        request = request.with_defaults(*CLIPPING)
+    has_held_out = request.source(fields.HELD_OUT) is not None
+    return request.with_defaults(*DEFAULTS).changed(fields.HAS_HELD_OUT.to(has_held_out))
+
+
+def _check_trusted(sources: SiteSources, path: Path, listener: PreparationListener) -> None:
+    """Refuse too many trusted examples, and a class without any.
+
+    The run leaves out answers that contradict the trusted examples, so it would leave out all those of such a class.
+    """
+    trusted = sources.trusted
+    held_out = sources.held_out
+    assert trusted is not None
+    if len(trusted) > MAX_TRUSTED:
+        raise DataMismatchError(
+            f"{path} has {len(trusted):,} examples, and a run trusts at most {MAX_TRUSTED:,}",
+            hint="five of each class are enough; pass the others as `sources.held_out`",
+        )
+    missing = [name for index, name in enumerate(trusted.classes) if index not in trusted.labels]
+    if missing:
+        raise DataMismatchError(f"{path} has no example of {some_of(missing)}", hint="give about five of each class")
+    listener.note(f"{path}: read {count_of(len(trusted), 'trusted example')}")
+    trusted_bytes = {example.tobytes() for example in trusted.examples}
+    if held_out is not None and any(example.tobytes() in trusted_bytes for example in held_out.examples):
+        listener.warn(f"warning: some held-out examples are also in {path}, so the scores will be too high")
+
+
+def _labelled(path: Path, sources: SiteSources, folder: Path, listener: PreparationListener) -> Dataset:
+    """Return the operator's examples at ``path``, encoded as visitors encode theirs.
+
+    Files that are not a dataset yet are converted into ``folder``. Raises a FedbusError if labels are missing, or if
+    the examples do not have the model's input format and classes.
+    """
+    # Both are None unless the visitors enter rows of a table.
+    table = sources.fields.get("table")
+    scaling = sources.fields.get("scaling")
+    manifest = load_manifest(sources.artifacts, verify=False)
+    if is_raw(path):
+        preparation = Preparation(path, folder, model=sources.artifacts)
+        if table:
+            # The rows must get the visitors' columns and scaling, which the preparation reads from a schema file.
+            like = folder.parent / SCHEMA_NAME
+            like.write_bytes(schema_file(table, scaling).to_json())
+            preparation = replace(preparation, model=None, like=like)
+        dataset = read_labelled(path, preparation, manifest.model, listener)
+    else:
+        dataset = load_dataset(path)
+    # Check the input format and the classes, and then the labels. The text is the start of the error message.
+    check_fit(manifest, dataset, path)
+    check_labelled(dataset, path, range(len(dataset)), "the run needs")
+    if dataset.manifest.scaling != scaling:
+        raise DataMismatchError(
+            f"{path} is standardised differently than the visitors' rows", hint="pass its schema as `sources.like`"
+        )
+    return dataset
+
+
+def _artifacts(request: RunRequest, listener: PreparationListener) -> Path:
+    """Return the folder of the model's artifacts, the files with which browsers train it. Build them if necessary.
+
+    With a schema, the model has to fit that schema. Otherwise, a named pretrained model is built, with a new head if
+    the request lists classes. Without either, the artifacts are those that the request names, or the bundled ones.
+    """
+    draft = request.draft
+    schema = request.source(fields.SCHEMA)
+    model = request.pretrained_model
+    artifacts = sources_in(draft, request.folder).artifacts
+    if model and fields.ARTIFACTS in draft:
+        raise WrongUsageError(
+            "`sources.model` builds a model, and `sources.artifacts` names one; leave out one of them"
+        )
+    if fields.CLASSES in draft and (schema or not model):
+        raise WrongUsageError(
+            "`sources.classes` gives a pretrained model a new head; artifacts and schemas have their classes",
+            hint=f"use it only with a model, such as `sources.model={DEFAULT_MODEL}`",
+        )
+    if schema:
+        return artifacts_for(schema, model, artifacts if fields.ARTIFACTS in draft else None, listener)
+    if not model:
+        return artifacts
+    class_entries = draft.get(fields.CLASSES)
+    classes = None if class_entries is None else given_classes(class_entries, request.folder)
+    with listener.building() as stage:
+        # ``takes_texts`` allows a text encoder as well as an image model.
+        built = build_pretrained(model, classes, report=listener.note, stage=stage, takes_texts=True)
+    if classes and classes.descriptions and not class_texts(load_manifest(built, verify=False)):
+        listener.note(f"{model} does not read texts, so the descriptions of the classes have no effect")
+    return built

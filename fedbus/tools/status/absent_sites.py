@@ -1,0 +1,85 @@
+"""Explain why the sites for which a run is waiting do not answer, with the commands that help.
+
+A site is an institution that trains on its own data, as one *real user* of the run. It needs a valid token and a
+connection, and its owner may have to approve the run.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from fedbus.agents.core.rounds.plan import quorum_of
+from fedbus.agents.core.rounds.task_specs import learning_rate_of
+from fedbus.agents.core.schemas.protection import OWN_HELPER
+from fedbus.agents.core.schemas.real_users import PROBLEMS
+from fedbus.agents.core.views.refusals import refusal_of
+from fedbus.agents.core.views.run import RunView
+from fedbus.bus.client import Bus
+from fedbus.tools.run_control.site_lookup import SiteDirectory, site_states
+
+_OF_EARLIER_RULES = ("one_class", "no_events")
+"""Problems of a site of 9026a199, for which later versions have ways on."""
+
+
+async def absent_users(bus: Bus | SiteDirectory, view: RunView) -> list[str]:
+    """Return why awaited sites cannot answer, and how to go on. A connected site without a problem is only slow."""
+    if view.started is None or not view.awaited_users:
+        return []
+    states = {site.site: site.state for site in await site_states(bus)}
+    # A site that is not listed has no valid token.
+    reasons = {name: _why_absent(view, name, states.get(name, "revoked")) for name in view.awaited_users}
+    absent = [name for name, reason in reasons.items() if reason]
+    lines = [f"waiting for {name}: {reasons[name]}" for name in absent]
+    if refusal := refusal_of(view):
+        return [*lines, *refusal]
+    if not absent:
+        return []
+    others = [name for name in view.real_users if name not in absent]
+    quorum = view.started.config.quorum
+    # If enough sites remain for a round, the run continues by itself. Otherwise, only a new run can do without them.
+    if len(others) >= quorum_of(quorum.fraction, view.users):
+        lines.append(f"the others go on without a site that has been away for {quorum.deadline_s:g} s")
+    elif others and not view.started.config.share_min_count:
+        again = _command_to_continue(view, others)
+        lines.append(f"to go on without {', '.join(absent)}: fedbus run cancel {view.run} && {again}")
+    return lines
+
+
+def _why_absent(view: RunView, name: str, state: str) -> str:
+    """Return why a site cannot answer and what helps, or "" if it can answer.
+
+    ``state`` is "revoked" for a site without a valid token, and "away" for one that is not connected.
+    """
+    # A site responds to a run with this event. It has a ``problem`` if the site does not take part.
+    joined = view.real_users[name].joined
+    if state == "revoked":
+        return f"{PROBLEMS['revoked']}; for a new one: fedbus site invite {name}"
+    if joined and joined.problem == "inexact" and state != "away":
+        # The causes of all such sites are listed together.
+        return ""
+    if joined and joined.problem in _OF_EARLIER_RULES and not joined.fit and view.has.coefficients:
+        return f"{joined.reason}; it can take part after an upgrade of fedbus (docs/guides/site_install.md#upgrade)"
+    if joined and joined.problem in ("undecided", "declined"):
+        # The site's owner has not approved the run. The site may be disconnected as well.
+        away = f", and {PROBLEMS['away']}" if state == "away" else ""
+        return f"{joined.reason}{away}; it takes part after its own fedbus site approve {view.run}"
+    if joined and joined.problem == "unprotected" and {*view.has.helpers} <= {OWN_HELPER}:
+        return f"{joined.reason}; if its own log names a helper, start a run with --masked --helper NAME"
+    if joined and joined.problem and joined.problem != "inexact":
+        # The site cannot take part, for example because of its data. The details never leave the site.
+        return f"{joined.reason}; its own log says what to correct"
+    if state == "away":
+        return f"{PROBLEMS['away']}; it must run fedbus site join; if it has lost its token: fedbus site invite {name}"
+    return ""
+
+
+def _command_to_continue(view: RunView, sites: Sequence[str]) -> str:
+    """Return the command that trains the run's remaining rounds with only these sites."""
+    assert view.started is not None
+    config = view.started.config
+    command = f"fedbus run start --from {view.run} --sites {','.join(sites)} --start-round"
+    done = sum(round_.published_at is not None for round_ in view.rounds.values())
+    if 0 < done < (config.planned_rounds or 0):
+        # The learning rate can decay over the rounds, and a new run would begin again with the first, higher one.
+        command += f" --rounds {config.rounds - done} --learning-rate {learning_rate_of(config, done + 1):.3g}"
+    return command

@@ -1,0 +1,155 @@
+"""The figures of a run with a rare class, from the scores of its models to summary, report, tables and trackers."""
+
+import numpy as np
+import pytest
+
+import fedbus
+from fedbus.agents.core.learning.evaluation import details_of, evaluation_of
+from fedbus.agents.core.learning.scores import halves_of, scores
+from fedbus.agents.core.learning.task_types import open_task_type
+from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted, UpdateSubmitted
+from fedbus.agents.core.schemas.results import Simulated
+from fedbus.agents.core.views.run import RunView
+from fedbus.agents.core.views.status import RunSummary
+from fedbus.tools.analysis.model_comparison import compare
+from fedbus.tools.analysis.report import (
+    build_report,
+    cost_in_words,
+    rare_classes_summary,
+    results_in_words,
+    summary_table,
+)
+from fedbus.tools.analysis.tables import round_rows, table_of
+from fedbus.tools.cli.console import PlainConsole
+from fedbus.tools.cli.evaluate import rare_tables
+from fedbus.tools.cli.event_lines import log_line
+from fedbus.tools.cli.watch_view import RunPicture
+from fedbus.tools.exports.tracked_values import round_metrics
+from tests.builders import Stream
+from tests.conftest import SMALL_RUN
+from tests.unit.agents.core.learning.test_scores import GREY
+
+CLASSES = ("ok", "fraud [card]")
+SELECTION, REPORT = halves_of(400)
+LABELS = np.isin(np.arange(400), [*SELECTION[:4], *REPORT[:4]]).astype(np.int64)
+ALARMS = [[], [*SELECTION[:14], *REPORT[:2]], [SELECTION[0], REPORT[0]]]
+"""The examples that each model takes for fraud. Round 1 finds the most, and round 2 is the most accurate."""
+LOGITS = [np.eye(2, dtype=np.float32)[np.isin(np.arange(400), alarms).astype(int)] for alarms in ALARMS]
+SCORES = [scores(logits, LABELS) for logits in LOGITS]
+RECALL = "recall:fraud [card]"
+
+
+def events_with(recording, simulated=None, **settings):
+    """Return the events of the recorded run with these settings, and with the scores above."""
+    stream = Stream()
+    for stored in recording.events:
+        match data := stored.event.data:
+            case RunStarted():
+                data = data.model_copy(
+                    update={"config": data.config.model_copy(update=settings), "simulated": simulated}
+                )
+            case ModelEvaluated():
+                both, best_by = (SCORES[0], SCORES[data.round]), settings.get("best_by", "accuracy")
+                data = evaluation_of(
+                    data.run, data.round, data.model, *both, data.details, best_by=best_by, classes=CLASSES
+                )
+            case UpdateSubmitted() if simulated:
+                metrics = data.metrics.model_copy(update={"predictions": (), "mismatched_images": 0})
+                data = data.model_copy(update={"metrics": metrics})
+        stream.add(data, after_s=1)
+    return stream.events
+
+
+def view_with(recording, **settings):
+    view = RunView.of(events_with(recording, **settings))
+    for number, model in enumerate(SCORES):
+        view.note_details(number, details_of(CLASSES, SCORES[0], model))
+    return view
+
+
+def printed(*parts):
+    console = PlainConsole(width=200, color_system=None)
+    with console.capture() as capture:
+        for part in parts:
+            console.print(part)
+    return " ".join(capture.get().split())
+
+
+def rows_of(view, name):
+    table = table_of(view, name)
+    return [dict(zip(table.columns, row, strict=True)) for row in table.rows]
+
+
+def test_the_summary_shows_the_rare_class_and_the_score_of_guessing(recorded_run):
+    view = view_with(recorded_run)
+    text = printed(*rare_classes_summary(view))
+    assert "round 2, chosen fraud [card] 8 100.0% 25.0% 40.0% 0.625" in text
+    assert "rest on only 8 examples" in text
+    assert "always predicts ok would have an accuracy of 98.0%, a mean recall of 50.0%" in text
+    assert "best 98.5% 62.5%" in printed(summary_table(build_report(view, None)))
+
+
+@pytest.mark.parametrize(
+    ("best_by", "number", "value"),
+    [("accuracy", 2, "98.5%"), ("loss", 2, "loss 0.328"), ("auc", 1, "mean AUC 0.862"), (RECALL, 1, "[card] 75.0%")],
+)
+def test_views_lists_and_reports_agree_on_the_best_round(recorded_run, best_by, number, value):
+    events, listed = events_with(recorded_run, best_by=best_by), RunSummary()
+    for stored in events:
+        listed.fold(stored)
+    view = RunView.of(events)
+    report = build_report(view, None)
+    assert (view.best.round, report.best.round, report.best_by) == (number, number, best_by)
+    assert listed.result == view.result
+    assert any(line.startswith(f"result: round {number}") and value in line for line in results_in_words(report))
+    assert f"best {value.split()[-1]}" in printed(summary_table(report))
+    assert f"best {value.split()[-1]}" in printed(RunPicture(view, view.last_at, 40))
+
+
+def test_the_result_of_a_run_with_a_stop_rule_is_that_of_the_report_half(recorded_run):
+    events = events_with(recorded_run, best_by=RECALL, stop_after=1)
+    view = RunView.of(events)
+    report = build_report(view, None)
+    assert (report.final.is_independent, report.final.auc) == (True, SCORES[2].halves.report.auc)
+    assert (report.rounds[0].of_class, report.best.of_class) == (0.75, 0.5)
+    result = results_in_words(report)[-1]
+    assert result.startswith("result: round 1, recall of fraud [card] 50.0%, accuracy")
+    assert "on the half" in result
+    assert result in log_line(events[-1], view)
+
+
+def test_tables_and_trackers_have_each_class_and_the_cost(recorded_run):
+    view = view_with(recorded_run, best_by=RECALL)
+    assert [row["recall"] for row in rows_of(view, "classes") if row["name"] != "ok"] == [0, 0.75, 0.25]
+    assert [row["of_class"] for row in rows_of(view, "rounds")] == [0, 0.75, 0.25]
+    metrics = round_metrics(round_rows(view)[1], view)
+    assert (metrics["precision_by_class/fraud_card_.1"], metrics["recall_by_class/ok"]) == (6 / 16, 382 / 392)
+    megabytes = view.started.base_model.size / 1e6
+    # Three of the four users' updates count in round 1.
+    assert (metrics["megabytes_up"], metrics["megabytes_down"]) == pytest.approx((3 * megabytes, 4 * megabytes))
+    assert f"MB up, {8 * megabytes:.3g} MB down" in cost_in_words(build_report(view, None))
+
+
+def test_a_simulation_without_predictions_has_no_figures_of_them(recorded_run):
+    view = view_with(recorded_run, simulated=Simulated(has_predictions=False))
+    assert view.own_accuracy == {}
+    assert {row["mismatched_images"] for name in ("rounds", "users") for row in rows_of(view, name)} == {None}
+    assert {row["images"] for row in rows_of(view, "users")} == {view.started.config.images_per_user}
+
+
+def test_a_comparison_of_two_models_shows_the_rare_class():
+    result = compare(("a", "b"), open_task_type("image-classification", GREY), LOGITS[1:], LABELS, CLASSES)
+    assert "recall of fraud [card] │ 75.0% │ 25.0% │ -50.0 points" in printed(*rare_tables(result))
+    assert result.b.measures["precision"][1] == 1
+
+
+def test_an_old_recording_has_all_measures_but_the_auc():
+    recording = fedbus.load_recording(SMALL_RUN)
+    assert recording.view.base.recall is None
+    report = recording.report()
+    assert report.final.recall == pytest.approx(np.mean([each.final for each in report.per_class]))
+    assert all(
+        model.f1 and model.auc is None for model in (report.base, *report.rounds, report.best, *report.per_class)
+    )
+    assert len(recording.table("classes")) == 3 * len(report.per_class)
+    assert rare_classes_summary(recording.view) == []

@@ -1,0 +1,174 @@
+"""The names of metrics, their values, and how tables and comparisons show them."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import replace
+
+import numpy as np
+import pytest
+
+import fedbus
+from fedbus.agents.core.schemas.criterion import Criterion
+from fedbus.agents.core.schemas.measures import ACCURACY, named_measure
+from fedbus.artifacts.task_type_names import NEXT_TOKEN
+from fedbus.tools.analysis.result_table import as_frame
+from fedbus.tools.experiments.comparison import MethodComparison
+from fedbus.tools.experiments.measures import RunMeasure
+from fedbus.tools.experiments.results import SweepResults
+from fedbus.tools.experiments.results_text import text_table
+from fedbus.tools.experiments.run_scores import RunScores, comparable
+from fedbus.tools.experiments.scores import read_scores
+from fedbus.tools.experiments.shown import choose_measure, for_rare_class
+from fedbus.tools.experiments.sides import Side
+from fedbus.tools.run_control.parsing import RunFileError
+from tests.conftest import SMALL_RUN
+from tests.unit.tools.experiments.made_up import results, scores
+
+
+@pytest.mark.parametrize(
+    ("text", "name", "key"),
+    [
+        ("final", "final accuracy", "final_accuracy"),
+        ("loss", "final loss", "final_loss"),
+        ("late-f1", "late mean F1", "late_f1"),
+        ("recall:T-shirt/top", "final recall of T-shirt/top", "final_recall:T-shirt/top"),
+        ("best-auc:a:b", "AUC of a:b in the best round", "best_auc:a:b"),
+        ("megabytes", "megabytes", "total_megabytes"),
+        ("rounds-until-0.8", "rounds until accuracy 80.0%", "rounds_until_accuracy_0.8"),
+        ("seconds-until-recall:<=50K=0.5", "seconds until recall of <=50K 50.0%", "seconds_until_recall:<=50K_0.5"),
+    ],
+)
+def test_a_metric_has_a_name_and_a_key(text: str, name: str, key: str):
+    measure = RunMeasure.parse(text)
+    assert (measure.name(ACCURACY), measure.key(ACCURACY)) == (name, key)
+
+
+@pytest.mark.parametrize(
+    "text", ["", "best-", "users-f1", "loss:a", "rounds-f1", "rounds-until-", "rounds-until-80", "rounds-until-nan"]
+)
+def test_other_texts_are_no_metrics(text: str):
+    with pytest.raises(RunFileError, match="metric"):
+        RunMeasure.parse(text)
+
+
+def test_a_cost_counts_until_the_first_round_that_reaches_the_target():
+    run = scores(0.7)
+    names = ("rounds-until-0.7", "megabytes-until-0.7", "rounds-until-0", "rounds-until-loss=0.3", "rounds-until-0.9")
+    assert [run.of(RunMeasure.parse(name)) for name in names] == [1, 2.5, 1, 1, math.inf]
+    assert run.of(RunMeasure.parse("megabytes")) == 7.5
+
+
+def test_seeds_that_miss_the_target_are_counted_and_leave_no_mean():
+    made = results([0.8, 0.8, 0.8, 0.5], grid={"rounds": [1, 2]}, seeds=2, metric=["megabytes-until-0.75", "final"])
+    table = text_table(made)
+    assert table.headings == ["rounds", "megabytes until accuracy 75.0%", "final accuracy (%)"]
+    assert [row[1] for row in table.rows] == ["2.50 ± 0.00", "never in 1 of 2 seeds"]
+    frame, key = as_frame(made.table()), "megabytes_until_accuracy_0.75"
+    assert frame[f"{key}_never"].tolist() == [0, 1]
+    assert frame[f"{key}_mean"].isna().tolist() == [False, True]
+    assert as_frame(made.run_table())[key].tolist() == [2.5, 2.5, 2.5, math.inf]
+
+
+def test_several_metrics_stand_below_each_other_in_a_table_with_columns():
+    table = text_table(results([0.1, 0.2], grid={"rounds": [1, 2]}, columns="rounds", metric=["final", "loss"]))
+    assert table.headings == ["metric", "rounds 1", "rounds 2"]
+    assert table.rows == [["final accuracy (%)", "10.0", "20.0"], ["final loss", "0.900", "0.800"]]
+
+
+def test_a_comparison_prefers_the_lower_cost_and_counts_missed_targets():
+    def compared(name: str, second: list[RunScores]) -> MethodComparison:
+        first = Side("a", finished={seed: scores(0.8, seed=seed) for seed in range(3)})
+        return MethodComparison(first, Side("b", finished=dict(enumerate(second))), RunMeasure.parse(name))
+
+    cheap = [replace(scores(0.8), costs={"megabytes": size * np.arange(4.0)}) for size in (0.4, 0.5, 0.6)]
+    assert compared("megabytes-until-0.75", cheap).verdict == "B is better by 2.00 MB (1.75 to 2.25)"
+    missing = compared("rounds-until-0.75", [scores(0.8), scores(0.5), scores(0.8)])
+    assert missing.verdict.startswith("A missed the target with 0 of 3 seeds, and B with 1")
+    assert missing.texts()[1] == ("1", "1.0", "never", "–")
+    assert math.isnan(missing.difference.mean)
+
+
+def test_a_run_with_a_stop_rule_reports_the_half_that_did_not_stop_it():
+    run = replace(scores(0.7), reported={Criterion(): np.array([0, 0.5, 0.5, 0.65])})
+    stopped = replace(run, has_stop_rule=True)
+    assert (run.final, stopped.final) == (0.7, 0.65)
+    assert stopped.of(RunMeasure.parse("loss")) is None
+
+
+def test_methods_are_compared_on_the_same_examples():
+    fraud, half, whole = Criterion("f1", "fraud"), np.full(4, 0.6), np.full(4, 0.7)
+    plain = replace(scores(0.7), curves={Criterion(): whole, fraud: whole}, reported={Criterion(): half})
+    stopped = replace(plain, has_stop_rule=True, reported={Criterion(): half, fraud: half})
+    sides = Side("a", finished={0: stopped}), Side("b", finished={0: plain})
+    assert MethodComparison(*sides).values() == [(0, 0.6, 0.6, 0)]
+    assert MethodComparison(*sides, RunMeasure("best", fraud)).values() == []
+    sweep = results([None, None], grid={"stop_after": [3, 0]}, metric="final").sweep
+    both = {run.digest: each for run, each in zip(sweep.runs, (stopped, plain), strict=True)}
+    assert [row[1] for row in text_table(SweepResults(sweep, both)).rows] == ["60.0", "60.0"]
+
+
+def test_a_run_that_stopped_at_a_target_has_reached_it():
+    until = RunMeasure.parse("rounds-until-0.8")
+    plain = replace(scores(0.7), selection={Criterion(): np.array([0.9, 0.5, 0.7, 0.8])})
+    assert plain.of(until) == math.inf
+    both = comparable({"stopped": replace(plain, stops_by=frozenset([Criterion()])), "plain": plain})
+    assert [run.of(until) for run in both.values()] == [3, 3]
+
+
+def test_a_default_table_has_the_criterion_and_counts_runs_without_a_gain():
+    made = results([0.1, 0.8, 0.8, 0.8], runs=[{"name": "slow"}, {"name": "fast", "rounds": 7}], seeds=2)
+    runs = {
+        key: replace(run, best_by=Criterion("loss"), has_stalled=run.final < 0.5) for key, run in made.scores.items()
+    }
+    table = text_table(SweepResults(made.sweep, runs))
+    assert table.headings[1:] == ["final loss", "final accuracy (%)", "best accuracy (%)"]
+    assert "; 1 of 2 runs of slow stopped without any gain over the base model: raise stop_after" in table.caption
+
+
+def test_a_comparison_looks_for_no_less_than_one_example():
+    def side(*values: float) -> Side:
+        curves = [{Criterion(): np.ones(4), Criterion("recall", "q"): np.full(4, value)} for value in values]
+        runs = [replace(scores(1), curves=each, classes={"e": 80, "q": 20}) for each in curves]
+        return Side("a", finished=dict(enumerate(runs)))
+
+    compared = MethodComparison(side(0.5, 0.6, 0.7), side(0.7, 0.6, 0.55), RunMeasure.parse("recall:q"))
+    assert compared.verdict.endswith("would detect 5.0 points")
+
+
+def test_rare_tokens_stay_out_of_a_default_table():
+    run = scores(0.98)
+    rare = replace(run, curves={Criterion("recall", "q"): np.zeros(4)}, classes={"e": 98, "q": 2})
+    assert for_rare_class([rare])
+    assert not for_rare_class([replace(rare, task_type=NEXT_TOKEN)])
+
+
+def test_an_old_recording_has_the_means_of_its_report():
+    assert read_scores(SMALL_RUN).of(RunMeasure.parse("f1")) == fedbus.load_recording(SMALL_RUN).report().final.f1
+
+
+def test_a_default_table_leads_with_a_rare_class():
+    made, run = results([None]), scores(0.98)
+    curves = {**run.curves, Criterion("recall", "fraud"): np.array([0, 0, 0, 0.06])}
+    rare = replace(run, curves=curves, classes={"fine": 98, "fraud": 2})
+    table = text_table(SweepResults(made.sweep, {made.sweep.runs[0].digest: rare}))
+    assert (table.headings, table.rows) == (["final recall of fraud (%)", "final accuracy (%)"], [["6.0", "98.0"]])
+
+
+def test_metrics_that_the_runs_lack_are_refused_before_the_start():
+    with pytest.raises(RunFileError, match="no recall:fraud") as caught:
+        choose_measure([RunMeasure.parse("recall:fraud")], [results([None]).sweep.runs], print)
+    assert "use one of" in caught.value.hint
+    with pytest.raises(RunFileError, match="no auc") as caught:
+        choose_measure([RunMeasure.parse("auc")], [[scores(0.5)]], print)
+    assert "simulate them again" in caught.value.hint
+
+
+def test_a_dimension_can_have_the_name_of_a_score():
+    frame = as_frame(results([0.25], grid={"loss": [{"name": "focal"}]}).curve_table())
+    assert frame[["grid.loss", "round", "megabytes", "loss"]].iloc[-1].tolist() == ["focal", 3, 7.5, 0.75]
+
+
+def test_a_tiny_mean_of_own_code_does_not_read_as_zero() -> None:
+    delta = named_measure("target_delta")
+    assert [delta.text(value) for value in (1e-5, -2.5e-4, 0, 0.25)] == ["1e-05", "-0.00025", "0.000", "0.250"]

@@ -1,0 +1,68 @@
+"""Model and partition are chosen for the data of a run."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import pytest
+
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
+from fedbus.artifacts.errors import ExportError
+from fedbus.artifacts.manifest import load_manifest
+from fedbus.data.dataset import Dataset, DatasetManifest, ImageEntry, load_dataset, write_dataset
+from fedbus.data.partition import partition
+from fedbus.tools.run_control.data_defaults import UserExamples, partition_for
+from fedbus.tools.run_control.default_model import ensure_artifacts, fits
+
+
+def write(folder: Path, owners: list[str | None]) -> Dataset:
+    header = DatasetManifest(name="x", licence="x", notice="", classes=("a", "b"), values=1)
+    entries = [ImageEntry(id=str(at), source="", label="a", user=owner) for at, owner in enumerate(owners)]
+    write_dataset(folder, header, entries, np.zeros((len(owners), 1), np.float32))
+    return load_dataset(folder)
+
+
+@pytest.mark.parametrize(
+    ("owners", "given", "expected"),
+    [
+        ([None] * 2500, {}, (100, 20, "in-order")),
+        ([None] * 243, {}, (12, 20, "in-order")),
+        ([None] * 45, {}, (11, 4, "in-order")),
+        ([None] * 3, {}, (3, 1, "in-order")),
+        ([None] * 243, {"users": 50}, (50, 4, "in-order")),
+        ([None] * 243, {"examples": 80, "partition": "iid"}, (3, 80, "iid")),
+        (["a"] * 7 + ["b"] * 3 + ["c"], {}, (3, 7, "by-user")),
+        (["a"] * 7 + ["b"] * 3 + ["c"], {"users": 2, "examples": 5}, (2, 5, "by-user")),
+        (["a"] * 7 + ["b"] * 3, {"partition": "iid"}, (10, 1, "iid")),
+        (["a"] * 30, {}, (10, 3, "in-order")),
+        (["a"] * 30 + [None] * 30, {}, (10, 6, "in-order")),
+    ],
+)
+def test_the_chosen_partition_is_possible(
+    owners: list[str | None], given: dict[str, Any], expected: tuple[int, int, str], tmp_path: Path
+) -> None:
+    data = write(tmp_path, owners)
+    chosen = partition_for(data.manifest, **given)
+    assert chosen == expected
+    assert len(partition(data, *chosen, seed=0)) == chosen.users
+
+
+def test_the_choice_is_shown_with_its_options() -> None:
+    assert str(UserExamples(3, 7, "by-user")) == (
+        "3 users with up to 7 examples each (`users=3` `examples_per_user=7` `sources.partition=by-user`)"
+    )
+
+
+def test_artifacts_that_fit_the_data_are_used_and_others_are_kept(tmp_path: Path) -> None:
+    lines: list[str] = []
+    assert ensure_artifacts(DEFAULT_USERS_DATA, report=lines.append) == DEFAULT_ARTIFACTS
+    data = write(tmp_path / "users", [None] * 5)
+    assert not fits(load_manifest(DEFAULT_ARTIFACTS, verify=False), data.manifest)
+    shutil.copytree(DEFAULT_ARTIFACTS, tmp_path / "model")
+    with pytest.raises(ExportError, match="has a model that does not fit") as refused:
+        ensure_artifacts(tmp_path / "users", report=lines.append)
+    assert "`sources.artifacts`" in refused.value.hint
+    assert lines == []

@@ -1,0 +1,215 @@
+"""Before a protected run starts, its operator reads what it promises, and hopeless runs are refused."""
+
+from __future__ import annotations
+
+import math
+import re
+from pathlib import Path
+from typing import Any
+
+import pytest
+from typer.testing import CliRunner
+
+import fedbus
+from fedbus.agents.core.privacy.accounting import noise_share
+from fedbus.agents.core.privacy.masks import MAX_PARAMETERS
+from fedbus.agents.core.rounds.protected_settings import ProtectionConflictError
+from fedbus.agents.core.rounds.protection_notices import (
+    REFUSED_NOISE_SHARE,
+    WARNED_NOISE_SHARE,
+    NoiseTooStrongError,
+    check_protected_start,
+    protection_notices,
+)
+from fedbus.agents.core.schemas.draft import Draft
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
+from fedbus.bus.interface import put_document
+from fedbus.bus.memory.bus import MemoryBus
+from fedbus.bus.memory.log import EventLog
+from fedbus.bus.memory.objects import MemoryObjects
+from fedbus.bus.schemas.values import bucket_of
+from fedbus.testing import START, simulate
+from fedbus.tools.cli.main import app
+from fedbus.tools.dashboard.settings_form import as_command, read_form
+from fedbus.tools.run_control.inheritance import merge_settings
+from fedbus.tools.run_control.parsing import RunFileError
+from fedbus.tools.run_control.resolving import PreparedRun
+from fedbus.tools.run_control.run_file import resolve_settings
+from fedbus.tools.run_control.run_setup import start_run
+from fedbus.tools.run_control.run_sources import RunObjects, RunSources
+from fedbus.tools.run_control.run_toml import settings_toml
+from fedbus.tools.run_control.start_notices import start_notices
+from tests.builders import run_started
+from tests.run_options import run_in_file
+
+PARAMETERS = 8_842
+"""Trainable parameters of the bundled model."""
+
+
+def config(users: int = 1_000, rounds: int = 10, **protection: Any) -> RunConfig:
+    settings = {"users": users, "rounds": rounds, "training": {"train_on": "all"}, "protection": protection}
+    return resolve_settings(settings, Path()).config
+
+
+def warnings_of(run: RunConfig, parameters: int = PARAMETERS, earlier: RunConfig | None = None) -> str:
+    notices = protection_notices(run, parameters, is_simulated=True, earlier=earlier)
+    return "\n".join(notice.text for notice in notices if notice.is_warning)
+
+
+def test_a_sound_run_gets_its_terms_and_no_warning() -> None:
+    notices = protection_notices(config(epsilon=8, helpers=["own", "north"]), PARAMETERS, is_simulated=False)
+    text = "\n".join(notice.text for notice in notices)
+    assert not any(notice.is_warning for notice in notices)
+    for part in ("norm 0.3,", "helpers own, north", "at most 10 rounds", "δ = 1e-05", "somebody else runs north"):
+        assert part in text
+
+
+def test_a_live_run_is_warned_of_its_own_helper_and_of_times() -> None:
+    run = resolve_settings({"protection": {"epsilon": 8}}, Path()).config
+    live, simulated = (str(protection_notices(run, 10, is_simulated=flag)) for flag in (False, True))
+    for part in ("The operator can unmask them", "`training.train_on=all`", "hostile client"):
+        assert part in live
+        assert part not in simulated
+    assert "Simulated noise, no protection" in simulated
+
+
+@pytest.mark.parametrize(
+    ("protection", "earlier", "warning"),
+    [
+        ({"noise": 0}, None, "Without noise there is no promise"),
+        ({}, None, "too weak for a formal promise"),
+        ({"epsilon": 8, "delta": 0.001}, None, "use `protection.delta=1e-04`"),
+        ({"epsilon": 9.5, "delta": 0.0005}, None, "Clients judge ε at δ = 1e-05. There it is 11."),
+        ({"epsilon": 8, "noise": 1.1}, None, "stop after round 3 of 10"),
+        ({"epsilon": 8}, {"epsilon": 8}, "the two have ε = 12.25"),
+        ({"epsilon": 0.9, "adaptive_clipping": True, "rounds": 100}, None, "it needs 1683 users"),
+        ({"epsilon": 8}, {"noise": 0}, "does not cover what the earlier run"),
+    ],
+)
+def test_each_weakness_has_one_warning(protection: Any, earlier: Any, warning: str) -> None:
+    (line,) = warnings_of(config(**protection), earlier=earlier and config(**earlier)).splitlines()
+    assert warning in line
+
+
+def test_the_announced_last_round_is_the_last_one() -> None:
+    protection = {"min_users": 2, "max_participations": 2, "force": True}
+    settings: dict[str, Any] = {"users": 7, "fraction": 0.5, "rounds": 9, "protection": protection}
+    run = simulate(train=lambda parameters, task: parameters, evaluated=10, **settings)
+    assert f"stop after round {len(run.find('model.published'))} of 9" in warnings_of(
+        resolve_settings(settings, Path()).config
+    )
+
+
+def test_thirty_users_have_no_useful_promise() -> None:
+    assert "with 30 users there is often no useful promise" in warnings_of(config(30, epsilon=8))
+
+
+def test_each_remedy_removes_the_warning() -> None:
+    found = re.search(
+        r"Use (\d+) users, or `protection.epsilon=(\d+)`, or a model with ([\d,]+)", warnings_of(config(100, epsilon=1))
+    )
+    assert found
+    users, epsilon, parameters = (int(number.replace(",", "")) for number in found.groups())
+    assert not warnings_of(config(users, epsilon=1))
+    assert not warnings_of(config(100, epsilon=epsilon))
+    assert not warnings_of(config(100, epsilon=1), parameters)
+
+
+def test_the_limits_of_the_noise() -> None:
+    run = config(100, epsilon=1)
+    warned, refused = (
+        math.floor((limit / noise_share(run, 1)) ** 2) for limit in (WARNED_NOISE_SHARE, REFUSED_NOISE_SHARE)
+    )
+    assert not warnings_of(run, warned)
+    assert "hardly learn" in warnings_of(run, warned + 1)
+    check_protected_start(run, refused)
+    with pytest.raises(NoiseTooStrongError, match="unlikely to learn"):
+        check_protected_start(run, refused + 1)
+    check_protected_start(config(100, epsilon=1, force=True), refused + 1)
+
+
+def test_the_limits_of_the_model() -> None:
+    run = config(noise=0)
+    check_protected_start(run, MAX_PARAMETERS)
+    check_protected_start(run, 7, max_upload=80)
+    with pytest.raises(ProtectionConflictError, match="at most 32,000,000"):
+        check_protected_start(run, MAX_PARAMETERS + 1)
+    with pytest.raises(ProtectionConflictError, match="has 88 bytes"):
+        check_protected_start(run, 8, max_upload=80)
+
+
+async def test_edge_sites_are_refused_in_files_and_in_stored_datasets() -> None:
+    bus, run = MemoryBus(EventLog(lambda: START), MemoryObjects()), config(2, min_users=2, noise=0)
+    model = await bus.objects.put(bytes(8))
+    users = tuple(UserShard(user=name, shard=model.model_copy(update={"bucket": bucket_of("clinic")})) for name in "ab")
+    dataset = await put_document(bus.objects, RunDataset(classes=("x", "y"), users=users, held_out=model))
+    stored = RunObjects(dataset=dataset.name, artifacts=model.name, base_model=model.name)
+    for sources in (stored, RunSources(edges=(Path("site.json"),))):
+        with pytest.raises(ProtectionConflictError, match="edge sites send the labels"):
+            await start_notices(PreparedRun(run, sources), bus.objects)
+        with pytest.raises(ProtectionConflictError, match="edge sites send the labels"):
+            await start_run(bus, "run", run, sources)
+
+
+@pytest.mark.parametrize(
+    ("earlier", "change", "result"),
+    [
+        ({"epsilon": 8, "min_users": 20}, {"epsilon": 3}, {"epsilon": 3, "min_users": 20}),
+        ({"noise": 0.5}, {"epsilon": 3}, {"epsilon": 3}),
+        ({"epsilon": 8}, {"noise": 2}, {"epsilon": 8, "noise": 2}),
+        ({"epsilon": 8}, True, {"epsilon": 8}),
+        ({"epsilon": 8}, False, None),
+        ({"epsilon": 8}, {"enabled": False}, None),
+    ],
+)
+def test_a_later_run_can_change_its_protection(earlier: Any, change: Any, result: Any) -> None:
+    merged = RunConfig.model_validate(merge_settings(config(**earlier), Draft({"protection": change})).as_tables())
+    assert merged.protection == (result and config(**result).protection)
+
+
+@pytest.mark.parametrize("command", ["simulate", "demo"])
+@pytest.mark.parametrize("option", ["--strategy=median", "--held-back=0.2"])
+def test_a_conflict_is_refused_before_the_data_are_read(command: str, option: str, tmp_path: Path) -> None:
+    result = CliRunner().invoke(app, [command, "--protect", option, "--data", str(tmp_path)])
+    assert isinstance(result.exception, ProtectionConflictError)
+
+
+def test_a_run_file_keeps_the_protection(tmp_path: Path) -> None:
+    run = config(epsilon=8, helpers=["own", "north"], delta=1e-7)
+    (path := tmp_path / "run.toml").write_text(settings_toml(run))
+    assert run_in_file(path).config == run
+
+
+@pytest.mark.parametrize(("field", "text"), [("enabled", "yes"), ("epsilon", "8"), ("min_users", "20")])
+def test_each_field_of_the_form_switches_protection_on(field: str, text: str) -> None:
+    texts = {f"protection.{field}": text}
+    run = read_form(texts).run
+    assert run is not None
+    assert run.config.protection is not None
+    assert as_command("", texts) != as_command("", {})
+
+
+def test_the_form_keeps_the_protection_of_an_earlier_run_or_switches_it_off() -> None:
+    like = run_started(config(epsilon=8))
+    kept, plain = (read_form(texts, like).run for texts in ({}, {"protection.enabled": "no"}))
+    assert kept is not None
+    assert plain is not None
+    assert (kept.config.protection, plain.config.protection) == (like.config.protection, None)
+    assert "reveals every update" in warnings_of(plain.config, earlier=plain.earlier)
+
+
+def test_a_sweep_prints_each_notice_once_and_is_refused_before_it_runs(tmp_path: Path) -> None:
+    file = tmp_path / "sweep.toml"
+    file.write_text("seeds = 2\n[grid]\nprotection = [false, {epsilon = 8}, {epsilon = 50}]")
+    output = CliRunner().invoke(app, ["sweep", str(file), "--dry-run"]).output
+    assert output.count("Simulated noise") == output.count("epsilon 50: An ε above 10") == 1
+    with pytest.raises(RunFileError, match=r"epsilon 0\.1: the model is unlikely to learn"):
+        fedbus.sweep(grid={"protection.epsilon": [8, 0.1]}, watch=pytest.fail)
+
+
+def test_a_program_gets_a_warning_at_its_own_line_and_then_the_run() -> None:
+    protection = {"min_users": 2, "noise": 0}
+    with pytest.warns(fedbus.ProtectionWarning, match="no promise") as caught:
+        run = fedbus.simulate(users=2, rounds=1, protection=protection, train=lambda p, _: p, own_data=True, workers=1)
+    assert (caught[0].filename, run.view.status) == (__file__, "completed")

@@ -1,0 +1,192 @@
+"""A site keeps its privacy budget across studies and restarts, and refuses what its noise cannot protect."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from unittest.mock import Mock
+
+import numpy as np
+import pandas as pd
+import pytest
+
+from benchmarks.fits.epsilon import costs_of
+from fedbus.agents.core.fits.interface import UNIT
+from fedbus.agents.core.fits.noisy_plan import ROUNDS, SHARES
+from fedbus.agents.core.privacy.row_budget import epsilon_spent
+from fedbus.agents.core.schemas.events import ModelEvaluated
+from fedbus.agents.core.schemas.protection import ProtectionSpec
+from fedbus.bus.errors import FedbusError
+from fedbus.data.sites.single_cells import cells_of, numbers_of
+from fedbus.data.tables.data_frames import table_of_frame
+from fedbus.data.tables.notation import Notation
+from fedbus.data.tables.schema import QuantityLabel, SchemaFile
+from fedbus.tools.sites.budget import Budget
+from fedbus.tools.sites.common_schema import merged_schema
+from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
+from fedbus.tools.sites.opening import first_summary
+from fedbus.tools.sites.private.releases import Releases
+from fedbus.tools.sites.private.summary import pay_for_summary
+from tests.fits import by_statsmodels, cohort
+from tests.private_site import Asked, site_with
+from tests.unit.tools.sites.test_fits import SITES, command, events, fit, own_folder
+
+__all__ = ["own_folder"]
+SHARED = {"share_noise": 3, "protection": ProtectionSpec(noise=0, min_users=3)}
+
+
+def restarted(site: SiteSetup, share_noise: int = 1) -> SiteSetup:
+    return replace(site, budget=Budget(site.budget.folder, site.budget.epsilon, share_noise))
+
+
+@pytest.mark.parametrize(("epsilon", "by_dp_accounting"), [(1, 0.9972), (3, 2.9949), (8, 7.9851)])
+def test_the_ledger_states_a_little_more_than_dp_accounting(epsilon, by_dp_accounting):
+    """The numbers are those that ``python -m benchmarks.fits.epsilon`` prints."""
+    assert by_dp_accounting <= epsilon_spent(sum(costs_of(epsilon))) <= min(epsilon, 1.003 * by_dp_accounting)
+
+
+def test_a_repeated_question_gets_the_same_noise_and_the_budget_outlasts_a_restart():
+    site = site_with(cohort(0))
+    study = Asked(site, row_epsilon=2.5)
+    first = study.sums(study.state())
+    paid = site.budget.ledger.cost
+
+    site = restarted(site)
+    again = Asked(site, row_epsilon=2.5)
+    np.testing.assert_array_equal(again.sums(again.state()), first)
+    np.testing.assert_array_equal(again.site.learner.rows.held_out.columns, study.site.learner.rows.held_out.columns)
+    assert site.budget.ledger.cost == paid > 0
+    again.scores(again.state(ROUNDS))
+    with pytest.raises(SiteProblemError, match=r"has ε = 1\.4\d left"):
+        Asked(restarted(site), name="second", row_epsilon=2.5)
+
+
+@pytest.mark.parametrize("writer", ["budget", "private.releases"])
+def test_a_crash_before_either_write_costs_one_answer_in_all(writer, monkeypatch):
+    site = site_with(cohort(0))
+    study = Asked(site)
+    with monkeypatch.context() as patch:
+        patch.setattr(f"fedbus.tools.sites.{writer}.write_atomically", Mock(side_effect=SystemExit))
+        with pytest.raises(SystemExit):
+            study.sums(study.state())
+    site = restarted(site)
+    Asked(site).sums(study.state())
+    assert site.budget.ledger.share_of("heart") == pytest.approx(SHARES["linear"].stages[-1].share)
+
+
+def test_an_open_study_reserves_its_cost_and_a_cancelled_one_frees_the_rest():
+    site = site_with(cohort(0))
+    study = Asked(site)
+    study.sums(study.state(0))
+    with pytest.raises(SiteProblemError, match="ε = 0 left"):
+        Asked(site, name="second", row_epsilon=1)
+    study.site.learner.close()
+    assert 2.9 < site.budget.status().left < 3
+
+
+def test_a_study_whose_file_has_changed_gets_no_scores():
+    site = site_with(cohort(0))
+    study = Asked(site)
+    study.sums(study.state())
+    cohort(0)[1:].to_csv(site.data, index=False)
+    assert Asked(restarted(site)).scores(study.state(ROUNDS)).problem == "kept"
+
+
+@pytest.mark.parametrize(
+    ("study", "problem"),
+    [
+        ({"row_epsilon": None}, "needs_noise"),
+        ({"fit": None}, "needs_noise"),
+        ({"code_digest": "0" * 64}, "other_code"),
+        ({"label": QuantityLabel(name="dose", low=0, high=9, event="ill", levels=(0, 9))}, "needs_noise"),
+        ({"row_epsilon": 3.1}, "no_budget"),
+        (SHARED, "own_noise"),
+    ],
+)
+def test_a_site_refuses_what_it_cannot_protect_before_it_reads_its_file(study, problem):
+    site = site_with(cohort(0))
+    site.data.unlink()
+    with pytest.raises(SiteProblemError) as refusal:
+        Asked(site, **study)
+    assert refusal.value.problem == problem
+
+
+def test_a_share_of_the_noise_never_leaves_without_masks():
+    study = Asked(restarted(site_with(cohort(0)), share_noise=3), **SHARED)
+    with pytest.raises(SiteProblemError, match="do not promise"):
+        study.sums(study.state(), protection=None)
+
+
+def test_a_site_adds_its_whole_share_of_the_noise():
+    site = site_with(cohort(0))
+    run = Asked(site).site.run
+    noise = Releases(site.budget, run, 3, sharing=5).of_training("", 1, "", np.zeros(20_000)) / UNIT
+
+    assert epsilon_spent(1 / (5 * noise.var())) == pytest.approx(3, rel=0.02)
+    assert epsilon_spent(1 / noise.var()) == pytest.approx(7.7, rel=0.02)
+    assert "ε = 7.6" in site.budget.ledger.in_words()[-1]
+
+
+def test_weak_noise_does_not_switch_off_the_rules_of_a_site_without_a_budget():
+    with pytest.raises(SiteProblemError, match="takes 10"):
+        Asked(replace(site_with(cohort(0)), budget=None), row_epsilon=100)
+
+
+def test_a_summary_is_drawn_once_and_paid_for_only_when_it_leaves():
+    site = site_with(cohort(0))
+    summary = first_summary(site)
+    assert (site.budget.status().left, site.budget.status().rows) == (3, None)
+    assert pay_for_summary(summary, site.budget)
+
+    cohort(0)[1:].to_csv(site.data, index=False)
+    site = restarted(site)
+    assert first_summary(site) == summary
+    assert pay_for_summary(summary, site.budget)
+    assert site.budget.status().left == 2.82
+    Asked(site, row_epsilon=2.82)
+    assert not pay_for_summary(first_summary(replace(site, without=("ward",))), site.budget)
+
+
+def test_the_coordinator_names_classes_that_the_noise_hides():
+    summaries = {"lyon": first_summary(site_with(cohort(0, "grade", 90), 2))}
+    with pytest.raises(FedbusError) as error:
+        merged_schema(summaries, "grade")
+    assert "--classes" in error.value.hint
+    schema, _ = merged_schema(summaries, "grade", classes=["low", "medium", "high"])
+    assert SchemaFile.model_validate_json(schema).label.classes == ("low", "medium", "high")
+
+
+@pytest.mark.parametrize(("label", "settings"), [("ill", {"masked": True, "share_noise": 3}), ("cost", {})])
+def test_a_rehearsal_is_near_the_pooled_rows_and_replays(label, settings):
+    tables = [cohort(seed, label, 1500) for seed in range(3)]
+    for rows, file in zip(tables, SITES.values(), strict=True):
+        rows.to_csv(file, index=False)
+    budgets = {name: Budget(Path(name), 3, 1, np.random.default_rng(seed).bytes) for seed, name in enumerate(SITES)}
+    summaries = {name: first_summary(SiteSetup(file, budget=budgets[name])) for name, file in SITES.items()}
+    schema, conflicts = merged_schema(summaries, label)
+    Path("schema.json").write_bytes(schema)
+    run = fit(row_epsilon=2.82, **settings)
+    run.record("run.jsonl.gz")
+    command("replay run.jsonl.gz")
+    command("model export run.jsonl.gz -o model")
+
+    ours, pooled = pd.read_csv("model/coefficients.csv"), by_statsmodels(tables, label)
+    assert not conflicts
+    assert ((ours.estimate - pooled.estimate).abs() < 2.5 * ours.standard_error).all()
+    assert (ours.standard_error / pooled.standard_error).between(1, 3).all()
+    ((noisy,), exact) = events(run, ModelEvaluated), events(fit(), ModelEvaluated)[-1]
+    assert noisy.updated.value == pytest.approx(exact.updated.value, abs=0.08)
+
+
+def test_kept_scores_cost_nothing():
+    site = site_with(cohort(0), keeps_scores=True)
+    study = Asked(site)
+    study.sums(study.state())
+    assert study.scores(study.state(ROUNDS)).problem == "kept"
+    assert site.budget.ledger.share_of("heart") < 0.1
+
+
+def test_typed_dates_and_truth_values_are_read_like_written_ones():
+    table = table_of_frame(pd.DataFrame({"day": pd.to_datetime(["1970-01-03", None]), "flag": [True, False]}))
+    np.testing.assert_array_equal(numbers_of("date", cells_of(table, "day"), Notation()), [2, np.nan])
+    np.testing.assert_array_equal(numbers_of("yes-no", cells_of(table, "flag"), Notation()), [1, 0])

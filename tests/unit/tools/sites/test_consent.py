@@ -1,0 +1,177 @@
+"""An approval is for one content, and the site holds each request to it."""
+
+from dataclasses import replace
+from pathlib import Path
+from unittest.mock import AsyncMock
+
+import httpx
+import pytest
+
+from fedbus.agents.core.client_protocol.absence import Attendance
+from fedbus.agents.core.privacy.client_rules import ClientPolicy
+from fedbus.agents.core.rounds.task_specs import learning_rate_of, round_spec
+from fedbus.agents.core.schemas.events import TaskAssigned, UserEvaluated, UserJoined
+from fedbus.agents.core.schemas.protection import ProtectionSpec
+from fedbus.agents.core.schemas.run_config import QuorumSpec
+from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.data.tables.schema import CategoryColumn, NumberColumn
+from fedbus.tools.cli.site_studies import approve, refuse, studies
+from fedbus.tools.sites.audit import SENT_LOG
+from fedbus.tools.sites.audit_text import audit_lines
+from fedbus.tools.sites.budget import Budget
+from fedbus.tools.sites.connection import SiteGateway, SiteSocket
+from fedbus.tools.sites.consent import Consent, PausedError
+from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
+from fedbus.tools.sites.opening import check_noise, open_learner
+from fedbus.tools.sites.study_book import StudyBook
+from fedbus.tools.sites.study_request import SiteTerms, run_request
+from tests.builders import ANY_REF
+from tests.unit.tools.sites.test_site_data import agree, code_run, own_folder, patients, site
+
+__all__ = ["own_folder"]
+BOOK = StudyBook(Path())
+TERMS = SiteTerms("https://fl.example", SiteSetup(Path("lyon.csv")), ClientPolicy())
+TASK = TaskAssigned(run="heart", round=1, user="lyon", labels=(), spec=ANY_REF, seed=1)
+
+
+def configured(run: SiteRun, **settings: object) -> SiteRun:
+    config = run.started.config.model_copy(update=settings)
+    return replace(run, started=run.started.model_copy(update={"run": "heart", "config": config}))
+
+
+@pytest.fixture
+def run() -> SiteRun:
+    agree(site("lyon", patients()))
+    BOOK.set_asking(True)
+    return configured(code_run(), rounds=2)
+
+
+def asked(run: SiteRun, start_id: str = "first", terms: SiteTerms = TERMS) -> Consent:
+    return Consent(BOOK, BOOK.enter(run_request(terms, run, start_id)))
+
+
+def admit(run: SiteRun, number: int = 1, seed: int = 1, **changes: object) -> None:
+    spec = round_spec(run.started, number, ANY_REF, learning_rate_of(run.started.config, number))
+    task = TASK.model_copy(update={"round": number, "seed": seed})
+    asked(run).admit_task(run.started, task, spec.model_copy(update=changes), ())
+
+
+def test_other_content_asks_again_and_cannot_be_approved_unseen(run: SiteRun) -> None:
+    assert asked(run).lacking == "undecided"
+    approve("heart")
+    assert asked(run).lacking is None
+    assert asked(run, "second").lacking
+    assert asked(run, terms=replace(TERMS, coordinator="https://other.example")).lacking
+    assert asked(run, terms=replace(TERMS, setup=replace(TERMS.setup, min_count=1))).lacking
+    studies("heart")
+    swapped = asked(configured(run, rounds=99))
+    with pytest.raises(WrongUsageError, match="has changed"):
+        approve("heart")
+    assert swapped.lacking
+
+
+def test_a_refusal_holds_at_a_site_that_no_longer_asks(run: SiteRun) -> None:
+    BOOK.set_asking(False)
+    assert asked(run).lacking is None
+    refuse("heart")
+    assert asked(run).lacking == "declined"
+    assert asked(run, "second").lacking == "undecided"
+
+
+def test_a_task_must_have_the_approved_settings_rounds_and_masks(run: SiteRun) -> None:
+    asked(run)
+    approve("heart")
+    for changes in ({"batch_size": 1}, {"learning_rate": 9.0}, {"control": ANY_REF}, {"number": 3}):
+        with pytest.raises(SiteProblemError, match="the study"):
+            admit(run, **changes)
+    asked(masked := configured(run, protection=ProtectionSpec(enabled=True)))
+    studies("heart")
+    approve("heart")
+    with pytest.raises(SiteProblemError, match="helpers"):
+        admit(masked)
+
+
+def test_more_answers_than_approved_need_a_new_approval(run: SiteRun) -> None:
+    asked(run)
+    approve("heart")
+    for seed in (1, 2, 2):
+        admit(run, seed=seed)
+    with pytest.raises(PausedError):
+        admit(run, seed=3)
+    assert asked(run).lacking == "undecided"
+    studies("heart")
+    approve("heart")
+    *models, surplus = (ANY_REF.model_copy(update={"sha256": digit * 64}) for digit in "1234")
+    for model in models:
+        asked(run).admit_model(run.started, 1, model)
+    with pytest.raises(PausedError):
+        asked(run).admit_model(run.started, 1, surplus)
+
+
+async def test_a_refusal_stops_a_repeated_message_and_the_next_frame_of_an_update(run: SiteRun) -> None:
+    consent = asked(run)
+    approve("heart")
+
+    def refuse_during_outage(request: httpx.Request) -> httpx.Response:
+        assert not consent.lacking
+        refuse("heart")
+        raise httpx.ConnectError("away")
+
+    async with httpx.AsyncClient(transport=httpx.MockTransport(refuse_during_outage), base_url="http://mock") as http:
+        gateway = SiteGateway(http, [].append)
+        with pytest.raises(PausedError):
+            await gateway.send(UserJoined(run="heart", user="lyon", examples=7), consent.check)
+    wire = AsyncMock()
+    with pytest.raises(PausedError):
+        await SiteSocket(wire, gateway).for_update(TASK, consent.check).send(b"chunk")
+    wire.send.assert_not_called()
+
+
+def test_screen_and_audit_hide_no_category_or_gap_code(run: SiteRun, capsys: pytest.CaptureFixture) -> None:
+    words = (*(f"ward{number}" for number in range(48)), "long " * 30 + "Zebulon", "\x1b[2J\nnoise: much")
+    columns = CategoryColumn(name="ward", categories=words), NumberColumn(name="age", low=0, high=1, gap_codes=(61.25,))
+    table = run.dataset.table.model_copy(update={"columns": columns})
+    Path(SENT_LOG).write_text('{"time": "20')
+    asked(replace(run, dataset=run.dataset.model_copy(update={"table": table})))
+    studies("heart")
+    for text in (capsys.readouterr().out, "\n".join(audit_lines(Path()))):
+        assert all(part in text for part in ("ward47", "Zebulon", "61.25", "masks: none", "up to 2 times"))
+        assert "\x1b" not in text
+        assert "\nnoise: much" not in text
+
+
+def test_a_quorum_waits_for_an_undecided_site_until_the_deadline(run: SiteRun) -> None:
+    started = configured(run, sites=("bern", "lyon", "oslo"), quorum=QuorumSpec(fraction=0.3, deadline_s=60)).started
+    attendance = Attendance(started)
+    attendance.fold(UserEvaluated(run="heart", round=0, user="lyon", model=started.base_model.sha256, problem="kept"))
+    attendance.fold(UserJoined(run="heart", user="bern", problem="undecided"))
+    attendance.fold(UserJoined(run="heart", user="oslo", problem="declined"))
+    excused = [[event.user for event in attendance.excuses(lambda *_: None, now)] for now in (100, 159, 160)]
+    assert excused == [["oslo"], ["oslo"], ["bern", "oslo"]]
+
+
+def test_class_sums_need_an_approval_of_class_sums_and_leave_once(run: SiteRun) -> None:
+    asked(run)
+    approve("heart")
+    with pytest.raises(SiteProblemError, match="differs from the study in: sums"):
+        admit(run, sums=9)
+    asked(with_sums := configured(run, strategy="class-sums", rounds=1))
+    studies("heart")
+    approve("heart")
+    admit(with_sums, sums=9)
+    with pytest.raises(PausedError):
+        admit(with_sums, seed=2, sums=9)
+
+
+def test_a_site_with_a_budget_refuses_class_sums(run: SiteRun) -> None:
+    setup = replace(TERMS.setup, budget=Budget(Path(), 3.0))
+    with_sums = configured(run, strategy="class-sums", code_digest="")
+    for step in (check_noise, open_learner):
+        with pytest.raises(SiteProblemError, match="noise protects only"):
+            step(setup, with_sums)
+
+
+def test_a_request_without_a_schema_says_that_the_code_chooses_the_data(run: SiteRun) -> None:
+    dataset = run.dataset.model_copy(update={"table": None, "examples": None})
+    request = run_request(TERMS, replace(run, dataset=dataset), "first")
+    assert "label and columns: the site's own code chooses them" in request.lines
