@@ -50,11 +50,11 @@ from fedbus.tools.cli.options import with_settings
 from fedbus.tools.cli.progress_bar import busy_with
 from fedbus.tools.cli.run_options import check_labeller, print_defaults, print_notices, request_of
 from fedbus.tools.cli.run_source import RECORDING
-from fedbus.tools.cli.saved_report import save_report
 from fedbus.tools.cli.shared_options import Threads
 from fedbus.tools.cli.started_clients import StartedClients
 from fedbus.tools.cli.terminal_listener import TerminalListener
 from fedbus.tools.cli.watch import follow_to_the_end, run_display
+from fedbus.tools.exports.saved_report import save_report
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_data import read_sources
 from fedbus.tools.run_control.run_lookup import CONNECT_S

@@ -17,7 +17,7 @@ from fedbus.tools.analysis.report.text import choice_line, left_out_line
 from fedbus.tools.cli.report import classes_line, timing_in_words
 from fedbus.tools.cli.run_phrases import noun_of
 from fedbus.tools.cli.run_source import RECORDING
-from fedbus.tools.cli.saved_report import SavedReport
+from fedbus.tools.exports.saved_report import SavedReport
 
 
 def closing_lines(saved: SavedReport, out: Path, models: Mapping[Path, int]) -> list[str]:

@@ -44,8 +44,8 @@ from fedbus.tools.analysis.terminal_tables import ruled_table
 from fedbus.tools.cli.async_commands import asynchronous
 from fedbus.tools.cli.console import console, print_warnings
 from fedbus.tools.cli.run_source import RunOrRecording, RunSource, opened_run
-from fedbus.tools.cli.saved_report import SavedReport, save_report
 from fedbus.tools.cli.token_options import for_researchers
+from fedbus.tools.exports.saved_report import SavedReport, save_report
 
 
 @for_researchers

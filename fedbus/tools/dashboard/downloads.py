@@ -23,7 +23,7 @@ from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.tools.dashboard.data_jobs import NICENESS
 
 FileName = Literal["model.zip", "rounds.csv", "report.html", "report-with-photos.html"]
-WRITER = "fedbus.tools.cli.write_download"
+WRITER = "fedbus.tools.dashboard.write_download"
 """The program that writes the files."""
 EXIT_REFUSED = 3
 """Its exit code for a file that it cannot write. It prints the reason."""

@@ -9,7 +9,7 @@ import pytest
 
 from fedbus.tools.analysis.report import build_report
 from fedbus.tools.cli.demo_summary import closing_lines
-from fedbus.tools.cli.saved_report import SavedReport
+from fedbus.tools.exports.saved_report import SavedReport
 from tests.vectors.run_views import with_labeller
 
 
