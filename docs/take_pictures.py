@@ -40,7 +40,7 @@ from fedbus import simulate
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
 from fedbus.agents.runtime.web import listening, serving
 from fedbus.data.dataset import load_dataset
-from fedbus.tools.cli.redrawing import HOLD, SHOW
+from fedbus.tools.cli.shared.redrawing import HOLD, SHOW
 from fedbus.tools.lesson.model_folder import default_folder
 from fedbus.tools.sites.common_schema import merged_schema
 from fedbus.tools.sites.learner import SiteSetup

@@ -39,7 +39,7 @@ from fedbus.bus.schemas.asyncapi import document
 from fedbus.bus.schemas.payload import EVERY_ROLE, live_messages, payloads
 from fedbus.bus.schemas.values import MAX_USERS
 from fedbus.tools.cli.main import app
-from fedbus.tools.cli.options import option_of
+from fedbus.tools.cli.shared.options import option_of
 from fedbus.tools.dashboard.routes import with_dashboard
 
 FOLDER = Path(__file__).resolve().parent / "reference"

@@ -7,8 +7,8 @@ from typing import Any
 
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.run_settings import prepared_run
-from fedbus.tools.cli.options import given_options
-from fedbus.tools.cli.run_options import print_defaults, request_of
+from fedbus.tools.cli.shared.options import given_options
+from fedbus.tools.cli.shared.run_options import print_defaults, request_of
 from fedbus.tools.run_control.counts import convert_counts
 from fedbus.tools.run_control.resolving import PreparedRun, resolve_and_check
 from fedbus.tools.starting.listener import PreparationListener

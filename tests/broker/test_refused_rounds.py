@@ -18,8 +18,8 @@ from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.stream.dead_letters import DeadLetter
-from fedbus.tools.cli import stall_diagnosis
 from fedbus.tools.cli.main import app
+from fedbus.tools.cli.watching import stall_diagnosis
 from fedbus.tools.run_control import run_commands
 from fedbus.tools.run_control.run_commands import (
     RoundRefusedError,

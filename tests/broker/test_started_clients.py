@@ -12,7 +12,7 @@ from websockets.http11 import Request, Response
 
 from fedbus.agents.runtime.connection import InstanceInfo
 from fedbus.bus.process.tasks import background
-from fedbus.tools.cli.started_clients import StartedClients, reason_in
+from fedbus.tools.cli.server.started_clients import StartedClients, reason_in
 from fedbus.tools.system.client_mix import ClientMix
 from fedbus.tools.system.local_clients import client_commands
 from fedbus.tools.system.processes import supervisor

@@ -18,8 +18,8 @@ from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.recording.files import load_recording
 from fedbus.bus.schemas.payload import Payload
-from fedbus.tools.cli.console import console
 from fedbus.tools.cli.main import app
+from fedbus.tools.cli.shared.console import console
 from tests.browser.system import TOKEN, System
 from tests.browser.test_dashboard import go
 from tests.replay.test_outputs import FOLDER

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.tools.cli.doctor import can_build_page
+from fedbus.tools.cli.server.doctor import can_build_page
 from fedbus.tools.system.chromium import find_chromium
 from tests.commands.conftest import ROOT, Shell
 

@@ -12,7 +12,7 @@ from PIL import Image
 from fedbus.agents.core.learning.augment import augment
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.data.user_dataset import decode_examples
-from fedbus.tools.cli.run_source import opened_run
+from fedbus.tools.cli.shared.run_source import opened_run
 from fedbus.tools.run_control import photos
 from fedbus.tools.run_control.run_lookup import events_so_far
 from tests.commands.conftest import Shell

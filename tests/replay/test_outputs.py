@@ -22,10 +22,10 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.bus.recording.files import load_recording
 from fedbus.tools.analysis.result_table import as_csv
 from fedbus.tools.analysis.tables import TABLES, round_rows, table_of
-from fedbus.tools.cli.console import console
-from fedbus.tools.cli.event_lines import detailed_line
 from fedbus.tools.cli.main import app
-from fedbus.tools.cli.watch_view import RunPicture
+from fedbus.tools.cli.shared.console import console
+from fedbus.tools.cli.watching.event_lines import detailed_line
+from fedbus.tools.cli.watching.watch_view import RunPicture
 from fedbus.tools.experiments.result_files import write_tables
 from fedbus.tools.experiments.results import SweepResults
 from fedbus.tools.experiments.scores import read_scores

@@ -23,9 +23,9 @@ from fedbus.tools.analysis.replay import replay_run
 from fedbus.tools.analysis.report import build_report, results_in_words
 from fedbus.tools.analysis.tables import round_rows
 from fedbus.tools.analysis.verify import verify_recording
-from fedbus.tools.cli.event_lines import log_line
 from fedbus.tools.cli.main import app
-from fedbus.tools.cli.waiting_lines import waiting_line
+from fedbus.tools.cli.watching.event_lines import log_line
+from fedbus.tools.cli.watching.waiting_lines import waiting_line
 from fedbus.tools.exports.tracked_values import round_metrics
 from tests.builders import RUN
 from tests.unit.tools.cli.test_watch_view import drawn

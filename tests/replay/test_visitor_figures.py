@@ -11,8 +11,8 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.visitors import MOST_POOLS, Pool
 from fedbus.results import report_of
 from fedbus.tools.analysis.tables import table_of
-from fedbus.tools.cli.event_lines import detailed_line, log_line
-from fedbus.tools.cli.listed_runs import update_summaries
+from fedbus.tools.cli.shared.listed_runs import update_summaries
+from fedbus.tools.cli.watching.event_lines import detailed_line, log_line
 from fedbus.tools.exports.exporter import settled
 from fedbus.tools.exports.tracked_values import round_metrics
 from fedbus.tools.status.needs import awaited

@@ -35,7 +35,8 @@ def output_of(line: str) -> tuple[object, str]:
 
 
 def check_each_command_works_or_names_wsl() -> None:
-    from fedbus.tools.cli import main, site
+    from fedbus.tools.cli import main
+    from fedbus.tools.cli.sites import site
 
     commands = {name for names in main.COMMANDS.values() for name in names} - {"site"}
     commands |= {f"site {name}" for names in site.COMMANDS.values() for name in names}

@@ -19,65 +19,65 @@ from fedbus.bus.process.installation import installed_version, missing_module_er
 from fedbus.bus.process.server_features import has_server_features
 from fedbus.bus.process.site_packages import extras_with, package_of
 from fedbus.bus.process.systems import prepare_output
-from fedbus.tools.cli.command_groups import lazy
-from fedbus.tools.cli.console import errors, escape_unprintable, print_notice
+from fedbus.tools.cli.shared.command_groups import lazy
+from fedbus.tools.cli.shared.console import errors, escape_unprintable, print_notice
 
 COMMANDS = {
     "Main commands": {
-        "demo": "fedbus.tools.cli.demo:demo",
-        "up": "fedbus.tools.cli.serve:up",
-        "broker": "fedbus.tools.cli.serve:broker",
-        "agent": "fedbus.tools.cli.local_instance:agent",
-        "client": "fedbus.tools.cli.clients:client",
+        "demo": "fedbus.tools.cli.demo.demo:demo",
+        "up": "fedbus.tools.cli.server.serve:up",
+        "broker": "fedbus.tools.cli.server.serve:broker",
+        "agent": "fedbus.tools.cli.server.local_instance:agent",
+        "client": "fedbus.tools.cli.server.clients:client",
         "run": "fedbus.tools.cli.main:run_app",
-        "round": "fedbus.tools.cli.runs:round_app",
-        "watch": "fedbus.tools.cli.watch:watch",
-        "replay": "fedbus.tools.cli.replay:replay",
-        "simulate": "fedbus.tools.cli.simulate:simulate_command",
+        "round": "fedbus.tools.cli.runs.runs:round_app",
+        "watch": "fedbus.tools.cli.watching.watch:watch",
+        "replay": "fedbus.tools.cli.results.replay:replay",
+        "simulate": "fedbus.tools.cli.experiments.simulate:simulate_command",
     },
     "Data and models": {
-        "data": "fedbus.tools.cli.data:app",
-        "artifacts": "fedbus.tools.cli.artifacts:app",
-        "model": "fedbus.tools.cli.model:app",
-        "evaluate": "fedbus.tools.cli.evaluate:evaluate",
+        "data": "fedbus.tools.cli.datasets.data:app",
+        "artifacts": "fedbus.tools.cli.datasets.artifacts:app",
+        "model": "fedbus.tools.cli.results.model:app",
+        "evaluate": "fedbus.tools.cli.results.evaluate:evaluate",
     },
     "Results": {
-        "report": "fedbus.tools.cli.report:report",
-        "users": "fedbus.tools.cli.user_accuracy:users",
-        "plot": "fedbus.tools.cli.plot:plot",
-        "export": "fedbus.tools.cli.export:export",
-        "record": "fedbus.tools.cli.record:record",
+        "report": "fedbus.tools.cli.results.report:report",
+        "users": "fedbus.tools.cli.results.user_accuracy:users",
+        "plot": "fedbus.tools.cli.results.plot:plot",
+        "export": "fedbus.tools.cli.results.export:export",
+        "record": "fedbus.tools.cli.results.record:record",
     },
     "Experiments": {
-        "compare": "fedbus.tools.cli.compare:compare",
-        "sweep": "fedbus.tools.cli.sweep:sweep",
-        "cross-validate": "fedbus.tools.cli.cross_validate:cross_validate",
-        "fork": "fedbus.tools.cli.fork:fork",
+        "compare": "fedbus.tools.cli.experiments.compare:compare",
+        "sweep": "fedbus.tools.cli.experiments.sweep:sweep",
+        "cross-validate": "fedbus.tools.cli.experiments.cross_validate:cross_validate",
+        "fork": "fedbus.tools.cli.experiments.fork:fork",
     },
     "Participants": {
-        "token": "fedbus.tools.cli.token:app",
-        "lesson": "fedbus.tools.cli.lesson:lesson",
-        "site": "fedbus.tools.cli.site:app",
-        "client-package": "fedbus.tools.cli.client_package:client_package",
+        "token": "fedbus.tools.cli.server.token:app",
+        "lesson": "fedbus.tools.cli.demo.lesson:lesson",
+        "site": "fedbus.tools.cli.sites.site:app",
+        "client-package": "fedbus.tools.cli.server.client_package:client_package",
     },
     "Privacy": {
-        "helper": "fedbus.tools.cli.helper:helper",
-        "audit-privacy": "fedbus.tools.cli.audit_privacy:audit_privacy",
+        "helper": "fedbus.tools.cli.sites.helper:helper",
+        "audit-privacy": "fedbus.tools.cli.results.audit_privacy:audit_privacy",
     },
     "Monitoring": {
-        "dashboard": "fedbus.tools.cli.local_instance:dashboard",
-        "top": "fedbus.tools.cli.top:top",
-        "clients": "fedbus.tools.cli.client_list:list_clients",
-        "profile": "fedbus.tools.cli.profile:profile",
+        "dashboard": "fedbus.tools.cli.server.local_instance:dashboard",
+        "top": "fedbus.tools.cli.server.top:top",
+        "clients": "fedbus.tools.cli.server.client_list:list_clients",
+        "profile": "fedbus.tools.cli.results.profile:profile",
     },
     "Operation": {
-        "doctor": "fedbus.tools.cli.doctor:doctor",
-        "env": "fedbus.tools.cli.local_instance:env",
-        "verify": "fedbus.tools.cli.verification:verify",
-        "dlq": "fedbus.tools.cli.dlq:app",
-        "gc": "fedbus.tools.cli.maintenance:gc",
-        "streams": "fedbus.tools.cli.nats_config:streams",
-        "nats-config": "fedbus.tools.cli.nats_config:nats_config",
+        "doctor": "fedbus.tools.cli.server.doctor:doctor",
+        "env": "fedbus.tools.cli.server.local_instance:env",
+        "verify": "fedbus.tools.cli.results.verification:verify",
+        "dlq": "fedbus.tools.cli.server.dlq:app",
+        "gc": "fedbus.tools.cli.server.maintenance:gc",
+        "streams": "fedbus.tools.cli.server.nats_config:streams",
+        "nats-config": "fedbus.tools.cli.server.nats_config:nats_config",
     },
 }
 """Import paths of the commands, by their heading in the help."""
@@ -114,11 +114,11 @@ SITE_OVERVIEW = {
 }
 """The rows of that help where only sites and helpers run."""
 RUN_COMMANDS = {
-    "start": "fedbus.tools.cli.runs:run_start",
-    "list": "fedbus.tools.cli.run_list:run_list",
-    "show": "fedbus.tools.cli.run_show:run_show",
-    "cancel": "fedbus.tools.cli.run_cancel:run_cancel",
-    "delete": "fedbus.tools.cli.deletion:run_delete",
+    "start": "fedbus.tools.cli.runs.runs:run_start",
+    "list": "fedbus.tools.cli.runs.run_list:run_list",
+    "show": "fedbus.tools.cli.runs.run_show:run_show",
+    "cancel": "fedbus.tools.cli.runs.run_cancel:run_cancel",
+    "delete": "fedbus.tools.cli.sites.deletion:run_delete",
 }
 
 

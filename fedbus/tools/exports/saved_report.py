@@ -28,7 +28,7 @@ from fedbus.tools.analysis.report import (
 )
 from fedbus.tools.analysis.result_table import as_csv
 from fedbus.tools.analysis.tables import table_of
-from fedbus.tools.cli.run_source import RECORDING, RunSource
+from fedbus.tools.cli.shared.run_source import RECORDING, RunSource
 from fedbus.tools.run_control.photos import read_photos
 from fedbus.tools.run_control.run_lookup import events_so_far
 from fedbus.tools.system.client_mix import ClientMix

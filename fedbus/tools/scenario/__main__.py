@@ -16,8 +16,8 @@ from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.artifacts.model_input import read_model_input
 from fedbus.bus.errors import FedbusError
-from fedbus.tools.cli.console import console, errors, escape_unprintable
-from fedbus.tools.cli.interruption import INTERRUPTED
+from fedbus.tools.cli.shared.console import console, errors, escape_unprintable
+from fedbus.tools.cli.shared.interruption import INTERRUPTED
 from fedbus.tools.run_control.data_defaults import DEFAULT_EXAMPLES, DEFAULT_USERS
 from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.tools.scenario.own_photos import JobSize, own_photos

@@ -27,7 +27,7 @@ from fedbus.data.images.recognising import image_suffixes
 from fedbus.data.preparing.folder_layout import find_parts
 from fedbus.data.true_classes import classes_of_folders
 from fedbus.data.wording import some_of
-from fedbus.tools.cli.console import print_progress
+from fedbus.tools.cli.shared.console import print_progress
 from fedbus.tools.run_control.data_defaults import DEFAULT_EXAMPLES, DEFAULT_USERS
 
 TRAINED_PER_HELD_OUT = 4

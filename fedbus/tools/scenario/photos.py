@@ -21,8 +21,8 @@ import numpy as np
 
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.data.formats.part_names import TEST, TRAIN
-from fedbus.tools.cli.console import print_progress
-from fedbus.tools.cli.progress_bar import progress_bar
+from fedbus.tools.cli.shared.console import print_progress
+from fedbus.tools.cli.shared.progress_bar import progress_bar
 from fedbus.tools.scenario.camera import photo, read_thing, read_wallpaper
 from fedbus.tools.scenario.pictures import example_folder, things, wallpapers
 

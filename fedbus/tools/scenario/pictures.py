@@ -11,7 +11,7 @@ from pathlib import Path
 
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.data.errors import SourceMissingError
-from fedbus.tools.cli.progress_bar import busy_with
+from fedbus.tools.cli.shared.progress_bar import busy_with
 
 PACKAGES = ("tuxpaint-stamps-default", "mate-backgrounds", "plasma-workspace-wallpapers")
 STAMPS = "usr/share/tuxpaint/stamps"

@@ -13,7 +13,7 @@ import pytest_asyncio
 from fedbus.agents.runtime.bundled_files import PAGE
 from fedbus.agents.runtime.connection import InstanceInfo
 from fedbus.bus.client import Bus
-from fedbus.tools.cli.client_list import ask_for_clients
+from fedbus.tools.cli.server.client_list import ask_for_clients
 from fedbus.tools.system import browser_joining, chromium
 from fedbus.tools.system.browser_joining import BrowserNotJoinedError
 from fedbus.tools.system.processes import Command, supervisor

@@ -209,8 +209,8 @@ async def test_an_update_from_a_clients_own_examples_is_accepted_without_predict
 def test_the_command_for_a_form_starts_the_same_run(monkeypatch: pytest.MonkeyPatch) -> None:
     from typer.testing import CliRunner
 
-    from fedbus.tools.cli import runs
     from fedbus.tools.cli.main import app
+    from fedbus.tools.cli.runs import runs
 
     started: list[Any] = []
 

@@ -38,8 +38,8 @@ from fedbus.bus.recording.documents import read_document
 from fedbus.bus.recording.files import load_recording
 from fedbus.bus.schemas.tokens import new_token
 from fedbus.tools.analysis.what_if import OtherAggregation, WhatIf
-from fedbus.tools.cli.event_lines import log_line
 from fedbus.tools.cli.main import app
+from fedbus.tools.cli.watching.event_lines import log_line
 from fedbus.tools.run_control.accountability import audit_entries
 from fedbus.tools.run_control.from_run import successor_of
 from fedbus.tools.run_control.parsing import RunFileError

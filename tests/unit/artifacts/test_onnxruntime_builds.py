@@ -11,7 +11,7 @@ import pytest
 
 from fedbus.artifacts import engines
 from fedbus.artifacts.engines import TRAINING_BUILD, why_no_training_build
-from fedbus.tools.cli.doctor import _several_builds
+from fedbus.tools.cli.server.doctor import _several_builds
 from tests.installed.conftest import ROOT
 
 PIP = f"{sys.executable} -m pip"

@@ -17,7 +17,7 @@ from typer.testing import CliRunner
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.bus.errors import FedbusError
 from fedbus.data.dataset import load_dataset
-from fedbus.tools.cli.data import app
+from fedbus.tools.cli.datasets.data import app
 
 N = 600
 

@@ -40,4 +40,4 @@ def test_only_one_module_creates_consoles() -> None:
     named = {
         str(path.relative_to(ROOT)) for path in SOURCES if re.search(r"\bConsole\(|rich\.text\b", path.read_text())
     }
-    assert named == {"fedbus/tools/cli/console.py"}
+    assert named == {"fedbus/tools/cli/shared/console.py"}

@@ -17,7 +17,7 @@ from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime import process as shell
 from fedbus.bus.broker.server import STOP_S, find_nats_server
 from fedbus.bus.schemas.payload import EDGE
-from fedbus.tools.cli.nats_config import CONFIG, write_logins
+from fedbus.tools.cli.server.nats_config import CONFIG, write_logins
 from fedbus.tools.system import AGENTS, processes
 
 ROOT = Path(__file__).parents[3]

@@ -42,8 +42,8 @@ MAY_READ_THE_KIND = (
     "fedbus/tools/analysis/what_if.py",
     "browser_client/src/runs/model_choice.ts",
     # These start runs, or list the settings themselves.
-    "fedbus/tools/cli/runs.py",
-    "fedbus/tools/cli/simulate.py",
+    "fedbus/tools/cli/runs/runs.py",
+    "fedbus/tools/cli/experiments/simulate.py",
     "browser_client/src/runs/settings_table.ts",
 )
 READS_THE_KIND = re.compile(

@@ -19,7 +19,7 @@ from fedbus.agents.core.client_protocol.site_wheel_info import SiteWheelInfo
 from fedbus.agents.gateway import site_wheel
 from fedbus.agents.gateway.site_wheel import pack_site_wheel
 from fedbus.agents.gateway.site_wheel_paths import SiteWheelPaths
-from fedbus.tools.cli import invitation
+from fedbus.tools.cli.sites import invitation
 
 
 async def test_the_gateway_serves_the_wheel_that_it_names_and_no_other_version() -> None:

@@ -15,7 +15,7 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.interface import reference_to
 from fedbus.bus.objects.eraser import Fate
 from fedbus.bus.schemas.payload import Payload
-from fedbus.tools.cli.deletion import how_to_repeat
+from fedbus.tools.cli.sites.deletion import how_to_repeat
 from fedbus.tools.run_control.deletion.fates import Fates
 from fedbus.tools.run_control.lineage import Lineage
 

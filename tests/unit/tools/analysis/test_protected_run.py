@@ -11,7 +11,7 @@ from fedbus.agents.core.views.privacy import NOTES, privacy_of
 from fedbus.agents.core.views.spans import spans_of
 from fedbus.tools.analysis.report import build_report, privacy_in_words, summary_table
 from fedbus.tools.analysis.tables import TABLES, round_rows, table_of
-from fedbus.tools.cli.waiting_lines import waiting_line
+from fedbus.tools.cli.watching.waiting_lines import waiting_line
 from fedbus.tools.exports.tracked_values import round_metrics
 from tests.builders import ANY_REF, RUN
 from tests.unit.tools.cli.test_watch_view import drawn

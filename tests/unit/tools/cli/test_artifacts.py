@@ -94,7 +94,9 @@ def test_a_file_in_the_place_of_the_folder_is_refused(model_folder: Path, tmp_pa
 
 
 def test_the_command_line_starts_without_torch() -> None:
-    check = "import sys, fedbus.tools.cli.artifacts; sys.exit(bool({'torch', 'transformers'} & {*sys.modules}))"
+    check = (
+        "import sys, fedbus.tools.cli.datasets.artifacts; sys.exit(bool({'torch', 'transformers'} & {*sys.modules}))"
+    )
     subprocess.run([sys.executable, "-c", check], check=True, timeout=60)
 
 

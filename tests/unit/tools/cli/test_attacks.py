@@ -8,9 +8,9 @@ import typer
 from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.core.views.run import RunView
-from fedbus.tools.cli.event_lines import detailed_line, log_line
-from fedbus.tools.cli.options import option_of
-from fedbus.tools.cli.run_phrases import attack_text
+from fedbus.tools.cli.shared.options import option_of
+from fedbus.tools.cli.watching.event_lines import detailed_line, log_line
+from fedbus.tools.cli.watching.run_phrases import attack_text
 from tests.builders import RUN, Stream, assigned, config, planned, run_started, submitted
 from tests.run_options import config_of_options
 

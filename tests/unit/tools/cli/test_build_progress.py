@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.tools.cli import progress_bar
+from fedbus.tools.cli.shared import progress_bar
 
 
 def test_only_a_long_build_adds_lines_to_a_log(

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from fedbus.agents.runtime.connection import GATEWAY_FILE, shared_connection
-from fedbus.tools.cli.gateway_address import find_gateway
+from fedbus.tools.cli.shared.gateway_address import find_gateway
 
 
 @pytest.mark.parametrize(("port", "expected"), [("8702", 8702), ("65535", 65535), ("65536", 8700), ("0", 8700)])

@@ -8,9 +8,9 @@ import pytest
 from rich.table import Table
 
 from fedbus.agents.core.schemas.events import RoundFailed, RunFinished
-from fedbus.tools.cli.console import PlainConsole
-from fedbus.tools.cli.watch import RunDisplay
-from fedbus.tools.cli.watch_view import RunPicture
+from fedbus.tools.cli.shared.console import PlainConsole
+from fedbus.tools.cli.watching.watch import RunDisplay
+from fedbus.tools.cli.watching.watch_view import RunPicture
 from tests.builders import RUN, START
 from tests.vectors.view_case import begun
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.tools.cli.local_instance import NoFedbusHereError, dashboard
+from fedbus.tools.cli.server.local_instance import NoFedbusHereError, dashboard
 
 
 def test_it_points_to_the_newest_report(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

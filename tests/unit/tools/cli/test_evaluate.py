@@ -18,7 +18,7 @@ from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import UserDatasetError
 from fedbus.data.user_dataset import encode_examples
 from fedbus.tools.analysis.model_comparison import ComparisonError, compare_models
-from fedbus.tools.cli.evaluate import evaluate
+from fedbus.tools.cli.results.evaluate import evaluate
 
 MANIFEST = load_manifest(DEFAULT_ARTIFACTS)
 BASE = np.fromfile(DEFAULT_ARTIFACTS / MANIFEST.files["trainable"].path, "<f4")

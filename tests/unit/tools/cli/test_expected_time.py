@@ -6,8 +6,8 @@ import pytest
 
 from fedbus.agents.core.rounds.class_sum_settings import with_one_pass
 from fedbus.agents.core.schemas.run_config import CONVNEXT, SIGLIP, LabellingSpec, RunConfig
-from fedbus.tools.cli.expected_time import Workload, seconds_of_steps
-from fedbus.tools.cli.machine_pace import Pace
+from fedbus.tools.cli.demo.expected_time import Workload, seconds_of_steps
+from fedbus.tools.cli.demo.machine_pace import Pace
 from fedbus.tools.system.client_mix import ClientMix
 from tests import builders
 

@@ -6,7 +6,7 @@ import io
 
 from rich.console import Console
 
-from fedbus.tools.cli.experiment_display import ExperimentDisplay
+from fedbus.tools.cli.experiments.experiment_display import ExperimentDisplay
 from fedbus.tools.experiments.run_progress import ExperimentProgress, RunBegan, RunDone
 from tests.unit.tools.experiments.made_up import results, scores
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from fedbus.agents.core.schemas.setting_list import all_settings
-from fedbus.tools.cli.run_show import further_settings
+from fedbus.tools.cli.runs.run_show import further_settings
 from fedbus.tools.run_control.run_file import resolve_settings
 
 

@@ -8,9 +8,9 @@ import pytest
 from typer.main import get_command
 from typer.testing import CliRunner
 
-from fedbus.tools.cli import site
-from fedbus.tools.cli.console import console
 from fedbus.tools.cli.main import COMMANDS, OVERVIEW, app
+from fedbus.tools.cli.shared.console import console
+from fedbus.tools.cli.sites import site
 
 
 @pytest.fixture(autouse=True)

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.tools.cli.interruption import Interruption
+from fedbus.tools.cli.shared.interruption import Interruption
 from tests.small_data import few_held_out
 
 INTERRUPTED_FORK = """

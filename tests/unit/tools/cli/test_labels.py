@@ -29,7 +29,7 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_
 from fedbus.data.dataset import DatasetManifest, ImageEntry, load_dataset, write_dataset
 from fedbus.data.errors import DatasetError
 from fedbus.data.image_format import ImageFormat
-from fedbus.tools.cli.labels import app
+from fedbus.tools.cli.datasets.labels import app
 from fedbus.tools.cli.main import main
 from tests.unit.agents.labeller.label_server import LabelServer, label_server
 
@@ -361,7 +361,7 @@ def test_a_run_that_may_cost_too_much_is_refused_before_it_asks(server: LabelSer
 
 def test_review_asks_in_a_terminal_and_writes_each_choice_at_once(matched: Path):
     terminal, inside = pty.openpty()
-    command = [sys.executable, "-c", "from fedbus.tools.cli.labels import app; app()", "review", str(matched)]
+    command = [sys.executable, "-c", "from fedbus.tools.cli.datasets.labels import app; app()", "review", str(matched)]
     process = subprocess.Popen(command, stdin=inside, stdout=inside, stderr=inside, close_fds=True)
     os.close(inside)
     try:

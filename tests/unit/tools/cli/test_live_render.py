@@ -9,8 +9,8 @@ import logging
 from rich.live import Live
 
 from fedbus.bus.process.logs import configure
-from fedbus.tools.cli.console import PlainConsole
-from fedbus.tools.cli.redrawing import HOLD, SHOW, keep_drawing
+from fedbus.tools.cli.shared.console import PlainConsole
+from fedbus.tools.cli.shared.redrawing import HOLD, SHOW, keep_drawing
 from tests.conftest import wait_for
 
 

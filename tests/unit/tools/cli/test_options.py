@@ -25,7 +25,7 @@ from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
 from fedbus.tools.cli.main import app, main
-from fedbus.tools.cli.options import given_settings
+from fedbus.tools.cli.shared.options import given_settings
 from fedbus.tools.dashboard.settings_form import read_form
 from fedbus.tools.run_control.run_toml import as_toml
 from fedbus.tools.starting.recommended import recommended_strategy

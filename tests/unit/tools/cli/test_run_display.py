@@ -15,9 +15,9 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.bus.process.tasks import background
 from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.envelope import Stored, new_event
-from fedbus.tools.cli import watch as run_display_module
-from fedbus.tools.cli.event_lines import detailed_line, log_line
-from fedbus.tools.cli.watch import longest_silence, run_display
+from fedbus.tools.cli.watching import watch as run_display_module
+from fedbus.tools.cli.watching.event_lines import detailed_line, log_line
+from fedbus.tools.cli.watching.watch import longest_silence, run_display
 from fedbus.tools.status.advice import NO_BROKER, NO_CLIENT
 from tests.builders import RUN, START, config, labelled, run_started
 from tests.conftest import wait_for

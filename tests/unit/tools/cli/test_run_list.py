@@ -6,8 +6,8 @@ from datetime import datetime
 
 import pytest
 
-from fedbus.tools.cli.run_list import short_date
-from fedbus.tools.cli.run_show import examples_per_user
+from fedbus.tools.cli.runs.run_list import short_date
+from fedbus.tools.cli.runs.run_show import examples_per_user
 from tests.builders import config, run_started
 
 

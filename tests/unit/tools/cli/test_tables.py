@@ -13,9 +13,9 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.tools.analysis.model_comparison import compare
 from fedbus.tools.analysis.report import build_report, summary_table
-from fedbus.tools.cli.console import PlainConsole
-from fedbus.tools.cli.doctor import Finding, lines_about
-from fedbus.tools.cli.evaluate import comparison_table
+from fedbus.tools.cli.results.evaluate import comparison_table
+from fedbus.tools.cli.server.doctor import Finding, lines_about
+from fedbus.tools.cli.shared.console import PlainConsole
 from tests.unit.tools.analysis.report.runs import a_run
 
 NARROW = 60

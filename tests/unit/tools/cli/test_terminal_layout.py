@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from rich.console import Group
 
-from fedbus.tools.cli.terminal_layout import Listing, divide_lines
-from fedbus.tools.cli.terminal_text import cells, clock, packed, rate, sparkline
+from fedbus.tools.cli.shared.terminal_layout import Listing, divide_lines
+from fedbus.tools.cli.shared.terminal_text import cells, clock, packed, rate, sparkline
 
 
 def listing(wanted: int, least: int = 1) -> Listing:

@@ -8,8 +8,8 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
-from fedbus.tools.cli.command_groups import AliasCommand
-from fedbus.tools.cli.token_options import MAX_FILE_BYTES, MAX_TOKEN_BYTES
+from fedbus.tools.cli.shared.command_groups import AliasCommand
+from fedbus.tools.cli.shared.token_options import MAX_FILE_BYTES, MAX_TOKEN_BYTES
 
 TOKEN = "fb_secret".ljust(MAX_TOKEN_BYTES, "x")
 app = typer.Typer()

@@ -13,10 +13,10 @@ from fedbus.agents.core.schemas.events import Heartbeat, RoundStarted, RunFinish
 from fedbus.agents.core.views.run import RunView
 from fedbus.bus.workers.backlogs import Backlog
 from fedbus.bus.workers.measuring import Measured
-from fedbus.tools.cli.bus_picture import BusPicture
-from fedbus.tools.cli.bus_view import BusView, bus_json
-from fedbus.tools.cli.console import PlainConsole
-from fedbus.tools.cli.listed_runs import update_summaries
+from fedbus.tools.cli.server.bus_picture import BusPicture
+from fedbus.tools.cli.server.bus_view import BusView, bus_json
+from fedbus.tools.cli.shared.console import PlainConsole
+from fedbus.tools.cli.shared.listed_runs import update_summaries
 from fedbus.tools.status.pulse import QUIET_S
 from fedbus.tools.system import AGENTS
 from tests.builders import RUN, START, config, labelled, run_started

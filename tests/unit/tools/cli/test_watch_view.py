@@ -16,9 +16,9 @@ from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.pace import time_left
 from fedbus.agents.core.views.run import RunView
 from fedbus.bus.recording.files import RecordingContent
-from fedbus.tools.cli.console import PlainConsole
-from fedbus.tools.cli.waiting_lines import progress_line, waiting_line
-from fedbus.tools.cli.watch_view import RunPicture
+from fedbus.tools.cli.shared.console import PlainConsole
+from fedbus.tools.cli.watching.waiting_lines import progress_line, waiting_line
+from fedbus.tools.cli.watching.watch_view import RunPicture
 from fedbus.tools.status.advice import NO_CLIENT
 from tests.builders import ANY_REF, RUN, START
 from tests.unit.tools.analysis.report.runs import a_run

@@ -16,8 +16,8 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.testing import simulate
 from fedbus.tools.analysis.result_table import ResultTable, as_csv, as_frame, as_pandas, as_polars
 from fedbus.tools.analysis.text_tables import as_latex, as_markdown
-from fedbus.tools.cli.console import console
-from fedbus.tools.cli.wide_table import print_table
+from fedbus.tools.cli.experiments.wide_table import print_table
+from fedbus.tools.cli.shared.console import console
 from fedbus.tools.experiments.cross_validation import Fold
 from fedbus.tools.experiments.fold_results import FoldResults
 from fedbus.tools.experiments.measures import LATE, USERS

@@ -15,7 +15,7 @@ from fedbus.agents.core.schemas.protection import ProtectionSpec
 from fedbus.agents.core.schemas.run_config import QuorumSpec
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.data.tables.schema import CategoryColumn, NumberColumn
-from fedbus.tools.cli.site_studies import approve, refuse, studies
+from fedbus.tools.cli.sites.site_studies import approve, refuse, studies
 from fedbus.tools.sites.audit import SENT_LOG
 from fedbus.tools.sites.audit_text import audit_lines
 from fedbus.tools.sites.budget import Budget

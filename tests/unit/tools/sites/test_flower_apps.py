@@ -12,7 +12,7 @@ import pytest
 
 import fedbus
 from benchmarks.peers.environments import PEERS
-from fedbus.tools.cli.site_start import read_node_config
+from fedbus.tools.cli.sites.site_start import read_node_config
 from fedbus.tools.own_code.source import code_digest
 from fedbus.tools.sites.export import STATE_FILE
 from fedbus.tools.sites.learner import SiteProblemError, SiteSetup

@@ -14,8 +14,8 @@ from typer.testing import CliRunner
 
 from fedbus.agents.core.schemas.real_users import SiteRuns
 from fedbus.agents.runtime.errors import WrongUsageError
-from fedbus.tools.cli import site_start
 from fedbus.tools.cli.main import app
+from fedbus.tools.cli.sites import site_start
 from fedbus.tools.sites import service
 from fedbus.tools.sites.audit import append_entry
 from fedbus.tools.sites.audit_text import audit_lines

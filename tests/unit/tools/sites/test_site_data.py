@@ -22,8 +22,8 @@ from fedbus.artifacts.code_manifest import CodeManifest
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.data.errors import PreparationError
 from fedbus.data.preparing.options import Preparation
-from fedbus.tools.cli.artifacts import app as artifacts_app
-from fedbus.tools.cli.data import app as data_app
+from fedbus.tools.cli.datasets.artifacts import app as artifacts_app
+from fedbus.tools.cli.datasets.data import app as data_app
 from fedbus.tools.run_control.data_checks import DataMismatchError
 from fedbus.tools.run_control.data_preparation import prepare_data
 from fedbus.tools.sites.common_schema import merged_schema

@@ -13,7 +13,7 @@ from typer.testing import CliRunner
 
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.tokens import BYTES
-from fedbus.tools.cli.artifacts import app as artifacts_app
+from fedbus.tools.cli.datasets.artifacts import app as artifacts_app
 from fedbus.tools.run_control.data_preparation import prepare_data
 from fedbus.tools.sites.doubts import doubts_of
 from fedbus.tools.sites.learner import SiteProblemError, SiteSetup

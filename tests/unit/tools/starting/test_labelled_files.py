@@ -9,7 +9,7 @@ import pytest
 
 from fedbus.bus.errors import FedbusError
 from fedbus.run_settings import request_of
-from fedbus.tools.cli.terminal_listener import TerminalListener
+from fedbus.tools.cli.shared.terminal_listener import TerminalListener
 from fedbus.tools.starting.preparer import RunPreparer
 from tests.text_sites import CLASSES, built_encoder
 

@@ -19,7 +19,7 @@ from fedbus.data.class_descriptions import DescribedClasses
 from fedbus.data.preparing.folder_layout import Roles, roles_for_classes
 from fedbus.data.preparing.options import Preparation, SourceOptions
 from fedbus.data.preparing.sources import read_sources
-from fedbus.tools.cli.demo_folder import STATE_FOLDER, demo_folder
+from fedbus.tools.cli.demo.demo_folder import STATE_FOLDER, demo_folder
 from fedbus.tools.experiments.sides import both_sides
 from fedbus.tools.run_control.data_defaults import partition_of_all
 from fedbus.tools.run_control.manifest_cache import manifest_in

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from fedbus.agents.runtime.bundled_files import PACKAGES
-from fedbus.tools.cli.reload import agents_to_restart
+from fedbus.tools.cli.server.reload import agents_to_restart
 from fedbus.tools.system import AGENTS, processes
 from fedbus.tools.system.processes import Command, ProcessFailedError, supervisor
 from tests.conftest import wait_for

@@ -22,8 +22,8 @@ from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.core.schemas.setting_tables import flat, nested
 from fedbus.artifacts.manifest import HEAD_EPOCHS
 from fedbus.tools.cli.main import app
-from fedbus.tools.cli.options import given_settings, with_settings
-from fedbus.tools.cli.run_options import prepare_in_terminal, request_of
+from fedbus.tools.cli.shared.options import given_settings, with_settings
+from fedbus.tools.cli.shared.run_options import prepare_in_terminal, request_of
 from fedbus.tools.dashboard.settings_form import as_command, as_file, fields, read_form
 from fedbus.tools.run_control.parsing import RunFileError, config_names
 from fedbus.tools.run_control.run_file import resolve_settings

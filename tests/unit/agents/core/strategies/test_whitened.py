@@ -19,7 +19,7 @@ from fedbus.agents.core.strategies.fedavg import FedAvg
 from fedbus.agents.core.strategies.whitened import Whitened
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
 from fedbus.artifacts.manifest import MANIFEST_NAME, TRAINABLE, VIT_PREFIX, TrainableTensor, load_manifest
-from fedbus.tools.cli.demo_outputs import MOST_RECORDED_BYTES
+from fedbus.tools.cli.demo.demo_outputs import MOST_RECORDED_BYTES
 from fedbus.tools.starting.recommended import ENCODING, WHITENING, recommended_settings, recommended_strategy
 from tests.builders import config
 

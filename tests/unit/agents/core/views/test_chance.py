@@ -9,7 +9,7 @@ import pytest
 
 from fedbus.agents.core.schemas.measures import ACCURACY, AGREEMENT, LOSS, R2, Measure, named_measure
 from fedbus.agents.core.views.chance import change_text, least_span, verdict_on
-from fedbus.tools.cli.terminal_text import LEVELS, sparkline
+from fedbus.tools.cli.shared.terminal_text import LEVELS, sparkline
 
 
 @pytest.mark.parametrize(

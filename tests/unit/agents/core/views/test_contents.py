@@ -7,7 +7,7 @@ from fedbus.agents.core.learning.task_types import TRAITS, task_types, traits_of
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
 from fedbus.agents.core.views.run import RunView
 from fedbus.tools.analysis.report.content import ClassReport
-from fedbus.tools.cli.waiting_lines import waiting_line
+from fedbus.tools.cli.watching.waiting_lines import waiting_line
 from tests.builders import RUN, config, run_started
 from tests.vectors.view_case import Case
 

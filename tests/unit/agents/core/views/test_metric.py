@@ -13,9 +13,9 @@ from fedbus.bus.schemas.envelope import Stored, new_event
 from fedbus.results import report_of
 from fedbus.tools.analysis.report import build_report, summary_table
 from fedbus.tools.analysis.tables import round_rows, table_of
-from fedbus.tools.cli.event_lines import log_line
-from fedbus.tools.cli.listed_runs import ListedRun, result_note, update_summaries
-from fedbus.tools.cli.watch_view import RunPicture
+from fedbus.tools.cli.shared.listed_runs import ListedRun, result_note, update_summaries
+from fedbus.tools.cli.watching.event_lines import log_line
+from fedbus.tools.cli.watching.watch_view import RunPicture
 from fedbus.tools.exports.tracked_values import round_metrics
 from tests.builders import RUN, START, config, planned, run_started
 from tests.vectors.view_case import closed, evaluated, published

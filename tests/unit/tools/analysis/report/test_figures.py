@@ -20,10 +20,10 @@ from fedbus.tools.analysis.report import (
     summary_table,
 )
 from fedbus.tools.analysis.tables import round_rows, table_of
-from fedbus.tools.cli.console import PlainConsole
-from fedbus.tools.cli.evaluate import rare_tables
-from fedbus.tools.cli.event_lines import log_line
-from fedbus.tools.cli.watch_view import RunPicture
+from fedbus.tools.cli.results.evaluate import rare_tables
+from fedbus.tools.cli.shared.console import PlainConsole
+from fedbus.tools.cli.watching.event_lines import log_line
+from fedbus.tools.cli.watching.watch_view import RunPicture
 from fedbus.tools.exports.tracked_values import round_metrics
 from tests.builders import Stream
 from tests.conftest import SMALL_RUN

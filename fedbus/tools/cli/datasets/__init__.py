@@ -1,0 +1,1 @@
+"""The commands that prepare datasets, labels and training artifacts."""

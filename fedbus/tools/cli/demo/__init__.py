@@ -1,0 +1,1 @@
+"""The commands that start everything on one machine: ``demo`` and ``lesson``."""

@@ -1,0 +1,278 @@
+"""``fedbus demo``: a complete federated run on this machine, from starting the broker to the report.
+
+The demo can first turn photos, a table or texts into a dataset, and build a model for them. If it is interrupted, its
+folder keeps the broker's data, and the same command continues the run.
+
+``demo`` checks the options and prepares data and model. ``_demo`` then starts the processes, follows the run to its
+end, and writes the results.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from fedbus.agents.core.rounds.early_start import starts_early
+from fedbus.agents.core.schemas import fields
+from fedbus.agents.core.schemas.events import RoundStarted, RunStarted
+from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig
+from fedbus.agents.labeller.known_models import traits_of
+from fedbus.agents.labeller.providers import check_provider
+from fedbus.agents.labeller.settings import LabellerSettings
+from fedbus.agents.runtime.connection import shared_connection
+from fedbus.agents.runtime.driver import without_waiting
+from fedbus.agents.runtime.machine import available_cores
+from fedbus.bus.client import Bus
+from fedbus.bus.errors import ConflictingEventError, FedbusError
+from fedbus.bus.process.garbage import keep_freed_memory
+from fedbus.bus.process.logs import configure
+from fedbus.bus.process.tasks import background
+from fedbus.bus.recording.files import check_recording_output
+from fedbus.bus.schemas.subjects import events_of_type
+from fedbus.data.class_descriptions import DescribedClasses
+from fedbus.data.errors import PreparationError
+from fedbus.tools.analysis.model_export import (
+    check_model_outputs,
+)
+from fedbus.tools.analysis.report import check_report_outputs
+from fedbus.tools.cli.demo.demo_folder import DATA_FOLDER, LOG_FOLDER, STATE_FOLDER, demo_folder, remove_earlier_logs
+from fedbus.tools.cli.demo.demo_outputs import export_round, record_demo, written_models
+from fedbus.tools.cli.demo.demo_summary import closing_lines
+from fedbus.tools.cli.demo.expected_time import expected_time
+from fedbus.tools.cli.server.clients_option import given_clients
+from fedbus.tools.cli.server.started_clients import StartedClients
+from fedbus.tools.cli.shared.console import console, errors, print_notice, print_warnings
+from fedbus.tools.cli.shared.interruption import INTERRUPTED, until_interrupted
+from fedbus.tools.cli.shared.options import with_settings
+from fedbus.tools.cli.shared.progress_bar import busy_with
+from fedbus.tools.cli.shared.run_options import check_labeller, print_defaults, print_notices, request_of
+from fedbus.tools.cli.shared.run_source import RECORDING
+from fedbus.tools.cli.shared.shared_options import Threads
+from fedbus.tools.cli.shared.terminal_listener import TerminalListener
+from fedbus.tools.cli.watching.watch import follow_to_the_end, run_display
+from fedbus.tools.exports.saved_report import save_report
+from fedbus.tools.run_control.resolving import PreparedRun
+from fedbus.tools.run_control.run_data import read_sources
+from fedbus.tools.run_control.run_lookup import CONNECT_S
+from fedbus.tools.run_control.run_setup import start_run
+from fedbus.tools.run_control.run_sources import RunSources
+from fedbus.tools.run_control.start_notices import start_notices
+from fedbus.tools.starting.held_out_features import computing_features
+from fedbus.tools.starting.labeller_ahead import LabellingAhead, labelling_ahead
+from fedbus.tools.starting.own_classes import own_classes
+from fedbus.tools.starting.photo_labels import download_labeller
+from fedbus.tools.starting.preparer import RunPreparer
+from fedbus.tools.starting.raw_sources import is_raw
+from fedbus.tools.starting.recommended import ENCODING
+from fedbus.tools.starting.request import DEMO, RunRequest
+from fedbus.tools.starting.server_run import check_sources
+from fedbus.tools.system.chromium import check_page, find_chromium
+from fedbus.tools.system.client_mix import ClientMix
+from fedbus.tools.system.local_system import running_system
+
+NO_CLIENT = "no client is connected; open the dashboard at the address above and let the tab train"
+"""This message names no command, because other commands do not find the gateway of a demo."""
+_REMOTE_LABELLER = "openai"
+"""The labeller that leaves this machine's cores free for other work."""
+
+
+# ``with_settings`` adds an option for each setting of a run. Their values arrive in ``options``.
+# ``default_text`` only changes how --help describes a default, because the demo chooses these to suit the model.
+@with_settings(
+    without=["sources.sites"],
+    strategy={"default_text": "fedavg, or one that forgets less for the sample and for a head that knows ImageNet"},
+    encoding={"default_text": f"float32, or {ENCODING} in rows of a head that knows ImageNet"},
+    corrections={"default_text": "exact, or fastest for a ViT that knows ImageNet"},
+)
+def demo(
+    clients: Annotated[
+        str,
+        typer.Option(
+            "--clients",
+            help="Clients to start, such as native:2 or browser:1,native:1. Default: browser:2 if Chromium is "
+            "installed (browser:1 with --model), else native:2.",
+        ),
+    ] = "",
+    out: Annotated[
+        Path | None,
+        typer.Option("--out", help="Folder for the report, the recording and the model. Default: runs/RUN."),
+    ] = None,
+    threads: Threads = None,
+    port: Annotated[
+        int, typer.Option("--port", min=0, max=65_535, help="Port of the dashboard. 0: any free port.")
+    ] = 0,
+    photos: Annotated[
+        bool,
+        typer.Option("--photos/--no-photos", help="Show some of the run's photos in report.html, for all who get it."),
+    ] = True,
+    **options: Any,
+) -> None:
+    """Train once on this machine, and write a report. Exit with 0 if the run completed.
+
+    This starts broker, agents and clients, and stops them when the run has ended. If you interrupt it, the same command
+    continues.
+    """
+    # ``request.draft`` has only the settings that were chosen. ``DEMO`` selects the demo's defaults for the others.
+    request = request_of(options, conventions=DEMO)
+    data = options["data"]
+    model = options["model"]
+    check_sources(request)
+    if data is not None and not data.exists():
+        raise PreparationError(f"{data} does not exist", hint="name a folder of photos, or a file with data")
+    labelling = check_labeller(request.draft)
+    # --model names a pretrained model. Each tab would hold a copy of it, so a single tab trains, with all cores.
+    browsers = 1 if model else 2
+    # The mix is the number of browser clients and of native ones.
+    mix = given_clients(clients) if clients else default_clients(browsers)
+    if model and mix == ClientMix(browser=1):
+        threads = threads or available_cores()
+    if mix.browser:
+        # Both raise an error if something is missing: the browser, or the built dashboard.
+        find_chromium()
+        check_page()
+    configure("demo")
+    # Building and storing a model allocates many arrays of some megabytes.
+    keep_freed_memory()
+    check_provider(labelling.provider, LabellerSettings(), model=labelling.model)
+    # ``continues`` is true if an interrupted demo with the same settings was found. ``run`` is the run's name.
+    with demo_folder(out, request.draft.as_tables()) as (run, out, continues):
+        check_report_outputs(out)
+        check_recording_output(out / RECORDING)
+        check_model_outputs(out)
+        if continues:
+            console.print(f"{run}: continuing this run, which was interrupted", soft_wrap=True)
+        # The provider "truth" keeps the labels of the data. Any other labeller must also label the held-out examples
+        # of data that are not prepared yet, which adds to the expected time.
+        labels_held_out = is_raw(data) and labelling.provider != "truth"
+
+        def announce(prepared: PreparedRun) -> None:
+            """Print defaults, notices and the expected time."""
+            print_defaults(prepared)
+            # ``without_waiting`` runs the coroutine without an event loop.
+            print_notices(without_waiting(start_notices(prepared)))
+            if continues:
+                return
+            if expected := expected_time(prepared.config, prepared.files, mix, labels_held_out=labels_held_out):
+                _print(expected)
+
+        def before_labels(prepared: PreparedRun) -> None:
+            during_build.close()
+            announce(prepared)
+            if model and labelling.provider == _REMOTE_LABELLER:
+                during_labels.enter_context(computing_features(prepared.files))
+
+        with ExitStack() as during_build, ExitStack() as during_labels:
+            during_build.enter_context(_labelling_ahead(request, labelling))
+            prepared = RunPreparer(TerminalListener(), out / DATA_FOLDER).prepare(request, before_labels)
+        config = prepared.config
+        sources = prepared.files
+        # Find errors in the data before anything is started. ``start_run`` hashes the model's large files.
+        read_sources(config, sources, verify_model=False)
+        if not continues:
+            remove_earlier_logs(out)
+        work = _demo(
+            run, config, sources, mix, out, threads=threads, port=port, photos=photos, is_pretrained=bool(model)
+        )
+        status = asyncio.run(until_interrupted(work))
+        if status is None:
+            # The demo was interrupted. Exiting inside this block makes ``demo_folder`` keep the broker's data.
+            errors.print(
+                f"{run}: stopped. Its logs are in {out / LOG_FOLDER}. Type the same command to continue.",
+                soft_wrap=True,
+            )
+            raise typer.Exit(INTERRUPTED)
+    if status != "completed":
+        raise typer.Exit(1)
+
+
+def _labelling_ahead(request: RunRequest, labelling: LabellingSpec) -> AbstractContextManager[None]:
+    """Label photos during a block, if the request has a labeller that starts quickly."""
+    photos = request.source(fields.DATA)
+    model = request.pretrained_model
+    if photos is None or model is None or labelling.provider != "model" or traits_of(labelling.model).needs_torch:
+        return nullcontext()
+    download_labeller(labelling, TerminalListener())
+    classes = own_classes(request) or DescribedClasses(())
+    job = LabellingAhead(
+        photos=photos, model=model, labelling=labelling, classes=classes.names, descriptions=dict(classes.descriptions)
+    )
+    return labelling_ahead(job)
+
+
+def default_clients(browsers: int = 2) -> ClientMix:
+    """Return browser clients. Without Chromium or the dashboard, print why and return two native clients."""
+    try:
+        find_chromium()
+        check_page()
+    except FedbusError as error:
+        console.print(f"{error.message}: two native clients train instead; {error.hint}", soft_wrap=True)
+        return ClientMix(native=2)
+    return ClientMix(browser=browsers)
+
+
+async def _demo(
+    run: str,
+    config: RunConfig,
+    sources: RunSources,
+    mix: ClientMix,
+    out: Path,
+    *,
+    threads: int | None,
+    port: int,
+    photos: bool,
+    is_pretrained: bool,
+) -> str:
+    """Run the demo and return the run's final status."""
+    logs = out / LOG_FOLDER
+    _print(f"{run}: starting broker and agents; their logs are in {logs}")
+    # The folder keeps the logins and tokens, so that a tab that stayed open during an interruption can continue.
+    saved_connection = shared_connection(out / STATE_FOLDER)
+    async with running_system(out / STATE_FOLDER, logs, gateway_port=port, agreed=saved_connection) as system:
+        console.print(f"clients {mix}; dashboard: {system.connection.page(f'runs/{run}')}", soft_wrap=True)
+        system.start_clients(mix, threads=threads)
+        started_clients = StartedClients(mix, logs, none_started=NO_CLIENT)
+        async with Bus.connect(system.connection.settings(), name="demo", wait_s=CONNECT_S) as bus:
+            started = await _start_once(bus, run, config, sources)
+            # Erase the live display at the end, so that the summary stands out.
+            with run_display(run, stays=False) as display:
+                async with background(started_clients.report_failures(print_notice)):
+                    finished = await follow_to_the_end(bus, display, started_clients.none_joined, logs)
+            await record_demo(bus, display.view, out / RECORDING)
+            saved = await save_report(bus, run, out, clients=mix, photos=photos)
+            # Each export of a pretrained model repeats its large frozen layers, so the main job writes only one. The
+            # recording has the trained layers of every round.
+            is_main_job = is_pretrained and saved.report.agreement is not None and saved.view.has.user_figures
+            models = written_models(saved.view, with_newest=not is_main_job)
+            for folder, number in models.items():
+                await export_round(bus, started, number, out, folder)
+    console.print()
+    print_warnings(saved.report.warnings)
+    console.print(*closing_lines(saved, out, models), sep="\n", soft_wrap=True)
+    return finished.status
+
+
+async def _start_once(bus: Bus, run: str, config: RunConfig, sources: RunSources) -> RunStarted:
+    """Start the run and its first round, unless that happened before an interruption."""
+    stored = await bus.find(events_of_type(RunStarted.TYPE, run))
+    if stored is not None and isinstance(stored.event.data, RunStarted):
+        started = stored.event.data
+    else:
+        with busy_with("storing data and model"):
+            started = await start_run(bus, run, config, sources)
+    request = RoundStarted(run=run, round=1, while_labelling=config.labelling.provider == _REMOTE_LABELLER)
+    if starts_early(config, request):
+        _print("the demo trains the first users while the others are being labelled")
+    else:
+        request = RoundStarted(run=run, round=1)
+    # A continued demo may have requested the round already. The first request counts.
+    with suppress(ConflictingEventError):
+        await bus.publish(request)
+    return started
+
+
+def _print(line: str) -> None:
+    console.print(line, soft_wrap=True)

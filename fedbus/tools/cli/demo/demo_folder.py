@@ -1,0 +1,131 @@
+"""Manage the folder of ``fedbus demo``, so that the same command can continue a demo that was interrupted."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import re
+import shutil
+from collections.abc import Iterator
+from dataclasses import asdict
+from pathlib import Path
+from typing import NamedTuple
+
+import typer
+from pydantic import BaseModel, ConfigDict, ValidationError
+
+from fedbus.agents.core.schemas import fields
+from fedbus.agents.core.schemas.draft import Draft
+from fedbus.agents.core.schemas.setting_tables import Settings, flat
+from fedbus.bus.process.files import write_atomically
+from fedbus.tools.cli.shared.console import print_notice
+from fedbus.tools.cli.shared.run_source import RECORDING
+from fedbus.tools.run_control.run_commands import new_run_name
+from fedbus.tools.starting.given_classes import given_classes
+from fedbus.tools.system import AGENTS
+
+STATE_FOLDER = "state"
+"""Folder below that of a demo, with the broker's data. It exists until the demo has ended."""
+DATA_FOLDER = "data"
+"""Folder below that of a demo, with the data that it has prepared."""
+LOG_FOLDER = "logs"
+"""Folder below that of a demo, with the logs of its processes."""
+_PROCESSES = "|".join([*AGENTS, "traces", r"browser-\d+", r"native-\d+", r"helper-\w+"])
+_OWN_LOG = re.compile(rf"({_PROCESSES})\.log(\.1)?")
+"""Names of the logs that a demo writes. With ``--out .``, their folder may also have the logs of other programs."""
+_COMMAND = "command.json"
+"""File in ``STATE_FOLDER`` that describes the command."""
+
+
+class DemoFolder(NamedTuple):
+    """The run and the folder of a demo, and whether it continues an interrupted one."""
+
+    run: str
+    out: Path
+    continues: bool
+
+
+class _Demo(BaseModel):
+    """A demo that has not ended: its run, its options, and the process that carries it out."""
+
+    model_config = ConfigDict(frozen=True)
+
+    run: str
+    options: dict[str, str]
+    process: int
+
+    def is_running(self) -> bool:
+        """Return whether its process runs."""
+        try:
+            os.kill(self.process, 0)
+        except OSError as error:
+            # Another account's process exists, but gets no signal.
+            return isinstance(error, PermissionError)
+        return True
+
+
+@contextlib.contextmanager
+def demo_folder(out: Path | None, settings: Settings) -> Iterator[DemoFolder]:
+    """Yield the folder of a demo. Afterwards, delete what is only needed to continue it, unless it was interrupted.
+
+    ``typer.Exit`` and ``KeyboardInterrupt`` from the block count as an interruption. After any other error, the data
+    that a new demo has prepared are deleted too.
+
+    Args:
+        out: the folder that the operator has chosen.
+        settings: the options that determine the run. A demo continues only with the same ones.
+    """
+    options = {name: str(value) for name, value in flat(settings)}
+    if entries := Draft(settings).get(fields.CLASSES):
+        # The file of the classes may have been edited, so its content counts instead of its name.
+        options[fields.CLASSES.path] = json.dumps(asdict(given_classes(entries, Path())))
+    demo = _new_or_interrupted(out, options)
+    state = demo.out / STATE_FOLDER
+    state.mkdir(parents=True, exist_ok=True)
+    record = _Demo(run=demo.run, options=options, process=os.getpid())
+    write_atomically(state / _COMMAND, record.model_dump_json().encode())
+    try:
+        yield demo
+    except (typer.Exit, KeyboardInterrupt):
+        raise
+    except BaseException:
+        if not demo.continues:
+            shutil.rmtree(demo.out / DATA_FOLDER, ignore_errors=True)
+        _remove_state(demo.out)
+        raise
+    _remove_state(demo.out)
+
+
+def remove_earlier_logs(out: Path) -> None:
+    """Delete an earlier demo's logs, so that a new demo does not report the errors in them."""
+    for path in (out / LOG_FOLDER).glob("*.log*"):
+        if _OWN_LOG.fullmatch(path.name):
+            path.unlink()
+
+
+def _new_or_interrupted(out: Path | None, options: dict[str, str]) -> DemoFolder:
+    """Return the newest interrupted demo with these options, or else a new one."""
+    candidates = [out] if out else sorted(Path("runs").glob("demo-*"), reverse=True)
+    for folder in candidates:
+        with contextlib.suppress(OSError, ValidationError):
+            demo = _Demo.model_validate_json((folder / STATE_FOLDER / _COMMAND).read_bytes())
+            if demo.options == options and not demo.is_running():
+                return DemoFolder(demo.run, folder, continues=True)
+    run = new_run_name("demo")
+    folder = out or Path("runs") / run
+    if (folder / RECORDING).exists():
+        print_notice(
+            f"{folder} has the results of an earlier run, which this one replaces when it ends. "
+            "To keep them, press Ctrl-C, and choose another --out."
+        )
+    _remove_state(folder)
+    return DemoFolder(run, folder, continues=False)
+
+
+def _remove_state(folder: Path) -> None:
+    """Delete a demo's state, and also its folder if nothing else is in it."""
+    shutil.rmtree(folder / STATE_FOLDER, ignore_errors=True)
+    # A demo that failed at once leaves nothing.
+    with contextlib.suppress(OSError):
+        folder.rmdir()

@@ -1,0 +1,62 @@
+"""Write the results of ``fedbus demo`` into its folder: the recording and the models."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+from fedbus.agents.core.learning.encodings import encoded_size
+from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.views.run import RunView
+from fedbus.bus.client import Bus
+from fedbus.data.wording import size_text
+from fedbus.tools.analysis.model_export import INFERENCE, write_model
+from fedbus.tools.analysis.run_model import ExportFormat, fetched_model
+from fedbus.tools.analysis.summary_recording import record_run
+from fedbus.tools.cli.shared.console import console
+from fedbus.tools.cli.shared.progress_bar import busy_with
+from fedbus.tools.run_control.pretrained_artifacts import all_pretrained
+
+MOST_RECORDED_BYTES = 256 << 20
+"""Largest size of all updates that a demo records."""
+NEWEST_FOLDER = "newest"
+"""Folder of the newest model, if another one is the run's result."""
+
+
+def written_models(view: RunView, *, with_newest: bool = True) -> dict[Path, int]:
+    """Return the round of each model to write, by its folder relative to that of the demo.
+
+    The demo's folder itself gets the run's result. If the newest model is another one, it goes into ``NEWEST_FOLDER``.
+    """
+    newest = max((round_.number for round_ in view.rounds.values() if round_.published_at), default=0)
+    if newest == 0:
+        return {}
+    result = view.result
+    chosen = result.round if result and result.round > 0 else newest
+    models = {Path(): chosen}
+    if with_newest and chosen != newest:
+        models[Path(NEWEST_FOLDER)] = newest
+    return models
+
+
+async def export_round(bus: Bus, started: RunStarted, number: int, out: Path, folder: Path) -> list[Path]:
+    """Export the model of a round as ONNX into a folder below ``out``, and return the written files."""
+    with busy_with(f"writing {folder / INFERENCE}"):
+        async with fetched_model(bus, started, number, artifacts=all_pretrained()) as model:
+            return await asyncio.to_thread(write_model, model, out / folder, (ExportFormat.ONNX,))
+
+
+async def record_demo(bus: Bus, view: RunView, path: Path) -> None:
+    """Record the run. Large updates are left out, because they would take minutes and gigabytes."""
+    assert view.started is not None
+    parameters = view.started.base_model.size // 4  # A parameter is a float32.
+    update_size = encoded_size(view.started.config.encoding, parameters)
+    size = update_size * sum(round_.submitted for round_ in view.rounds.values())
+    is_large = size > MOST_RECORDED_BYTES
+    with busy_with(f"writing {path.name}"):
+        await record_run(bus, view.run, path, include="summary" if is_large else "replay")
+    if is_large:
+        console.print(
+            f"{path.name} lacks the updates, which have {size_text(size)} and which only a replay needs",
+            soft_wrap=True,
+        )

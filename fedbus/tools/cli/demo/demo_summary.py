@@ -1,0 +1,67 @@
+"""Word the last lines of ``fedbus demo``: what the model has learned, and what to open next."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.views.doubts import advice_on_rounds
+from fedbus.agents.core.views.metric import further_criterion
+from fedbus.artifacts.exported.pretrained import CARD
+from fedbus.tools.analysis.model_export import INFERENCE
+from fedbus.tools.analysis.report import RunReport, baseline_in_words, privacy_in_words
+from fedbus.tools.analysis.report.agreement_text import agreement_in_words
+from fedbus.tools.analysis.report.rounds_text import duration
+from fedbus.tools.analysis.report.text import choice_line, left_out_line
+from fedbus.tools.cli.results.report import classes_line, timing_in_words
+from fedbus.tools.cli.shared.run_source import RECORDING
+from fedbus.tools.cli.watching.run_phrases import noun_of
+from fedbus.tools.exports.saved_report import SavedReport
+
+
+def closing_lines(saved: SavedReport, out: Path, models: Mapping[Path, int]) -> list[str]:
+    """Return the summary. ``models`` has the round of each exported model, by its folder below ``out``."""
+    report = saved.report
+    learned = agreement_in_words(report) if report.agreement else _learned(saved)
+    notes = [left_out_line(report), timing_in_words(saved.view), *privacy_in_words(report)]
+    next_steps = [f"  {line}" for line in _next_steps(saved, out, models)]
+    return [_outcome(report), "", *filter(None, (*learned, *notes)), "", "Open next:", *next_steps]
+
+
+def _outcome(report: RunReport) -> str:
+    rounds = sum(row.model_sha256 is not None for row in report.rounds)
+    line = f"{report.run}: {report.status}, {number_of(rounds, 'rounds')} in {duration(report.wall_seconds)}"
+    if report.agreement and report.time.labelling:
+        line += f", with {duration(report.time.labelling)} of labelling"
+    return f"{line}: {report.reason}" if report.reason else line
+
+
+def _learned(saved: SavedReport) -> list[str]:
+    report = saved.report
+    view = saved.view
+    result = report.result
+    if result is None or result.round == 0:
+        return ["No trained model has a score."]
+    further = further_criterion(view.criterion, report.kind, result.score.accuracy, result.score.recall)
+    details = (
+        result.comparison,
+        classes_line(saved),
+        baseline_in_words(report.per_class, report.accuracy_name),
+        *agreement_in_words(report),
+        choice_line(report),
+        advice_on_rounds(view, report.warnings),
+    )
+    headline = result.headline(further or view.criterion, noun_of(view))
+    return [f"Result: {headline}", *(f"  {line}" for line in details if line)]
+
+
+def _next_steps(saved: SavedReport, out: Path, models: Mapping[Path, int]) -> list[str]:
+    # For people, report.html replaces report.json.
+    lines = saved.lines[1:] if saved.paths[-1].suffix == ".html" else saved.lines
+    for folder, number in models.items():
+        remark = f"{CARD} beside it shows its use" if folder == Path() else "the newest"
+        lines.append(f"{out / folder / INFERENCE}: round {number}, {remark}")
+    if not models:
+        lines.append(f"no round produced a model, so {INFERENCE} was not written")
+    return [*lines, f"{out / RECORDING}: the run's events, for fedbus report and fedbus replay"]

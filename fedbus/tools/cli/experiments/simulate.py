@@ -1,0 +1,322 @@
+"""``fedbus simulate``: carry out a whole run in one process.
+
+The command prepares the run like ``fedbus run start``, simulates it with a progress bar, and writes the requested
+files. ``fedbus fork`` shares the last two steps, as ``simulate_and_write``.
+
+Two options sound alike: ``--device`` is the processor on which torch trains, and ``--devices`` describes the users'
+simulated phones.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from statistics import median
+from typing import Annotated, Any, cast, get_args
+
+import typer
+
+from fedbus.agents.core.schemas.events import ModelEvaluated, RoundPlanned, RunStarted, TaskAssigned, UpdateSubmitted
+from fedbus.agents.core.views.contents import BEFORE_START, contents_of
+from fedbus.agents.core.views.user_results import NoUserResultsError
+from fedbus.agents.core.views.user_statistics import UserResults
+from fedbus.agents.runtime.driver import without_waiting
+from fedbus.agents.runtime.machine import available_cores
+from fedbus.artifacts.progress import repeating
+from fedbus.bus.errors import ObjectMissingError
+from fedbus.bus.process.temporary_folders import temporary_folder
+from fedbus.bus.recording.files import check_recording_name, check_recording_output
+from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.subjects import valid_token
+from fedbus.tools.analysis.fit_tables import COEFFICIENTS
+from fedbus.tools.analysis.model_description import describe_best
+from fedbus.tools.analysis.model_export import check_model_outputs, write_model
+from fedbus.tools.analysis.report import check_report_outputs
+from fedbus.tools.analysis.run_model import fetched_model
+from fedbus.tools.analysis.summary_recording import RecordedObjects, record_run
+from fedbus.tools.analysis.users import measure_users
+from fedbus.tools.cli.results.report import make_report
+from fedbus.tools.cli.shared.console import console, errors
+from fedbus.tools.cli.shared.from_options import FromRound, FromRun, round_to_start_from, successor_of_options
+from fedbus.tools.cli.shared.options import with_settings
+from fedbus.tools.cli.shared.progress_bar import progress_bar
+from fedbus.tools.cli.shared.run_options import ConfigFile, RunName, prepare_in_terminal, print_notices, request_of
+from fedbus.tools.cli.shared.run_source import RECORDING, opened_run
+from fedbus.tools.cli.shared.shared_options import ClusterAddress, Device, Engine, Together, Workers
+from fedbus.tools.run_control.from_run import check_on_server
+from fedbus.tools.run_control.resolving import PreparedRun
+from fedbus.tools.run_control.run_commands import new_run_name
+from fedbus.tools.run_control.run_models import BEST, RoundChoice
+from fedbus.tools.run_control.run_sources import RunSources, SiteSources
+from fedbus.tools.run_control.start_notices import start_notices
+from fedbus.tools.simulation.copied_sources import CopiedSources, copy_sources
+from fedbus.tools.simulation.devices import FLEETS
+from fedbus.tools.simulation.engine_choice import named_device, torch_device
+from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions, reason_for_predictions, simulate
+
+Devices = Annotated[
+    str | None,
+    typer.Option(
+        "--devices",
+        metavar="NAME,SETTING=VALUE…",
+        help=f"Devices of the users, which decide in virtual time which updates are late or lost: "
+        f"{', '.join(FLEETS)}, or a file. Default: no update is late or lost.",
+    ),
+]
+RecordingFile = Annotated[
+    Path | None,
+    typer.Option("--record", metavar="FILE", help="Recording to write: NAME.jsonl, or NAME.jsonl.gz."),
+]
+OutFolder = Annotated[
+    Path | None, typer.Option("-o", "--out", help="Folder for the report, a recording and the best model.")
+]
+IncludedObjects = Annotated[
+    str,
+    typer.Option(
+        "--include",
+        help="Objects in the recording: summary (no updates), replay (those that fedbus replay needs) or all (also "
+        "examples and artifacts).",
+    ),
+]
+
+
+# The decorator adds an option for each setting of a run, and passes their values as ``options``. ``has_code`` includes
+# those for custom training code. ``sources.sites`` is left out, because it names users on other machines.
+@with_settings(has_code=True, without=["sources.sites"])
+def simulate_command(
+    workers: Workers = None,
+    cluster: ClusterAddress = None,
+    devices: Devices = None,
+    together: Together = False,
+    engine: Engine = None,
+    device: Device = None,
+    no_predictions: Annotated[
+        bool,
+        typer.Option(
+            "--no-predictions",
+            help="With --train-on all, do not predict the users' examples before their training. That is faster and "
+            "gives the same model, but no accuracy on these examples.",
+        ),
+    ] = False,
+    recording: RecordingFile = None,
+    out: OutFolder = None,
+    include: IncludedObjects = "summary",
+    name: RunName = "",
+    config_file: ConfigFile = None,
+    from_run: FromRun = "",
+    from_round: FromRound = None,
+    **options: Any,
+) -> None:
+    """Simulate a run in one process: no broker, no clients, and no files unless you ask for them.
+
+    The model is the same as that of a live run with the same settings. Exit with 0 if the run completed.
+    """
+    outputs = Outputs.checked(out, recording, include)
+    # Refuse a wrong device before the slow work. For a cluster, only its name is checked, because the workers open it.
+    # Both functions get ``devices`` to notice if the two options were confused.
+    if cluster:
+        named_device(engine, device, devices)
+    else:
+        torch_device(engine, device, devices)
+    simulation_options = SimulationOptions(
+        workers,
+        devices,
+        together=together,
+        engine=engine,
+        device=device,
+        predictions=not no_predictions,
+        cluster=cluster,
+    )
+    # ``valid_token`` checks the spelling of a name. It has nothing to do with access tokens.
+    run = valid_token(name or new_run_name("simulation"))
+    choice = round_to_start_from(from_run, from_round, config_file)
+    with temporary_folder("simulate") as folder:
+        if from_run:
+            prepared, copies = asyncio.run(_from_run(options, from_run, choice, folder))
+        else:
+            prepared = prepare_in_terminal(request_of(options, config_file))
+            copies = None
+        simulate_and_write(run, prepared, simulation_options, copies, outputs)
+
+
+@dataclass(frozen=True)
+class Outputs:
+    """What to write after a simulation: a folder with the report, and a recording with these objects."""
+
+    out: Path | None
+    recording: Path | None
+    include: RecordedObjects
+
+    @classmethod
+    def checked(cls, out: Path | None, recording: Path | None, include: str) -> Outputs:
+        """Return the outputs, after a check that they can be written.
+
+        Raises:
+            typer.BadParameter: ``include`` has another value, or nothing is recorded.
+            FedbusError: a file exists, and fedbus did not write it.
+        """
+        if include not in get_args(RecordedObjects):
+            raise typer.BadParameter(f"--include is {', '.join(get_args(RecordedObjects))}")
+        if include != "summary" and out is None and recording is None:
+            raise typer.BadParameter("--include needs --record or --out, where the recording is written")
+        if recording is not None:
+            check_recording_name(recording)
+            check_recording_output(recording)
+        if out is not None:
+            check_report_outputs(out)
+            check_recording_output(out / RECORDING)
+            check_model_outputs(out)
+        return cls(out, recording, cast(RecordedObjects, include))
+
+
+def simulate_and_write(
+    run: str, prepared: PreparedRun, options: SimulationOptions, copies: CopiedSources | None, outputs: Outputs
+) -> None:
+    """Simulate a run with a progress bar, print its summary, and write the outputs. Exit with 1 if it failed.
+
+    Args:
+        prepared: the run's settings, and the sources of its data and its model.
+        copies: the data and the model of an earlier run, if this one starts from them.
+    """
+    stored_objects = copies.objects if copies else None
+    # Print the warnings about the run's settings. All objects are in memory, so the coroutine needs no event loop.
+    print_notices(without_waiting(start_notices(prepared, stored_objects, is_simulated=True)))
+    if not options.predictions and (reason := reason_for_predictions(prepared.config)):
+        errors.print(f"--no-predictions has no effect: {reason}", soft_wrap=True)
+    first_status = "evaluating the base model, and training round 1"
+    if options.cluster:
+        first_status = "waiting for the cluster's results"
+    with _progress(prepared.config.planned_rounds, first_status) as watch:
+        chosen = replace(options, keeps_updates=outputs.include != "summary", watch=watch)
+        simulated = simulate(run, prepared.config, prepared.sources, chosen, copies)
+    # The workers that measure the users' accuracies are forked, which neither CUDA nor the threads of torch survive.
+    uses_torch = options.device or options.engine == "torch"
+    asyncio.run(_write(simulated, outputs, workers=1 if uses_torch else available_cores()))
+    if simulated.finished.status != "completed":
+        errors.print(f"{run} {simulated.finished.status}: {simulated.finished.reason}", soft_wrap=True)
+        if simulated.started.simulated and simulated.started.simulated.devices:
+            errors.print("Devices that are offline or drop out never answer: use a lower --quorum.")
+        raise typer.Exit(1)
+
+
+async def _from_run(
+    options: dict[str, Any], run: str, choice: RoundChoice, folder: Path
+) -> tuple[PreparedRun, CopiedSources]:
+    """Return the settings of a run that starts from a model of another one, and copy what it needs."""
+    async with opened_run(run, command="simulate") as source:
+        # Refuse a run whose examples or training code the server does not have.
+        check_on_server(source.started)
+        # A *fit* is a statistical model, such as a regression, whose rounds are only the steps of a solver.
+        if fit := source.started.config.fit:
+            raise typer.BadParameter(f"a fit has nothing to continue; use --data and --model {fit} instead of --from")
+        successor = await successor_of_options(source.bus, source.started, choice, options)
+        if successor.warning:
+            errors.print(successor.warning, soft_wrap=True)
+        console.print(f"the simulation starts from {successor}", soft_wrap=True)
+        # Despite its name, ``file`` is no path, but the new run's settings and sources.
+        prepared = successor.file
+        # The model of a continued run is in the object store, and not in local files.
+        assert not isinstance(prepared.sources, RunSources | SiteSources)
+        return prepared, await copy_sources(source.bus, prepared.sources, folder)
+
+
+async def _write(simulated: SimulatedBus, outputs: Outputs, workers: int) -> None:
+    """Write what was asked for, and print the run's summary.
+
+    Printing comes last. It fails if the output is piped to a program that has ended, such as ``head``, and the folder
+    would then mix files of this run with those of an earlier one.
+    """
+    # This bus keeps the run's events and objects in memory. A recording saves them to a file.
+    bus = simulated.bus
+    run = simulated.started.run
+    out = outputs.out
+    paths = []
+    if outputs.recording is not None:
+        paths.append(outputs.recording)
+    if out is not None:
+        paths.append(out / RECORDING)
+    for path in paths:
+        await record_run(bus, run, path, include=outputs.include)
+    exported = ""
+    # A failed training still exports its best model. A fit has a usable model only if it has completed.
+    has_models = simulated.finished.rounds and not simulated.started.config.fit
+    if out is not None and (has_models or simulated.finished.status == "completed"):
+        async with fetched_model(bus, simulated.started, BEST) as model:
+            paths += await asyncio.to_thread(write_model, model, out, (model.main_format,))
+            exported = describe_best(model) if model.best else ""
+    await make_report(bus, run, out, users=await _held_back_results(simulated, workers))
+    if norms := _norms_to_clip(simulated):
+        console.print(f"median L2 norm of the updates: {median(norms):.3g}, a good start for --max-update-norm")
+    console.print(f"simulated in {simulated.time_shares}", soft_wrap=True)
+    for path in paths:
+        # ``make_report`` has printed the path of a fit's coefficients already.
+        if path.name != COEFFICIENTS:
+            console.print(str(path), soft_wrap=True)
+    if exported:
+        console.print(f"exported: {exported}", soft_wrap=True)
+
+
+def _norms_to_clip(simulated: SimulatedBus) -> list[float]:
+    """Return the L2 norms of all updates if they have equal weights, and else none.
+
+    A run with differential privacy weighs all updates equally and clips them. Operators try it out with equal weights
+    alone, and choose the clipping norm from these norms.
+    """
+    if not simulated.started.config.equal_weights:
+        return []
+    events = (stored.event.data for stored in simulated.bus.log.without_envelopes())
+    updates = (event for event in events if isinstance(event, UpdateSubmitted))
+    return [update.norm for update in updates if update.norm]
+
+
+async def _held_back_results(simulated: SimulatedBus, workers: int) -> UserResults | None:
+    """Measure the last model on the examples that each user has kept out of training, or return None.
+
+    Clients predict only before they train, so no round has done this for the last model.
+    """
+    if not simulated.started.config.held_back:
+        return None
+    with suppress(NoUserResultsError, ObjectMissingError):
+        events = list(simulated.bus.log)
+        # ``alone=False`` skips the comparison with a model that each user trains alone.
+        return await measure_users(simulated.bus, events, alone=False, workers=workers)
+    return None
+
+
+@contextmanager
+def _progress(rounds: int | None, first: str) -> Iterator[Any]:
+    """Show how far a run is, or ``first`` until a model has scores. Yield a function that takes its events."""
+    done = 0
+    has = BEFORE_START
+    # This counts the events of the present round by their type.
+    counts = Counter[type]()
+
+    def with_updates(text: str) -> str:
+        arrived = counts[UpdateSubmitted]
+        tasks = counts[TaskAssigned]
+        if 0 < arrived < tasks:
+            return f"{text}, {arrived:,} of {tasks:,} updates"
+        return text
+
+    # ``begin`` sets the bar's text. A thread shows it again and again, so the number of updates stays current.
+    with progress_bar("rounds", rounds) as show, repeating(lambda text: show(done, text=with_updates(text))) as begin:
+        begin(first)
+
+        def watch(stored: Stored) -> None:
+            nonlocal done, has
+            data = stored.event.data
+            counts[type(data)] += 1
+            if isinstance(data, RunStarted):
+                has = contents_of(data)
+            elif isinstance(data, RoundPlanned):
+                counts.clear()
+            elif isinstance(data, ModelEvaluated):
+                metric = has.worded(data.updated.metric)
+                done = data.round
+                begin(f"round {data.round}: {metric.name} {metric.text(data.updated.value)}")
+
+        yield watch

@@ -1,0 +1,1 @@
+"""The commands that report, export, record and replay a run."""

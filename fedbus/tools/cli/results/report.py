@@ -1,0 +1,220 @@
+"""``fedbus report``: write the report of a run, and print its summary. ``simulate`` ends in the same way.
+
+``saved_report.py`` writes the files. It returns the ``report``, which is the content of report.json, and the ``view``,
+which is the run's state after its events. The summary is a table of rounds with lines on the results. A *fit* is a
+statistical model, such as a regression, and gets the table of its coefficients instead.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.fits import FitResult
+from fedbus.agents.core.views.doubts import advice_on_rounds, earlier_result
+from fedbus.agents.core.views.metric import measures_text
+from fedbus.agents.core.views.refusals import refusal_of
+from fedbus.agents.core.views.run import RunView
+from fedbus.agents.core.views.user_statistics import UserResults
+from fedbus.bus.interface import EventBus
+from fedbus.data.wording import one_line
+from fedbus.tools.analysis.fit_tables import effects_table, title_with_rows
+from fedbus.tools.analysis.report import (
+    RunReport,
+    baseline_in_words,
+    cost_in_words,
+    means_in_words,
+    privacy_in_words,
+    rare_classes_summary,
+    results_in_words,
+    sides_in_a_line,
+    summary_table,
+    users_caption,
+    users_table,
+)
+from fedbus.tools.analysis.report.agreement_text import agreement_in_words
+from fedbus.tools.analysis.report.build import class_reports
+from fedbus.tools.analysis.report.real_text import absences, sites_table
+from fedbus.tools.analysis.terminal_tables import ruled_table
+from fedbus.tools.cli.shared.async_commands import asynchronous
+from fedbus.tools.cli.shared.console import console, print_warnings
+from fedbus.tools.cli.shared.run_source import RunOrRecording, RunSource, opened_run
+from fedbus.tools.cli.shared.token_options import for_researchers
+from fedbus.tools.exports.saved_report import SavedReport, save_report
+
+
+@for_researchers
+@asynchronous
+async def report(
+    run: RunOrRecording,
+    out: Annotated[Path | None, typer.Option("-o", "--out", help="Folder for the report. Default: runs/RUN.")] = None,
+    compare: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--compare",
+            metavar="RUN",
+            help="Add this run or recording to the charts of report.html. Repeat it for several.",
+        ),
+    ] = None,
+    photos: Annotated[
+        bool,
+        typer.Option(
+            "--photos/--no-photos",
+            help="Show some of the run's photos with their predictions in report.html. Anyone with the file "
+            "can see them.",
+        ),
+    ] = False,
+) -> None:
+    """Write report.json and report.html of a run, which may still be running."""
+    async with contextlib.AsyncExitStack() as stack:
+        first, *compared = [
+            await stack.enter_async_context(opened_run(name, command="report")) for name in (run, *(compare or ()))
+        ]
+        name = first.started.run
+        await make_report(first.bus, name, out or Path("runs") / name, others=compared, photos=photos)
+
+
+async def make_report(
+    bus: EventBus,
+    run: str,
+    out: Path | None,
+    *,
+    others: Sequence[RunSource] = (),
+    users: UserResults | None = None,
+    photos: bool = False,
+) -> None:
+    """Call ``save_report``, and print the run's summary and the paths of the files."""
+    saved = await save_report(bus, run, out, others=others, users=users, photos=photos)
+    if saved.view.has.coefficients:
+        _print_fit(saved)
+    else:
+        print_warnings(saved.report.warnings)
+        for line in agreement_in_words(saved.report):
+            console.print(line, soft_wrap=True)
+        _print_training(saved)
+    for line in saved.lines:
+        console.print(line, soft_wrap=True)
+
+
+def _print_fit(saved: SavedReport) -> None:
+    """Print the result of a fit. Its rounds are only steps on the way, so their scores are left out."""
+    view = saved.view
+    on_estimates = view.fit_result.warnings if view.fit_result else []
+    on_scores = [warning for warning in saved.report.warnings if warning not in on_estimates]
+    print_warnings(on_estimates if view.fit_result else on_scores)
+    reason = f": {view.finished.reason}" if view.finished and view.finished.reason else ""
+    console.print(one_line(f"{view.run} {view.status}{reason}"), soft_wrap=True)
+    if view.fit_result is None:
+        for line in refusal_of(view) or absences(saved.report):
+            console.print(line, soft_wrap=True)
+        return
+    print_estimates(view.fit_result)
+    print_warnings(on_scores)
+    last_round = max(view.rounds)
+    if scored := view.evaluations.get(last_round):
+        # ``images`` counts examples of any type, and ``updated`` is the score of this round's model.
+        console.print(f"on {scored.images:,} held-out rows: {measures_text(scored.updated)}", soft_wrap=True)
+    # Real users are sites: institutions that keep their data, and score each model themselves.
+    if saved.report.real_users:
+        print_sites(saved.report, view)
+
+
+def print_estimates(result: FitResult) -> None:
+    """Print a fit's title, its estimates and its notes. The caller has printed its warnings."""
+    console.print(title_with_rows(result), soft_wrap=True)
+    table = effects_table(result)
+    if table.rows:
+        console.print(ruled_table(table.headings, table.rows, "<<>", caption=table.caption or None))
+    for line in (*result.other_notes, result.method):
+        console.print(one_line(line), soft_wrap=True)
+
+
+def _print_training(saved: SavedReport) -> None:
+    """Print the summary of a trained model: its rounds, its results and costs, and how it serves each user."""
+    result = saved.report
+    view = saved.view
+    has_rare_classes = print_rare_classes(view)
+    console.print(summary_table(result))
+    lines = (*results_in_words(result), means_in_words(result), cost_in_words(result), *privacy_in_words(result))
+    for line in filter(None, lines):
+        console.print(line, soft_wrap=True)
+    if earlier := earlier_result(view):
+        console.print(f"to export the model of the summary, give fedbus model export --round {earlier.round}")
+    if advice := advice_on_rounds(view, result.warnings):
+        console.print(advice, soft_wrap=True)
+    if timing := timing_in_words(view):
+        console.print(timing, soft_wrap=True)
+    if by_class := classes_line(saved):
+        console.print(by_class, soft_wrap=True)
+    baseline = baseline_in_words(result.per_class, result.accuracy_name)
+    # The baseline always predicts the most frequent class. The caption of the rare classes states it already.
+    if baseline and not has_rare_classes:
+        console.print(baseline)
+    if result.real_users:
+        print_sites(result, view)
+    elif not result.untrained_base:
+        _print_users(saved)
+
+
+def classes_line(saved: SavedReport) -> str:
+    """Say on which classes the run's result differs from the base model, or return "" without a fair comparison."""
+    result = saved.report.result
+    if result is None or result.base is None or not saved.report.per_class:
+        return ""
+    classes = saved.report.per_class
+    if earlier_result(saved.view):
+        # report.json has the classes of the newest model.
+        details = saved.view.result_details
+        classes = class_reports(details) if details else ()
+    return sides_in_a_line(classes, saved.report.accuracy_name) if classes else ""
+
+
+def _print_users(saved: SavedReport) -> None:
+    result = saved.report
+    if result.user_results is not None:
+        console.print(users_table(result.user_results, result.users_accuracy_name))
+        console.print(users_caption(result.user_results), soft_wrap=True)
+    elif saved.why_no_users:
+        console.print(f"no {result.accuracy_name} for each user, because {saved.why_no_users}", soft_wrap=True)
+
+
+def print_sites(result: RunReport, view: RunView) -> None:
+    """Print the scores that each site has measured, and which sites were absent."""
+    table = sites_table(result, view.has)
+    console.print(ruled_table(table.headings, table.rows))
+    for line in filter(None, (table.caption, *absences(result))):
+        console.print(line, soft_wrap=True)
+
+
+def print_rare_classes(view: RunView) -> bool:
+    """Print the results for the rare classes, and return whether there are any."""
+    parts = rare_classes_summary(view)
+    for part in parts:
+        console.print(part, soft_wrap=isinstance(part, str))
+    return bool(parts)
+
+
+def timing_in_words(view: RunView) -> str:
+    """Return a sentence if a round closed before all its updates were in, else an empty string.
+
+    Another run with the same seed may then give another model.
+    """
+    if view.started is not None and view.started.simulated is not None:
+        # In a simulation, the seed also decides which updates come first, so the run can be repeated exactly.
+        return ""
+    # These are the ``round.closed`` events, or None for a round that has not closed.
+    closings = (round_.rules.closed for round_ in view.rounds.values())
+    early = sum(closed is not None and closed.missing > 0 for closed in closings)
+    # The sentence is only for runs whose examples and labels are on the server, and not at sites or with visitors.
+    if not (early and view.has.labels):
+        return ""
+    is_asynchronous = view.started is not None and view.started.config.asynchronous is not None
+    return (
+        f"{number_of(early, 'rounds')} closed before all updates were in: the first ones counted, so the same seed may "
+        f"give another model{'' if is_asynchronous else ' (--quorum 1 waits for all)'}"
+    )

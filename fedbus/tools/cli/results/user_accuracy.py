@@ -1,0 +1,101 @@
+"""``fedbus users``: show how well a run's model serves each of its users.
+
+The server has the examples of simulated users, so this command measures their accuracy. Sites, such as hospitals, keep
+their examples, so for them it prints the scores that they have sent.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from fedbus.agents.core.schemas.measures import ACCURACY
+from fedbus.agents.core.views.contents import contents_of
+from fedbus.agents.core.views.run import RunView
+from fedbus.agents.core.views.user_statistics import UserResults, summary_of
+from fedbus.bus.errors import ObjectMissingError
+from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.outputs import check_output
+from fedbus.tools.analysis.report import (
+    build_report,
+    lowest_users_table,
+    users_caption,
+    users_table,
+)
+from fedbus.tools.analysis.result_table import as_csv
+from fedbus.tools.analysis.tables import results_table, table_of
+from fedbus.tools.cli.results.report import print_sites
+from fedbus.tools.cli.shared.console import console
+from fedbus.tools.cli.shared.progress_bar import progress_bar
+from fedbus.tools.cli.shared.run_source import RunOrRecording, opened_run
+from fedbus.tools.cli.shared.shared_options import Workers
+from fedbus.tools.cli.shared.token_options import for_researchers
+from fedbus.tools.run_control.run_lookup import events_so_far
+
+
+@for_researchers
+def users(
+    run: RunOrRecording,
+    alone: Annotated[
+        bool,
+        typer.Option(
+            "--alone",
+            help="Also train a model on the examples of each user alone, as often as the user took part in the run. "
+            "This takes about as long as the run.",
+        ),
+    ] = False,
+    out: Annotated[
+        Path | None, typer.Option("-o", "--out", help="CSV file to write, with a row for each user.")
+    ] = None,
+    workers: Workers = None,
+) -> None:
+    """Show the accuracy for each user before and after a run: means, spread, and the worst tenth of the users."""
+    if out is not None:
+        # Refuse to overwrite a file that does not begin with this command's header.
+        check_output(out, "user,examples,before,after")
+        out.parent.mkdir(parents=True, exist_ok=True)
+    results, measure = asyncio.run(_measure(run, alone, workers))
+    if isinstance(results, RunView):
+        # The users are sites, and the run's state has their scores.
+        print_sites(build_report(results, None), results)
+        table = table_of(results, "user_results")
+    else:
+        summary = summary_of(results)
+        table = results_table(results)
+        console.print(users_table(summary, measure))
+        console.print(users_caption(summary), soft_wrap=True)
+        console.print(lowest_users_table(summary, measure))
+    if out is not None:
+        write_atomically(out, as_csv(table).encode(), durable=False)
+        console.print(str(out), soft_wrap=True)
+
+
+async def _measure(run: str, alone: bool, workers: int | None) -> tuple[UserResults | RunView, str]:
+    """Return the accuracy for each user, and the run's word for it. At sites, the run's state has their scores."""
+    # Imported here, because the engines load slowly, and fedbus --help imports this module.
+    from fedbus.agents.runtime.machine import available_cores
+    from fedbus.tools.analysis.users import measure_users, results_from_events
+
+    async with opened_run(run, command="users") as source:
+        events = await events_so_far(source.bus, source.started.run)
+        has = contents_of(source.started)
+        measure = has.worded(ACCURACY).name
+        users_are_sites = has.named_users
+        if users_are_sites:
+            return RunView.of(events), measure
+        try:
+            with progress_bar("users") as progress:
+                results = await measure_users(
+                    source.bus, events, alone=alone, workers=workers or available_cores(), progress=progress
+                )
+        except ObjectMissingError:
+            if alone:
+                raise
+            # A recording may lack the examples. Fall back on the predictions that clients reported during the run.
+            results = await results_from_events(source.bus, events)
+        if results.measured_on == "held-back":
+            measure = has.worded_on_own(ACCURACY).name
+        return results, measure

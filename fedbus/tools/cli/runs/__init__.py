@@ -1,0 +1,1 @@
+"""The commands that start, list, show and cancel runs."""

@@ -1,0 +1,332 @@
+"""``fedbus run show``: print the settings and the progress of one run, as rows with a label and a text.
+
+The rows are first built for an ordinary run with simulated users. The flags in ``summary.has`` then adapt them to other
+kinds of runs. A function that needs more than the summary opens its own connection to the bus with ``reached``.
+
+The ``summary`` is the run's entry in the list of runs, with its first and last event and its latest score. A row's
+label is also its key, by which the functions ``_for_…`` replace or drop it. So a new label must be changed there too.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from typing import Annotated, Any
+
+import typer
+from rich.table import Table
+
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.events import (
+    ImagesLabelled,
+    RunStarted,
+)
+from fedbus.agents.core.schemas.measures import MEAN_ERROR
+from fedbus.agents.core.schemas.obstacles import Obstacle
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.run_config import RunConfig, noun_for_examples
+from fedbus.agents.core.schemas.setting_list import all_settings
+from fedbus.agents.core.views.best import REPORT_HALF, name_of
+from fedbus.agents.core.views.metric import (
+    further_criterion,
+    means_text,
+    measures_text,
+)
+from fedbus.agents.core.views.own_labeller import own_labeller_of
+from fedbus.agents.core.views.result import RunResult
+from fedbus.bus.schemas.subjects import events_of_type
+from fedbus.tools.cli.shared.bus_commands import reached
+from fedbus.tools.cli.shared.console import console
+from fedbus.tools.cli.shared.listed_runs import ListedRun, read_summaries
+from fedbus.tools.cli.shared.shared_options import RunArgument
+from fedbus.tools.cli.shared.token_options import for_researchers
+from fedbus.tools.run_control.run_lookup import events_so_far, users_at_edges
+
+_OTHER_ROWS: dict[str, Any] = {
+    **dict.fromkeys(("seed", "rounds", "users", "images_per_user", "fraction", "kind", "strategy", "attack"), True),
+    "quorum": {"fraction", "deadline_s"},
+    "labelling": {"provider", "error_rate"},
+    "asynchronous": {"buffer", "period_s"},
+    "visitors": {"places", "has_held_out"},
+    "protection": {"enabled", "helpers", "min_users", "epsilon", "delta", "noise"},
+    "training": {"epochs", "augmentations", "batch_size", "learning_rate", "augmentation", "encoding"},
+}
+"""Settings that have rows of their own, so that ``further_settings`` omits them. This is a pydantic ``exclude``."""
+
+
+@for_researchers  # The command also works through the gateway, without a login at the broker.
+def run_show(
+    run: RunArgument,
+    toml: Annotated[
+        bool, typer.Option("--toml", help="Print a run file. With run start --config, it starts the same run again.")
+    ] = False,
+    as_json: Annotated[bool, typer.Option("--json", help="Print the event run.started as JSON.")] = False,
+) -> None:
+    """Show a run's settings and its progress."""
+    (summary,) = asyncio.run(read_summaries(run))
+    if toml:
+        # Import it here, because it takes long and the other commands do not need it.
+        from fedbus.tools.run_control.run_toml import as_toml
+
+        typer.echo(as_toml(summary.started), nl=False)
+        return
+    if as_json:
+        typer.echo(summary.started.model_dump_json(indent=2, ensure_ascii=True))
+        return
+    rows = _rows(summary)
+    obstacles: list[Obstacle] = []
+    if summary.finished is None:
+        rows["status"], obstacles = asyncio.run(_diagnosed_status(summary))
+    table = Table(box=None, pad_edge=False, show_header=False, title=run, title_justify="left")
+    table.add_column(style="dim")
+    table.add_column(overflow="fold")
+    for name, value in rows.items():
+        table.add_row(name, value)
+        if name == "status":
+            for obstacle in obstacles:
+                table.add_row("", str(obstacle))
+    console.print(table)
+
+
+def _rows(summary: ListedRun) -> dict[str, str]:
+    """Return the texts by their labels: first those of an ordinary run, then changed for what this one has."""
+    has = summary.has
+    rows = _status_rows(summary) | _score_rows(summary) | _setting_rows(summary.started)
+    if has.budget:
+        # The run masks its updates, and may spend a privacy budget.
+        rows |= asyncio.run(_privacy_rows(summary.started.run))
+    rows |= further_settings(summary.started.config, has_training=has.training_steps)
+    if has.named_users:
+        # The users are sites, such as hospitals.
+        rows = _for_sites(summary, rows)
+    if has.places:
+        # The users are the visitors of a website, who take the free places of a round.
+        rows = asyncio.run(_for_visitors(summary, rows))
+    if not has.interim_models:
+        # The run is a statistical fit, whose rounds are only iterations towards one result.
+        rows = _for_fit(summary, rows)
+    if not has.training_steps:
+        # Clients send sums over their examples, so no setting of the training applies.
+        del rows["training"]
+    return rows
+
+
+def _status_rows(summary: ListedRun) -> dict[str, str]:
+    status: str = summary.status
+    if summary.finished and summary.finished.reason:
+        status += f": {summary.finished.reason}"
+    if summary.code:
+        status += f" [{summary.code}]"
+    rows = {"status": status, "started": f"{summary.time.astimezone():%Y-%m-%d %H:%M:%S}"}
+    if summary.started.by:
+        rows["started by"] = summary.started.by
+    rows["models"] = f"{summary.models} of {number_of(summary.rounds, 'rounds')}"
+    return rows
+
+
+def _score_rows(summary: ListedRun) -> dict[str, str]:
+    """Return the rows on the model's quality. The *metric* is its main measure, such as the accuracy."""
+    metric = summary.has.worded(summary.has.metric)
+    result = summary.result
+    if result is None:
+        return {metric.name: "not evaluated yet"}
+    score = result.score
+    rows = {"result": ", ".join(filter(None, (name_of(result.round), _why_result(summary, result))))}
+    rows |= _criterion_row(summary.started.config, score)
+    rows[metric.name] = ", ".join(filter(None, (metric.text(score.value), result.comparison)))
+    if error := MEAN_ERROR.text(score.mean_absolute_error):
+        rows[MEAN_ERROR.name] = error
+    if means := means_text(score):
+        rows["class means"] = means
+    if result.is_independent:
+        rows["measured on"] = REPORT_HALF
+    if summary.evaluator:
+        rows["evaluated by"] = f"{summary.evaluator}: {measures_text(score)}"
+    return rows
+
+
+def _why_result(summary: ListedRun, result: RunResult) -> str:
+    if summary.has.shared_model:
+        return "which pages get"
+    if summary.finished is None:
+        return "the newest so far"
+    if summary.best is None or result.round == 0:
+        return ""
+    return "chosen on half of the held-out examples" if summary.best.halves else "the best that was trained"
+
+
+def _setting_rows(started: RunStarted) -> dict[str, str]:
+    config = started.config
+    rows = {"users": f"{asyncio.run(_users_row(started))}, {config.fraction:.0%} per round"}
+    if started.partition:
+        rows["partition"] = started.partition
+    rows |= _closing(config)
+    rows["labels"] = asyncio.run(_labels_row(started))
+    rows["strategy"] = config.strategy
+    # Without a batch size, each training step takes one image and its augmented copies.
+    steps = config.steps
+    batch = f"{steps.augmentations} augmented copies" if steps.batch_size is None else f"batch size {steps.batch_size}"
+    epochs = number_of(config.training.epochs, "epochs")
+    rows["training"] = f"{epochs}, learning rate {config.training.learning_rate:g}, {batch}, {config.encoding}"
+    rows["seed"] = str(config.seed)
+    return rows
+
+
+async def _diagnosed_status(summary: ListedRun) -> tuple[str, list[Obstacle]]:
+    """Return the status of an open run, and its obstacles."""
+    # Import it here, because it takes long and finished runs do not need it.
+    from fedbus.tools.cli.watching.stall_diagnosis import present_obstacles, status_with
+
+    async with reached("cli") as bus:
+        obstacles = await present_obstacles(bus, summary.started.run)
+    return status_with(summary.status, obstacles), obstacles
+
+
+def _for_sites(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
+    """Adapt the rows to a run at sites. With a quorum below 100 %, a round can excuse an absent site and go on."""
+    config = summary.started.config
+    quorum = config.quorum
+    if quorum.fraction < 1:
+        rows["quorum"] = f"{quorum.fraction:.0%}; a site is excused after {quorum.deadline_s:g} s away"
+    else:
+        rows["quorum"] = f"{quorum.fraction:.0%}, without a deadline"
+    unused = {"users", "labels"}
+    if config.code_digest:
+        # The sites train with their own code, which reports its own measures.
+        unused |= {"class means", summary.has.metric.name, config.criterion.name}
+        rows["training"] = f"the sites' own code, {config.encoding}"
+        rows["scores"] = measures_text(summary.result.score) if summary.result else "none"
+    return {name: value for name, value in rows.items() if name not in unused}
+
+
+def _for_fit(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
+    """Adapt the rows to a run that goes on until it has converged, so that no round is the best."""
+    unused = {"result", "best by", "strategy", "class means", summary.has.metric.name}
+    rows["models"] = str(summary.models)
+    rows["scores"] = measures_text(summary.result.score) if summary.result else "none"
+    return {name: value for name, value in rows.items() if name not in unused}
+
+
+async def _for_visitors(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
+    """Adapt the rows to a run with visitors, whose rounds have no deadline, and add what the visitors report."""
+    # Import them here, because they take long and other runs do not need them.
+    from fedbus.agents.core.views.run import RunView
+    from fedbus.tools.analysis.report.build import visitors_report
+    from fedbus.tools.analysis.report.visitor_text import visitor_lines
+
+    config = summary.started.config
+    async with reached("cli") as bus:
+        view = RunView.of(await events_so_far(bus, summary.started.run))
+    if config.is_endless:
+        rows["models"] = str(summary.models)
+    users = number_of(config.users, summary.wording.users)
+    rows["users"] = f"{users} in a round, each with up to {examples_per_user(summary.started)}"
+    rows["quorum"] = f"{config.quorum.fraction:.0%}, without a deadline"
+    unused = {"labels", "partition"}
+    if not view.has.held_out:
+        unused.add(view.has.metric.name)
+    return {name: value for name, value in rows.items() if name not in unused} | visitor_lines(visitors_report(view))
+
+
+async def _labels_row(started: RunStarted) -> str:
+    """Name the source of the labels. A labeller of the user's own replaces the one in the run's settings."""
+    async with reached("cli") as bus:
+        stored = await bus.newest(events_of_type(ImagesLabelled.TYPE, started.run))
+    labelled = stored.event.data if stored else None
+    if isinstance(labelled, ImagesLabelled) and (name := own_labeller_of(labelled)):
+        return f"your labeller {name}"
+    labelling = started.config.labelling
+    # The provider "truth" takes the dataset's own labels.
+    if labelling.provider == "truth" and labelling.error_rate:
+        return f"truth, {100 * labelling.error_rate:.3g}% wrong on purpose"
+    return labelling.provider
+
+
+async def _users_row(started: RunStarted) -> str:
+    """Count the simulated users, and those at edge sites, which keep their examples behind a broker of their own."""
+    async with reached("cli") as bus:
+        at_edges = await users_at_edges(bus, started)
+    simulated = started.config.users - at_edges
+    parts = [f"{simulated} with {examples_per_user(started)}"] if simulated else []
+    if at_edges:
+        parts.append(f"{at_edges} at edge sites")
+    return " and ".join(parts)
+
+
+async def _privacy_rows(run: str) -> dict[str, str]:
+    """Return the run's privacy figures, what they promise, and the key of each party that helps to unmask its sums."""
+    # Import them here, because they take long and plain runs do not need them.
+    from fedbus.agents.core.views.privacy import privacy_of
+    from fedbus.agents.core.views.run import RunView
+
+    async with reached("cli") as bus:
+        privacy = privacy_of(RunView.of(await events_so_far(bus, run)))
+    assert privacy is not None
+    helpers = {f"helper {name}": key or "has not joined" for name, key in privacy.helpers.items()}
+    return {"privacy": privacy.line, "promise": " ".join(privacy.notes), **helpers}
+
+
+def _closing(config: RunConfig) -> dict[str, str]:
+    """Return the row with the condition that closes a round."""
+    if (spec := config.asynchronous) is None:
+        return {"quorum": f"{config.quorum.fraction:.0%} within {config.quorum.deadline_s:g} s"}
+    conditions = []
+    if spec.buffer:
+        conditions.append(number_of(spec.buffer, "updates"))
+    if spec.period_s:
+        conditions.append(f"{spec.period_s:g} s")
+    return {"new model": f"after {' or '.join(conditions)}"}
+
+
+def examples_per_user(started: RunStarted) -> str:
+    """Return how many examples each user has, such as ``20 images`` or ``up to 300 examples``."""
+    examples = number_of(started.config.images_per_user, noun_for_examples(started.config.kind))
+    scheme = started.partition or ""
+    # A partition such as by-user keeps the dataset's own users, and the setting only caps their examples.
+    if scheme.startswith("by-"):
+        return f"up to {examples}"
+    # These partitions give the users unequal numbers of examples. So does any with a second scheme after a "+".
+    has_average = "+" in scheme or scheme.startswith(("dirichlet-split", "niid-dirichlet", "label-quantity"))
+    return f"an average of {examples}" if has_average else examples
+
+
+def _criterion_row(config: RunConfig, score: Score) -> dict[str, str]:
+    """Return a row with the run's criterion, or with the mean recall if the accuracy hides failing classes, or none."""
+    further = further_criterion(config.criterion, config.kind, score.accuracy, score.recall)
+    if further is None:
+        return {}
+    value = further.value(score)
+    return {} if value is None else {further.name: further.metric().text(value)}
+
+
+def further_settings(config: RunConfig, *, has_training: bool = True) -> dict[str, str]:
+    """Return the attack, and the other settings that differ from their defaults, by their labels."""
+    omitted = _OTHER_ROWS if has_training else _OTHER_ROWS | {"training": True}
+    content = config.model_dump(mode="json", exclude=omitted, exclude_defaults=True, exclude_none=True)
+    rows = dict(_labelled_settings(content))
+    if (attack := config.attack) is not None:
+        strength = "" if attack.strength is None else f", strength {attack.strength:g}"
+        target = f", target {attack.target}" if attack.kind == "backdoor" else ""
+        rows = {"attack": f"{attack.kind} by {100 * attack.users:.3g}% of the users{strength}{target}", **rows}
+    return rows
+
+
+def _labelled_settings(table: dict[str, Any], prefix: str = "") -> Iterator[tuple[str, str]]:
+    for name, value in table.items():
+        setting = all_settings()[prefix + name]
+        if setting.is_table:
+            yield from _labelled_settings(value, f"{setting.path}.")
+            continue
+        unit = " s" if name.endswith("_s") else ""
+        yield setting.label.lower().removesuffix(unit), _text(setting.written(value)) + unit
+
+
+def _text(value: object) -> str:
+    if isinstance(value, bool):
+        return "yes" if value else "no"
+    if isinstance(value, dict):
+        # The user has chosen these names, and gives them in this form.
+        return ", ".join(f"{name}={entry}" for name, entry in value.items())
+    if isinstance(value, list):
+        return ", ".join(map(str, value))
+    return f"{value:g}" if isinstance(value, float) else str(value)

@@ -1,0 +1,1 @@
+"""Options, consoles and displays that several groups of commands use."""

@@ -1,0 +1,1 @@
+"""The commands of sites and helpers, and those with which a coordinator manages them."""

@@ -1,0 +1,25 @@
+"""``fedbus site list``: show the invited sites, which are institutions that train on their own data."""
+
+from __future__ import annotations
+
+from fedbus.tools.analysis.terminal_tables import plain_table
+from fedbus.tools.cli.shared.async_commands import asynchronous
+from fedbus.tools.cli.shared.bus_commands import reached, warn_of_restore
+from fedbus.tools.cli.shared.console import console
+from fedbus.tools.cli.shared.token_options import for_researchers
+from fedbus.tools.run_control.site_lookup import site_states
+
+
+@for_researchers
+@asynchronous
+async def list_sites() -> None:
+    """List the invited sites, and show which of them are connected."""
+    async with reached("cli") as bus:
+        await warn_of_restore(bus)
+        states = await site_states(bus)
+    table = plain_table(("site", "state", "summary of its data", "studies", "privacy budget"))
+    for state in states:
+        table.add_row(
+            state.site, state.state_in_words, state.summary_in_words, state.studies_in_words, state.budget_in_words
+        )
+    console.print(table if states else "no sites; invite some with: fedbus site invite NAME...")

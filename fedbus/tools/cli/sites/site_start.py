@@ -1,0 +1,175 @@
+"""Read the values of the options of ``fedbus site join``, and run the site. ``site_join.py`` defines the terms."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import re
+import tomllib
+from collections.abc import Coroutine, Iterable, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
+
+import typer
+
+from fedbus.agents.client.settings import ClientSettings, read_demands
+from fedbus.agents.core.privacy.client_rules import ClientPolicy
+from fedbus.agents.core.schemas.fits import MAX_ROW_EPSILON, MIN_ROW_EPSILON
+from fedbus.agents.runtime.address import Address
+from fedbus.agents.runtime.crash_points import check_crash_points
+from fedbus.agents.runtime.network import keeps_secrets
+from fedbus.bus.manual import with_local_pages
+from fedbus.bus.process.disks import lacks_space
+from fedbus.bus.process.logs import escaped, escaped_json
+from fedbus.bus.process.tasks import EXIT_TIMEOUT_S, run_until, set_by_signals
+from fedbus.bus.schemas.tokens import id_of
+from fedbus.tools.cli.shared.console import errors
+from fedbus.tools.sites.budget import Budget, Ledger
+from fedbus.tools.sites.data_watch import DataWatch
+from fedbus.tools.sites.earlier_protections import earlier_protections
+from fedbus.tools.sites.file_versions import ParsedTables
+from fedbus.tools.sites.full_disk import DiskFullError, wait_for_space
+from fedbus.tools.sites.learner import SiteSetup
+from fedbus.tools.sites.opening import first_summary, open_learner
+from fedbus.tools.sites.protections import Protections
+from fedbus.tools.sites.service import serve_site
+from fedbus.tools.sites.study_request import reading_lines
+
+
+def run_site(setup: SiteSetup, address: Address | None, out: Path, protections: Protections, ask: bool | None) -> None:
+    """Run the site until a signal stops it. Without an address, only print what it would send."""
+    # Tests can make the site crash at named points. This rejects a misspelt name.
+    check_crash_points()
+    setup = replace(setup, parsed=ParsedTables())
+    if mapping := protections.values("map"):
+        setup = _with_mapping(setup, mapping)
+    if address is None:
+        # This is ``--show``, which does not connect.
+        if summary := first_summary(setup):
+            typer.echo(escaped_json(summary.decode()).encode())
+        else:
+            typer.echo("Your own code reads the data, so the site sends no summary of them.")
+        for line in reading_lines(setup):
+            typer.echo(escaped(line), err=True)
+        errors.print(_what_runs_send(setup), soft_wrap=True)
+        return
+    while True:
+        try:
+            watch = DataWatch(setup, out, first_summary)
+            site = serve_site(address, setup, out, open_learner, data=watch, protections=protections, asks=ask)
+            asyncio.run(_until_signal(site))
+            return
+        except Exception as error:
+            if not (isinstance(error, DiskFullError) or lacks_space(error)):
+                raise
+        is_stopped = asyncio.run(_until_signal(wait_for_space(out)))
+        if is_stopped:
+            return
+
+
+def with_remembered(given: Protections, folder: Path, data: Path, forget: Sequence[str]) -> Protections:
+    """Return the protections of this start: those of its options, and those that the site's folder remembers."""
+    remembered = Protections.of_site(folder) or earlier_protections(folder, data, given)
+    return given.added_to(remembered, forget)
+
+
+def policy_with(helpers: list[str] | None) -> ClientPolicy:
+    """Return the protection that the site demands of runs, from ``--helper`` and the environment."""
+    demands = read_demands(helpers=helpers)
+    return ClientPolicy(
+        demands.require_protection, demands.pins, demands.min_noise, demands.min_users, demands.max_epsilon
+    )
+
+
+def _what_runs_send(setup: SiteSetup) -> str:
+    """Return the note of ``--show`` on what the site would send besides its summary."""
+    if setup.budget:
+        return "Nothing was sent or spent. All that the site sends in a run has noise too."
+    scores = "no scores" if setup.keeps_scores else "sums of its scores"
+    return (
+        "Nothing was sent. In a run, the site also sends its numbers of examples, an update of the model in each "
+        f"round, and {scores} (docs/guides/sites.md)."
+    )
+
+
+def budget_of(folder: Path, epsilon: float | None, share_noise: int) -> Budget | None:
+    """Return the site's budget, or None. Without ``--epsilon``, the budget stored in the folder still applies."""
+    if epsilon is None:
+        ledger = Ledger.of_site(folder)
+        return Budget(folder, ledger.epsilon, share_noise) if ledger else None
+    if not MIN_ROW_EPSILON <= epsilon <= MAX_ROW_EPSILON:
+        raise typer.BadParameter(f"--epsilon takes {MIN_ROW_EPSILON:g} to {MAX_ROW_EPSILON:g}; usual values are 1 to 8")
+    return Budget(folder, epsilon, share_noise)
+
+
+def _with_mapping(setup: SiteSetup, rules: tuple[str, ...]) -> SiteSetup:
+    """Return the setup with the rules of ``--map``, which must fit the data."""
+    from fedbus.data.sites.mapping import new_names
+    from fedbus.tools.sites.data_files import check_mapping
+
+    setup = replace(setup, mapping=rules, allowed=new_names(setup.allowed, rules))
+    check_mapping(setup)
+    return setup
+
+
+def read_node_config(options: Iterable[str]) -> dict[str, bool | int | float | str]:
+    """Read the values of ``--node-config``. As in flower-supernode, one option can have several, between spaces."""
+    config: dict[str, bool | int | float | str] = {}
+    for option in options:
+        for pair in re.split(r"\s+(?=[\w.-]+=)", option.strip()):
+            name, equals, text = pair.partition("=")
+            if not (name and equals):
+                raise typer.BadParameter(f"--node-config takes NAME=VALUE, and not {pair!r}")
+            config[name] = _plain_value(text)
+    return config
+
+
+def _plain_value(text: str) -> bool | int | float | str:
+    """Read a number, a truth value or a quoted text as TOML does. Anything else is a text."""
+    try:
+        value = tomllib.loads(f"value = {text}")["value"]
+    except tomllib.TOMLDecodeError:
+        return text
+    return value if isinstance(value, bool | int | float | str) else text
+
+
+def checked_address(url: str, token: str) -> Address:
+    """Return the coordinator's address with the token. Refuse an unencrypted remote URL, and a malformed token."""
+    if not keeps_secrets(url):
+        raise typer.BadParameter(
+            "name the coordinator as in https://fl.example; plain HTTP works only on this machine, because others on "
+            "the network could read the token and the updates"
+        )
+    if not (id_of(token) and token.isascii() and token.isprintable()):
+        raise typer.BadParameter(
+            "--token takes the token of your invitation, which begins with fb_; for a file, use --token-file"
+        )
+    bare_url = urlsplit(url)._replace(query="", fragment="").geturl()
+    return Address(bare_url.rstrip("/"), token, ClientSettings().ca)
+
+
+class _Lines(logging.Formatter):
+    """Writes the time and the message. It escapes control characters, because messages can quote the coordinator."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        text = with_local_pages(super().format(record))
+        # A traceback has several lines. With the indent, a line break in a cell cannot forge a line of the log.
+        return "\n    ".join(map(escaped, text.split("\n")))
+
+
+def print_logs() -> None:
+    """Send the site's log to the terminal."""
+    handler = logging.StreamHandler()
+    handler.setFormatter(_Lines("%(asctime)s  %(message)s", "%H:%M:%S"))
+    logging.basicConfig(level=logging.WARNING, handlers=[handler], force=True)
+    logging.getLogger("fedbus.tools.sites").setLevel(logging.INFO)
+
+
+async def _until_signal(work: Coroutine[Any, Any, None]) -> bool:
+    """Do the work, and return whether a signal has stopped it."""
+    stop = asyncio.Event()
+    with set_by_signals(stop, gone_s=EXIT_TIMEOUT_S):
+        await run_until(stop, work)
+    return stop.is_set()

@@ -1,0 +1,331 @@
+"""Describe an event of a run in one line, for ``fedbus watch`` and ``fedbus demo``.
+
+``log_line`` has the few lines that a log needs, and ``detailed_line`` adds those of a live display. Both get the run's
+*view*, which is its state after the event.
+
+A run starts, and labels its examples if the server has them. Each round is then requested (started), planned, and
+closed once it has its updates. Its model is published and evaluated. Round 0 is the base model. The users are
+simulated, or *sites* (institutions that keep their data, ``view.real_users``), or the *visitors* of a website.
+"""
+
+from __future__ import annotations
+
+from fedbus.agents.core.rounds.removal_words import parts_in
+from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.events import (
+    HARMLESS_REJECTIONS,
+    EvaluationFailed,
+    HelperJoined,
+    ImagesLabelled,
+    MasksSummed,
+    ModelEvaluated,
+    ModelPublished,
+    RoundClosed,
+    RoundExtended,
+    RoundFailed,
+    RoundPlanned,
+    RoundStarted,
+    RunFinished,
+    RunStarted,
+    SealsChecked,
+    UpdateRejected,
+    UpdateSubmitted,
+    UserEvaluated,
+    UserJoined,
+)
+from fedbus.agents.core.schemas.fits import FitProgress
+from fedbus.agents.core.schemas.measures import ACCURACY, LOSS
+from fedbus.agents.core.schemas.real_users import EXCUSED
+from fedbus.agents.core.views.best import name_of
+from fedbus.agents.core.views.chance import change_text
+from fedbus.agents.core.views.metric import criterion_text, leading_measure
+from fedbus.agents.core.views.privacy import privacy_of
+from fedbus.agents.core.views.round import RoundView, seconds_between
+from fedbus.agents.core.views.run import RunView
+from fedbus.agents.core.views.visitors import VisitorsView
+from fedbus.bus.schemas.envelope import Stored
+from fedbus.data.wording import first_of
+from fedbus.tools.cli.watching.run_phrases import (
+    SHOWN_USERS,
+    attack_text,
+    further_of,
+    marked_user,
+    noun_of,
+    result_text,
+)
+
+SHOWN_REJECTIONS = 3
+"""Rejections of a round that get their own line. A faulty client could cause many, so the round's line counts them."""
+
+
+def log_line(stored: Stored, view: RunView) -> str | None:
+    """Return the log line of an event that was just applied to ``view``, or ``None`` if a log leaves it out."""
+    match stored.event.data:
+        case RunStarted() as data:
+            return _start_line(data, view)
+        # A helper is a party that removes the masks from the sum of the updates in secure aggregation.
+        case HelperJoined() as data:
+            return f"helper {data.helper} joined, with the key {data.signed.key}"
+        # A site has accepted the run, or has named the ``problem`` that keeps it out.
+        case UserJoined() as data:
+            examples = "" if data.examples is None else f" with {number_of(data.examples, 'training examples')}"
+            return f"{data.user} does not take part: {data.reason}" if data.problem else f"{data.user} joined{examples}"
+        # A site has scored a model on its own held-out examples.
+        case UserEvaluated() as data if data.user in view.real_users:
+            return _real_user_line(data, view)
+        # This special rejection concerns no update. It gives up the task of an absent site.
+        case UpdateRejected() as data if data.attempt == EXCUSED:
+            return f"round {data.round} goes on without {data.user}: {data.reason}"
+        case ImagesLabelled() as data:
+            # Each user has one such event. Show the labeller's notice with the first, while cancelling still saves
+            # time. The totals follow with the last.
+            notice = data.notice if len(view.labelled) == 1 else ""
+            return "; ".join(filter(None, (_labelling_line(view), notice))) or None
+        # Late and repeated updates are rejected in normal operation, so they get no line.
+        case UpdateRejected() as data if data.code not in HARMLESS_REJECTIONS:
+            return _rejection_line(data, view)
+        # A round that still makes ``progress`` at its deadline is also extended, but needs no warning.
+        case RoundExtended(progress=False) as data:
+            return f"round {data.round}: no quorum yet, extended until {data.deadline.astimezone():%H:%M:%S}"
+        # A round that closes before its deadline is routine, and only ``detailed_line`` reports it.
+        case RoundClosed(reason="deadline") as data:
+            return (
+                f"round {data.round} closed at its deadline: {data.accepted} updates accepted, {data.missing} missing"
+            )
+        case RoundFailed() as data:
+            # A run with visitors goes on after some kinds of failure.
+            verb = "was dropped" if view.has.survives(data.code) else "failed"
+            code = f" [{data.code}]" if data.code else ""
+            return f"round {data.round} {verb}: {data.reason}{code}"
+        # The operator has returned to an earlier model. The website's pages now use that of ``shared_round``.
+        case RoundPlanned() as data if view.visitors and data.round in view.visitors.went_back:
+            return f"round {data.round} goes back to {name_of(view.visitors.shared_round)}"
+        case ModelPublished() as data if view.visitors:
+            return _visitors_model_line(data, view.visitors, has_classes=view.has.classes)
+        # A fit is a statistical model, whose solver takes one iteration in each round.
+        case ModelPublished(fit=FitProgress(begins_again=True)) as data:
+            return f"round {data.round}: the fit begins again, because a site has left, returned or changed its rows"
+        case ModelPublished() as data:
+            # Clients measure a model before they train it, so a round reveals the accuracy of the previous model.
+            return _own_accuracy_line(view, data.round - 1)
+        case ModelEvaluated() as data:
+            return _evaluation_line(data, view) + _held_back_clause(view, data.round)
+        # No site has sent scores, which only the wording of the reason shows. Sites may keep their scores, so the line
+        # does not call this a failure.
+        case EvaluationFailed() as data if data.reason.startswith("no scores"):
+            updates = number_of(view.rounds[data.round].counted, "updates")
+            return f"round {data.round}: new model of {updates}, no scores"
+        case EvaluationFailed() as data:
+            held_back = _held_back_clause(view, data.round)
+            return f"round {data.round}: the model could not be evaluated: {data.reason}{held_back}"
+        case RunFinished() as data:
+            reason = f": {data.reason}" if data.reason else ""
+            by = f" by {data.by}" if data.by else ""
+            return f"run {data.status}{by}{reason}{_result_clause(view)}"
+        case _:
+            return None
+
+
+def _start_line(data: RunStarted, view: RunView) -> str:
+    """Describe a new run. ``view.wording`` has the phrases that differ between simulated users, sites and visitors."""
+    participants = view.wording.participants.format(
+        count=number_of(data.users, view.wording.users), names=first_of(list(view.real_users), SHOWN_USERS)
+    )
+    line = f"run {data.run}: {participants}, {data.config.rounds_in_words}, seed {data.config.seed}"
+    if data.by:
+        line += f", started by {data.by}"
+    if attack := attack_text(data):
+        line += f"; {attack}"
+    if privacy := privacy_of(view):
+        line += f"; {privacy.line}. {' '.join(privacy.notes)}"
+    return line
+
+
+def _visitors_model_line(data: ModelPublished, visitors: VisitorsView, *, has_classes: bool) -> str:
+    """Describe a model of a run with visitors. Their *answers* are the examples that they have labelled."""
+    # A removal is a round without training, in which the operator takes earlier answers out of the model.
+    # ``parts_in`` names the rounds and visitors that these came from.
+    removal = visitors.choice.taken_out.get(data.round)
+    source = f"without {parts_in(removal)}" if removal else f"of {number_of(data.updates, 'visitors')}"
+    line = f"round {data.round}: new model {source}"
+    if new := visitors.examples[data.round]:
+        line += f", who report {number_of(new, 'new examples')}"
+        if has_classes:
+            line += f" and {number_of(visitors.corrections[data.round], 'corrections')}"
+    if data.head:
+        # The model is a linear head, solved from sums over the answers. The trusted examples are the operator's.
+        line += f"; it rests on {number_of(data.head.answers, 'answers')}"
+        if data.head.doubted:
+            line += f", without {data.head.doubted:,} that the trusted examples contradict"
+    return line
+
+
+def _held_back_clause(view: RunView, number: int) -> str:
+    """Return a clause if the website keeps an older model, because this one is worse or has no score, or else ""."""
+    if view.visitors is None or number not in view.visitors.choice.held_back:
+        return ""
+    choice = view.visitors.choice
+    why = "too low, so " if choice.held_back[number] == "worse" else ""
+    return f"; {why}pages keep {name_of(choice.round)}"
+
+
+def _result_clause(view: RunView) -> str:
+    text = result_text(view)
+    if not text:
+        return ""
+    has_only_lost = view.result is not None and view.result.change == "loss"
+    # With another criterion, a run can lose accuracy on purpose.
+    is_base_best = view.best is not None and view.best.round == 0
+    advice = ": try a lower learning rate" if has_only_lost and is_base_best else ""
+    return f"; result: {text}{advice}"
+
+
+def detailed_line(stored: Stored, view: RunView) -> str | None:
+    """Return the line of an event in a live display, or ``None`` if the display leaves the event out."""
+    match stored.event.data:
+        case RoundStarted() as data:
+            return f"round {data.round} started"
+        # With visitors, tasks are *places* that anybody may take, so their number does not show who will take part.
+        case RoundPlanned() as data if not view.has.places:
+            # An asynchronous round may assign no new tasks, and wait for those that are carried over.
+            earlier = "" if data.users else f"; {data.carried} of earlier rounds can count"
+            return f"round {data.round} planned: {number_of(data.users, 'tasks')}{earlier}"
+        # The server has no labels of sites and visitors, and does not learn how many examples they have trained.
+        # The ``user`` of a visitor's update only names the place, so the line shows the client.
+        case UpdateSubmitted() as data if not view.has.labels:
+            return f"round {data.round}: update of {data.client if view.has.places else data.user}"
+        # With secure aggregation, updates are masked and report no counts (``user_figures``).
+        case UpdateSubmitted() as data:
+            trained = f"{data.metrics.trained_images} {noun_of(view)} trained" if view.has.user_figures else "masked"
+            return f"round {data.round}: {marked_user(view, data.user)} by {data.client}, {trained}"
+        case RoundClosed() as data if data.reason != "deadline":
+            return f"round {data.round} closed: {number_of(data.accepted, 'updates')} accepted, {data.missing} missing"
+        # After a masked round has closed, each helper checks that it can open the seals, the encrypted seeds of the
+        # masks. It then sends the sum of the masks.
+        case SealsChecked() as data:
+            bad = f", and leaves out {first_of(data.bad, SHOWN_REJECTIONS)}" if data.bad else ""
+            answer = f"refuses: {data.refusal}" if data.refusal else f"checked the seals{bad}"
+            return f"round {data.round}: helper {data.helper} {answer}"
+        case MasksSummed() as data:
+            return f"round {data.round}: helper {data.helper} sent its sum of masks"
+        # Two kinds of model get the log's line, which says more: a linear head that is solved from visitors' examples
+        # (this case), and a statistical model that begins again (the last case).
+        case ModelPublished() as data if data.head and view.has.shared_model:
+            return log_line(stored, view)
+        case ModelPublished() as data if not (data.fit and data.fit.begins_again):
+            line = f"round {data.round}: new model of {number_of(data.updates, 'updates')}"
+            accuracy = _own_accuracy_line(view, data.round - 1)
+            return f"{line}; {accuracy}" if accuracy else line
+        case _:
+            return log_line(stored, view)
+
+
+def _labelling_line(view: RunView) -> str | None:
+    """Return the totals of labelling once the last user has labels, and ``None`` before that."""
+    labels = view.labels
+    if labels is None or len(view.labelled) != view.users:
+        return None
+    labelled = number_of(labels.labelled_images, noun_of(view))
+    reasons = ", ".join(f"{count} {reason.replace('_', ' ')}" for reason, count in labels.dropped.most_common())
+    if view.started is not None and view.started.config.labelling.provider == "model":
+        # This rewords the reason with the code "unknown" in the joined text.
+        reasons = reasons.replace("unknown", "that the labeller was unsure of; see FEDBUS_LABELLER_MIN_PROBABILITY")
+    line = f"labelled {labelled} of {number_of(view.users, 'users')}, {labels.dropped.total()} dropped"
+    return f"{line} ({reasons})" if reasons else line
+
+
+def _rejection_line(data: UpdateRejected, view: RunView) -> str | None:
+    """Return a line for each of a round's first rejections, then one that announces more, and then None."""
+    so_far = view.rounds[data.round].rejections
+    if so_far <= SHOWN_REJECTIONS:
+        return f"round {data.round}: update of {data.user} rejected ({data.code}): {data.reason}; client {data.client}"
+    if so_far == SHOWN_REJECTIONS + 1:
+        metric = view.has.worded(view.has.metric)
+        return f"round {data.round}: more updates were rejected; the line with its {metric.name} will count them"
+    return None
+
+
+def _own_accuracy_line(view: RunView, round_number: int) -> str | None:
+    """Return a line with the accuracy of a round's model on the users' own examples, or ``None`` if it is unknown."""
+    accuracies = view.own_accuracy
+    if (accuracy := accuracies.get(round_number)) is None:
+        return None
+    gain = ""
+    if round_number and 0 in accuracies and not view.has.untrained_base:
+        examples = view.rounds[round_number + 1].compared_images
+        gain = f" ({change_text(ACCURACY, accuracies[0], accuracy, examples)})"
+    model = f"round {round_number}" if round_number else "base model"
+    return f"{model}: {view.has.worded_on_own(ACCURACY).named(accuracy)} on own {noun_of(view)}{gain}"
+
+
+def _real_user_line(data: UserEvaluated, view: RunView) -> str | None:
+    """Return a site's score, beside that of the best model which it has trained alone on its own data.
+
+    Without a score, return the reason, unless the previous round had the same one.
+    """
+    user = view.real_users[data.user]
+    model = f"round {data.round}" if data.round else "base model"
+    if data.score is None:
+        before = user.evaluations.get(data.round - 1)
+        if before and before.problem == data.problem:
+            return None
+        return f"{model} at {data.user}: no scores: {user.why_no_scores}"
+    measure = leading_measure(view.criterion, data.score)
+    line = f"{model} at {data.user}: {measure.named(measure.of(data.score))}"
+    if best := user.best_alone(measure):
+        # ``best`` is a round. If it is unknown whether more of the measure is better, it is simply the newest one.
+        label = "alone at best" if measure.is_criterion else "alone"
+        line += f", {label} {measure.text(measure.of(user.alone[best]))}"
+    return line
+
+
+def _evaluation_line(data: ModelEvaluated, view: RunView) -> str:
+    """Return a model's main score and its gain over the base model, its other scores, and the figures of its round."""
+    before = data.updated.metric.of(data.base)
+    after = data.updated.metric.of(data.updated)
+    metric = view.has.worded(data.updated.metric)
+    examples = f"held-out {noun_of(view)}"
+    # ``users`` lists the sites whose scores were pooled. It is empty if the server has evaluated the model.
+    if data.users:
+        examples += f" of {number_of(len(data.users), 'sites')}"
+    # A *criterion* is a measure such as F1, or the recall of one class. The line adds the one that selects the best
+    # round, or the mean recall if the accuracy hides missed classes.
+    criterion = further_of(view, data.updated)
+    further = f", {criterion_text(criterion, data.updated)}" if criterion else ""
+    if data.round == 0:
+        return f"base model: {metric.named(before)} on {data.images} {examples}{further}"
+
+    line = f"round {data.round}: {metric.named(after)} on {examples}"
+    # The gain means something only if the same sites have scored the base model, which is round 0.
+    is_comparable = not data.users or data.users == view.scored[0].users
+    if is_comparable and not view.has.untrained_base and before is not None and after is not None:
+        line += f" ({change_text(metric, before, after, data.images)})"
+    line += further
+    shown = {metric.name, criterion.name} if criterion else {metric.name}
+    # Side measures are those that cannot select a best round, such as the mean error.
+    others = {**data.updated.side_measures(), LOSS: LOSS.of(data.updated)}
+    for measure, value in others.items():
+        if value is not None and measure.name not in shown:
+            line += f", {measure.named(value)}"
+    return f"{line}, {_round_figures(view.rounds[data.round], view)}"
+
+
+def _round_figures(round_: RoundView, view: RunView) -> str:
+    """Return a text such as "9 of 10 updates, 1 rejected, ε 2.5, 3.1 s"."""
+    # A round in which the operator takes visitors' examples out of the model has no tasks.
+    is_removal = view.visitors is not None and round_.number in view.visitors.choice.taken_out
+    text = "no new updates" if is_removal else f"{round_.counted} of {round_.users} updates"
+    if round_.rejections:
+        text += f", {round_.rejections} rejected"
+    if round_.privacy is not None and round_.privacy.epsilon is not None:
+        text += f", ε {round_.privacy.epsilon:g}"
+    # Leave out the labelling, for which the plan of the first round waits.
+    seconds = seconds_between(round_.planned_at, round_.published_at) if round_.number == 1 else round_.seconds
+    if seconds is not None:
+        text += f", {seconds:.1f} s"
+    # ``rules`` is the aggregator's state of the round, which has the event that published its model.
+    published = round_.rules.published
+    if published and published.negative_variances:
+        variances = number_of(published.negative_variances, "variances")
+        text += f"; {variances} of batch norms became negative, and did not change"
+    return text
