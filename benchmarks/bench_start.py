@@ -19,7 +19,7 @@ from fedbus.agents.aggregator.service import Aggregator
 from fedbus.agents.core.schemas.events import OpenRunsCheckpoint, RoundStarted, RunFinished
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.dispatcher.service import Dispatcher
-from fedbus.agents.gateway.core_driver import CoreDriver
+from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus

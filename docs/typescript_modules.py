@@ -60,7 +60,7 @@ from fedbus.agents.core.views.privacy import BLANK_METRICS, NOTES
 from fedbus.agents.core.views.status import RunStatus
 from fedbus.agents.core.views.user_statistics import BINS, MOST_LISTED_USERS, UserSummary
 from fedbus.agents.core.views.visitors import MOST_POOLS, POOLED_EXAMPLES
-from fedbus.agents.gateway.client_paths import ClientInfo
+from fedbus.agents.gateway.routes.client_paths import ClientInfo
 from fedbus.artifacts.building.folder import WEIGHTS_FILE
 from fedbus.artifacts.engines import head_graphs
 from fedbus.artifacts.manifest import ORT_TRAINING, STEP, STEP_HALF, STEP_VIT, TOKENIZER, VIT_PREFIX, ArtifactManifest

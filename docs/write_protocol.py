@@ -35,8 +35,8 @@ from fedbus.agents.core.schemas.protection import SignedStatement, Statement, Ta
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_config import AugmentationSpec
 from fedbus.agents.core.schemas.task_spec import TaskSpec
-from fedbus.agents.gateway.connection_limits import FRAMES_PER_S, MAX_FRAGMENTS
 from fedbus.agents.gateway.settings import GatewaySettings
+from fedbus.agents.gateway.transport.connection_limits import FRAMES_PER_S, MAX_FRAGMENTS
 from fedbus.artifacts.manifest import (
     ArtifactFile,
     ArtifactManifest,

@@ -13,10 +13,10 @@ from pkgutil import resolve_name
 
 from fedbus.agents.core.client_protocol.messages import MAX_FRAME_BYTES
 from fedbus.agents.core.schemas.run_config import UNCLIPPED
-from fedbus.agents.gateway.connection_limits import ConnectionLimits
-from fedbus.agents.gateway.core_driver import CoreDriver
+from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.settings import GatewaySettings
-from fedbus.agents.gateway.uvicorn_protocols import limited_protocols
+from fedbus.agents.gateway.transport.connection_limits import ConnectionLimits
+from fedbus.agents.gateway.transport.uvicorn_protocols import limited_protocols
 from fedbus.agents.gateway.web import Routing, application
 from fedbus.agents.runtime.gateway_file import gateway_file
 from fedbus.agents.runtime.network import is_loopback

@@ -17,29 +17,29 @@ from starlette.responses import PlainTextResponse, Response
 from starlette.routing import BaseRoute, Route, WebSocketRoute, request_response
 from starlette.types import ASGIApp
 
-from fedbus.agents.gateway.access import aborted_with_token
-from fedbus.agents.gateway.client_package import ClientPackage
-from fedbus.agents.gateway.client_paths import ClientPaths
-from fedbus.agents.gateway.core_driver import CoreDriver
-from fedbus.agents.gateway.cross_origin import CrossOrigin
-from fedbus.agents.gateway.erasures import follow_erasures
-from fedbus.agents.gateway.event_feed import EventFeed
-from fedbus.agents.gateway.helpers import HelperPaths, for_helper
-from fedbus.agents.gateway.host_guard import HostGuard, own_names
-from fedbus.agents.gateway.info_paths import InfoPaths
-from fedbus.agents.gateway.manual_pages import manual_route
-from fedbus.agents.gateway.objects import ObjectPaths
-from fedbus.agents.gateway.receipts import ReceiptPath
-from fedbus.agents.gateway.request_body import Handler
-from fedbus.agents.gateway.run_preview import PreviewPath
-from fedbus.agents.gateway.second_process import for_first_process
-from fedbus.agents.gateway.security_headers import WithHeaders, headers_for
-from fedbus.agents.gateway.shared_model import ModelPath
-from fedbus.agents.gateway.site_presence import SitePresence
-from fedbus.agents.gateway.site_wheel_paths import SiteWheelPaths
-from fedbus.agents.gateway.sites import SitePaths
-from fedbus.agents.gateway.static_files import dashboard_route
-from fedbus.agents.gateway.websocket import ClientSocket
+from fedbus.agents.gateway.driver.core_driver import CoreDriver
+from fedbus.agents.gateway.routes.client_package import ClientPackage
+from fedbus.agents.gateway.routes.client_paths import ClientPaths
+from fedbus.agents.gateway.routes.erasures import follow_erasures
+from fedbus.agents.gateway.routes.event_feed import EventFeed
+from fedbus.agents.gateway.routes.helpers import HelperPaths, for_helper
+from fedbus.agents.gateway.routes.info_paths import InfoPaths
+from fedbus.agents.gateway.routes.manual_pages import manual_route
+from fedbus.agents.gateway.routes.objects import ObjectPaths
+from fedbus.agents.gateway.routes.receipts import ReceiptPath
+from fedbus.agents.gateway.routes.run_preview import PreviewPath
+from fedbus.agents.gateway.routes.second_process import for_first_process
+from fedbus.agents.gateway.routes.shared_model import ModelPath
+from fedbus.agents.gateway.routes.site_presence import SitePresence
+from fedbus.agents.gateway.routes.site_wheel_paths import SiteWheelPaths
+from fedbus.agents.gateway.routes.sites import SitePaths
+from fedbus.agents.gateway.routes.websocket import ClientSocket
+from fedbus.agents.gateway.transport.access import aborted_with_token
+from fedbus.agents.gateway.transport.cross_origin import CrossOrigin
+from fedbus.agents.gateway.transport.host_guard import HostGuard, own_names
+from fedbus.agents.gateway.transport.request_body import Handler
+from fedbus.agents.gateway.transport.security_headers import WithHeaders, headers_for
+from fedbus.agents.gateway.transport.static_files import dashboard_route
 from fedbus.agents.runtime.metric_values import MetricSource, MetricValue, expose
 from fedbus.agents.runtime.metrics import Telemetry
 from fedbus.bus.process.tasks import background

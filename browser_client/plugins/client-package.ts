@@ -1,7 +1,7 @@
 /**
  * Writes the folder `package` of the build: description, types and licence of the npm package `fedbus-client`.
  *
- * `agents/gateway/client_package.py` packs it with the scripts and binaries, and adds the version.
+ * `agents/gateway/routes/client_package.py` packs it with the scripts and binaries, and adds the version.
  */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';

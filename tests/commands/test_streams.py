@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.gateway.access import Access
 from fedbus.agents.gateway.settings import GatewaySettings
+from fedbus.agents.gateway.transport.access import Access
 from fedbus.bus.broker.cluster import free_ports
 from fedbus.bus.broker.server import embedded_server, find_nats_server
 from fedbus.bus.broker.server_version import check_server_version

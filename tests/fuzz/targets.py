@@ -32,7 +32,7 @@ from fedbus.agents.core.labels.sources import RecordedAnswers
 from fedbus.agents.core.learning.encodings import encode_update, encoded_size, update_norm
 from fedbus.agents.core.learning.limits import LARGEST_VALUE
 from fedbus.agents.core.rounds.update_checks import Expected, check_metrics, check_size, check_values
-from fedbus.agents.gateway.byte_ranges import UnsatisfiableRangeError, parse_range
+from fedbus.agents.gateway.transport.byte_ranges import UnsatisfiableRangeError, parse_range
 from fedbus.agents.labeller.label_file import read_answers, read_label_file
 from fedbus.agents.labeller.prompt import MalformedReply, Prompt
 from fedbus.artifacts.manifest import load_manifest

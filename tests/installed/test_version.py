@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from packaging.version import Version
 
-from fedbus.agents.gateway.client_package import as_semver
+from fedbus.agents.gateway.routes.client_package import as_semver
 from release.project import ROOT, read_project
 from release.version import build_version, checked_out_commit, numbers
 

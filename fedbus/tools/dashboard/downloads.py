@@ -17,8 +17,8 @@ from starlette.responses import FileResponse, PlainTextResponse, Response
 from starlette.types import Receive, Scope, Send
 
 from fedbus.agents.core.client_protocol.site_data import SiteData
-from fedbus.agents.gateway.access import GRANT
-from fedbus.agents.gateway.core_driver import CoreDriver
+from fedbus.agents.gateway.driver.core_driver import CoreDriver
+from fedbus.agents.gateway.transport.access import GRANT
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.tools.dashboard.data_jobs import NICENESS
 

@@ -14,11 +14,11 @@ from pydantic import Field
 from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
-from fedbus.agents.gateway.access import GRANT
-from fedbus.agents.gateway.core_driver import CoreDriver
-from fedbus.agents.gateway.embed_code import PAGE_CLIENTS, embed_code
+from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.origins import page_origin
-from fedbus.agents.gateway.request_body import Body, InvalidRequestError, read_body
+from fedbus.agents.gateway.routes.embed_code import PAGE_CLIENTS, embed_code
+from fedbus.agents.gateway.transport.access import GRANT
+from fedbus.agents.gateway.transport.request_body import Body, InvalidRequestError, read_body
 from fedbus.agents.runtime.network import is_loopback
 from fedbus.bus.schemas.tokens import TokenLimits, new_token
 from fedbus.tools.dashboard.run_control import RunControl

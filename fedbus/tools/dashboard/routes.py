@@ -14,9 +14,9 @@ from starlette.routing import BaseRoute, Route, request_response
 
 from fedbus.agents.core.client_protocol.grants import Required
 from fedbus.agents.core.schemas.spelling import as_labels
-from fedbus.agents.gateway.access import aborted_with_token
-from fedbus.agents.gateway.core_driver import CoreDriver
-from fedbus.agents.gateway.request_body import Handler, reporting_errors
+from fedbus.agents.gateway.driver.core_driver import CoreDriver
+from fedbus.agents.gateway.transport.access import aborted_with_token
+from fedbus.agents.gateway.transport.request_body import Handler, reporting_errors
 from fedbus.tools.dashboard.data_control import DataControl
 from fedbus.tools.dashboard.data_folder import DataUnknownError
 from fedbus.tools.dashboard.downloads import Downloads, FileName

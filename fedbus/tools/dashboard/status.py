@@ -10,7 +10,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from fedbus.agents.core.schemas.obstacles import RunObstacles, ServerStatus
-from fedbus.agents.gateway.core_driver import CoreDriver
+from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.bus.interface import JSON_TYPE
 from fedbus.tools.status.diagnosis import MAX_RUNS, Diagnosis
 from fedbus.tools.status.recent_view import RecentView

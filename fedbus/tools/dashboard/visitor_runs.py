@@ -12,8 +12,8 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
 from fedbus.agents.core.schemas.spelling import as_labels
-from fedbus.agents.gateway.core_driver import CoreDriver
-from fedbus.agents.gateway.request_body import InvalidRequestError, read_body
+from fedbus.agents.gateway.driver.core_driver import CoreDriver
+from fedbus.agents.gateway.transport.request_body import InvalidRequestError, read_body
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.subjects import valid_token

@@ -25,9 +25,9 @@ from starlette.routing import BaseRoute, Mount, Route, request_response
 
 from fedbus.agents.core.client_protocol.grants import AccessRefusedError, Required
 from fedbus.agents.core.client_protocol.rate_limits import Failures
-from fedbus.agents.gateway.access import GRANT, address_of, refusal
-from fedbus.agents.gateway.core_driver import CoreDriver
-from fedbus.agents.gateway.request_body import Handler, read_body, read_bytes, reporting_errors
+from fedbus.agents.gateway.driver.core_driver import CoreDriver
+from fedbus.agents.gateway.transport.access import GRANT, address_of, refusal
+from fedbus.agents.gateway.transport.request_body import Handler, read_body, read_bytes, reporting_errors
 from fedbus.agents.runtime.network import network_addresses
 from fedbus.bus.schemas.tokens import TokenLimits, new_token
 from fedbus.tools.lesson import messages

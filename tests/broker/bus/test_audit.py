@@ -10,7 +10,7 @@ import pytest
 from fedbus.agents.core.client_protocol.grants import Grant
 from fedbus.agents.core.client_protocol.site_data import SiteDataIndex
 from fedbus.agents.core.schemas.events import ROLES, UserEvaluated
-from fedbus.agents.gateway.access_log import AccessLog
+from fedbus.agents.gateway.driver.access_log import AccessLog
 from fedbus.bus.broker import login_checks, permissions, topology
 from fedbus.bus.broker.audit import AuditTrail
 from fedbus.bus.broker.server import embedded_server

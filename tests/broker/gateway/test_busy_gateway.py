@@ -9,7 +9,7 @@ import pytest
 from fedbus.agents.client import uploader
 from fedbus.agents.client.runner import Client
 from fedbus.agents.core.client_protocol import gateway_core
-from fedbus.agents.gateway import spool
+from fedbus.agents.gateway.driver import spool
 from fedbus.agents.runtime.address import Address
 from fedbus.bus.process.tasks import background
 from tests.broker.gateway.conftest import Gateway

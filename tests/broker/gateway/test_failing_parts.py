@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from fedbus.agents.core.client_protocol.messages import Pong
-from fedbus.agents.gateway.client_outbox import Outbox
-from fedbus.agents.gateway.core_driver import CoreDriver
+from fedbus.agents.gateway.driver.client_outbox import Outbox
+from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import BrokerUnavailableError

@@ -14,9 +14,9 @@ import pytest
 from fedbus.agents.client.objects import ClientObjects
 from fedbus.agents.client.runner import Client
 from fedbus.agents.core.client_protocol.rate_limits import BURST_S
-from fedbus.agents.gateway.access import LOOKUPS_PER_S
 from fedbus.agents.gateway.service import TlsFilesError, running_gateway
 from fedbus.agents.gateway.settings import GatewaySettings
+from fedbus.agents.gateway.transport.access import LOOKUPS_PER_S
 from fedbus.agents.runtime.address import Address, AuthorityUnusableError, GatewayUnreachableError
 from fedbus.agents.runtime.connection import InstanceInfo
 from fedbus.bus.broker.tokens import TokenStore

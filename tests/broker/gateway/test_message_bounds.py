@@ -23,7 +23,7 @@ from fedbus.agents.core.client_protocol.messages import (
     Ping,
 )
 from fedbus.agents.core.client_protocol.rate_limits import BURST_S
-from fedbus.agents.gateway.connection_limits import FRAMES_PER_S, MAX_FRAGMENTS, MAX_UNREAD_BYTES
+from fedbus.agents.gateway.transport.connection_limits import FRAMES_PER_S, MAX_FRAGMENTS, MAX_UNREAD_BYTES
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.tokens import TokenLimits, new_token
 from tests.broker.gateway.bare_sockets import cut, silent, upgraded, welcome

@@ -16,8 +16,8 @@ import pytest
 from websockets.exceptions import InvalidStatus
 
 from fedbus.agents.core.client_protocol.messages import Hello
-from fedbus.agents.gateway.client_package import ClientPackage
-from fedbus.agents.gateway.client_paths import ClientInfo
+from fedbus.agents.gateway.routes.client_package import ClientPackage
+from fedbus.agents.gateway.routes.client_paths import ClientInfo
 from fedbus.agents.runtime.bundled_files import PACKAGES
 from fedbus.bus.client import Bus
 from tests.broker.gateway.conftest import granted, reading, serving, talking

@@ -11,9 +11,9 @@ import pytest
 import pytest_asyncio
 
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, RunStarted, UpdateSubmitted
-from fedbus.agents.gateway.request_body import MAX_BODY
 from fedbus.agents.gateway.service import running_gateway
 from fedbus.agents.gateway.settings import GatewaySettings
+from fedbus.agents.gateway.transport.request_body import MAX_BODY
 from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.broker.settings import BusSettings

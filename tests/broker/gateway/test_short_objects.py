@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
-from fedbus.agents.gateway import object_cache
-from fedbus.agents.gateway.object_cache import ObjectCache
+from fedbus.agents.gateway.driver import object_cache
+from fedbus.agents.gateway.driver.object_cache import ObjectCache
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ObjectMissingError
 from tests.builders import ref_of

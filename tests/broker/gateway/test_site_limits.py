@@ -3,8 +3,8 @@
 import asyncio
 import contextlib
 
-from fedbus.agents.gateway import access
-from fedbus.agents.gateway.sites import MAX_POSTS
+from fedbus.agents.gateway.routes.sites import MAX_POSTS
+from fedbus.agents.gateway.transport import access
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.tokens import new_token
 from tests.broker.gateway.conftest import reading, serving

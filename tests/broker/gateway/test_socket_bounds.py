@@ -16,8 +16,8 @@ import httpx
 import pytest
 
 from fedbus.agents.core.client_protocol.messages import Ping
-from fedbus.agents.gateway.connection_limits import NOT_READ
-from fedbus.agents.gateway.websocket import PendingHandshakes
+from fedbus.agents.gateway.routes.websocket import PendingHandshakes
+from fedbus.agents.gateway.transport.connection_limits import NOT_READ
 from fedbus.bus.client import Bus
 from tests.broker.gateway.bare_sockets import UPGRADE, cut, cut_of, opened, silent, upgraded, welcome
 from tests.broker.gateway.conftest import DEADLINE_S, Gateway, readiness, serving, talking
@@ -72,7 +72,7 @@ async def test_the_head_of_a_request_has_a_maximum_size(gateway: Gateway) -> Non
 
 
 async def test_the_number_of_open_sockets_is_limited(bus: Bus, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("fedbus.agents.gateway.socket_eviction.MIN_HOLD_S", 60.0)
+    monkeypatch.setattr("fedbus.agents.gateway.transport.socket_eviction.MIN_HOLD_S", 60.0)
     async with serving(bus, tmp_path, max_connections=SOCKETS) as gateway, opened(gateway) as (reader, writer):
         with silent(gateway, SOCKETS - 1):
             async with opened(gateway) as (refused, _):
@@ -94,7 +94,7 @@ STARTS = {
 
 @pytest.mark.parametrize("start", STARTS)
 async def test_one_address_cannot_occupy_all_sockets(bus: Bus, tmp_path: Path, start: str, monkeypatch: Any) -> None:
-    monkeypatch.setattr("fedbus.agents.gateway.websocket.MIN_HOLD_S", 60.0)
+    monkeypatch.setattr("fedbus.agents.gateway.routes.websocket.MIN_HOLD_S", 60.0)
     greedy, limits = "127.0.0.2", {"max_connections": SOCKETS, "max_watchers": SOCKETS, "max_token_watchers": SOCKETS}
     async with serving(bus, tmp_path, request_s=60, stall_s=60, **limits) as gateway:
         with silent(gateway, SOCKETS, of=greedy) as sockets:
@@ -116,7 +116,7 @@ async def test_one_address_cannot_occupy_all_sockets(bus: Bus, tmp_path: Path, s
 async def test_an_idle_socket_is_evicted_after_a_moment_for_one_from_the_same_address(
     bus: Bus, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("fedbus.agents.gateway.socket_eviction.MIN_HOLD_S", 0.3)
+    monkeypatch.setattr("fedbus.agents.gateway.transport.socket_eviction.MIN_HOLD_S", 0.3)
     async with serving(bus, tmp_path, max_connections=SOCKETS, request_s=60) as gateway:
         with silent(gateway, SOCKETS) as sockets:
             await wait_for(lambda: welcome(gateway))
@@ -137,7 +137,7 @@ async def test_a_client_can_connect_soon_although_a_thousand_sockets_are_idle(bu
 async def test_a_connection_is_closed_if_its_peer_does_not_read(
     bus: Bus, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    caplog.set_level(logging.DEBUG, "fedbus.agents.gateway.connection_limits")
+    caplog.set_level(logging.DEBUG, "fedbus.agents.gateway.transport.connection_limits")
     async with serving(bus, tmp_path, stall_s=0.5) as gateway:
         big = await bus.objects.put(os.urandom(BIG))
         async with httpx.AsyncClient(base_url=gateway.url) as http:
@@ -161,8 +161,8 @@ async def test_clients_can_connect_although_many_sockets_never_send_hello(
     bus: Bus, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # With so few slots, most of the loops wait for one at any time.
-    monkeypatch.setattr("fedbus.agents.gateway.websocket.MAX_PENDING", 64)
-    monkeypatch.setattr("fedbus.agents.gateway.websocket.MIN_HOLD_S", 0.3)
+    monkeypatch.setattr("fedbus.agents.gateway.routes.websocket.MAX_PENDING", 64)
+    monkeypatch.setattr("fedbus.agents.gateway.routes.websocket.MIN_HOLD_S", 0.3)
     opened_so_far = 0
 
     async def loop(gateway: Gateway) -> None:

@@ -74,7 +74,7 @@ LEAVES = {
 async def test_a_connection_that_does_not_finish_closing_tls_can_be_evicted(
     bus: Bus, tmp_path: Path, authority: Path, trusting: ssl.SSLContext, monkeypatch: pytest.MonkeyPatch, leaves: str
 ) -> None:
-    monkeypatch.setattr("fedbus.agents.gateway.socket_eviction.MIN_HOLD_S", 0.3)
+    monkeypatch.setattr("fedbus.agents.gateway.transport.socket_eviction.MIN_HOLD_S", 0.3)
 
     async with encrypted(bus, tmp_path, authority, max_connections=SOCKETS) as gateway:
         with silent(gateway, SOCKETS) as sockets:

@@ -10,8 +10,8 @@ from typer.testing import CliRunner
 from websockets.exceptions import InvalidStatus
 
 from fedbus.agents.core.client_protocol.messages import ErrorMessage
-from fedbus.agents.gateway.access import Access
 from fedbus.agents.gateway.settings import GatewaySettings
+from fedbus.agents.gateway.transport.access import Access
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.tokens import MAX_ORIGINS, id_of, new_token

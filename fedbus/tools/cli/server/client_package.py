@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from fedbus.agents.gateway.client_package import NAME, ClientPackage
+from fedbus.agents.gateway.routes.client_package import NAME, ClientPackage
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.bus.process.files import write_atomically
 from fedbus.tools.cli.shared.console import console

@@ -19,8 +19,8 @@ import typer
 
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_config import UNCLIPPED
-from fedbus.agents.gateway.embed_code import PAGE_CLIENTS, embed_code
 from fedbus.agents.gateway.origins import page_origin
+from fedbus.agents.gateway.routes.embed_code import PAGE_CLIENTS, embed_code
 from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_URL, read_connection
 from fedbus.bus.schemas.subjects import valid_token
 from fedbus.bus.schemas.tokens import MAX_ORIGINS, ROLES_FOR_ONE_RUN, TokenLimits, TokenRecord, TokenRole, new_token

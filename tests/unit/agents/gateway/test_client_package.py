@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.gateway.client_package import ClientNotBuiltError, ClientPackage, as_semver
+from fedbus.agents.gateway.routes.client_package import ClientNotBuiltError, ClientPackage, as_semver
 
 
 @pytest.mark.parametrize(

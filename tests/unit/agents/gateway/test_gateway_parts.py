@@ -6,9 +6,9 @@ import pytest
 
 from fedbus.agents.core.client_protocol.error_codes import CloseReason
 from fedbus.agents.core.client_protocol.messages import Pong
-from fedbus.agents.gateway.byte_ranges import UnsatisfiableRangeError, parse_range
-from fedbus.agents.gateway.client_outbox import OUTBOX_CAPACITY, Outbox
+from fedbus.agents.gateway.driver.client_outbox import OUTBOX_CAPACITY, Outbox
 from fedbus.agents.gateway.settings import GatewaySettings
+from fedbus.agents.gateway.transport.byte_ranges import UnsatisfiableRangeError, parse_range
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,7 @@ from fedbus.agents.core.client_protocol.connections import ClientSession, Upload
 from fedbus.agents.core.client_protocol.leases import Lease
 from fedbus.agents.core.client_protocol.rate_limits import TokenBucket
 from fedbus.agents.core.client_protocol.upload_rules import Progression
-from fedbus.agents.gateway.spool import Spool
+from fedbus.agents.gateway.driver.spool import Spool
 from tests.unit.agents.core.client_protocol.test_leases import record
 
 CONTENT = bytes(range(100))
@@ -72,7 +72,7 @@ async def test_a_failure_of_the_disk_is_reported_and_not_raised(
     def fail(*_: object) -> None:
         raise OSError("disk full")
 
-    monkeypatch.setattr("fedbus.agents.gateway.spool._write", fail)
+    monkeypatch.setattr("fedbus.agents.gateway.driver.spool._write", fail)
     assert isinstance(await spool.write(upload, 0, memoryview(CONTENT)), OSError)
     spool.close(upload)
     monkeypatch.setattr(os, "open", fail)

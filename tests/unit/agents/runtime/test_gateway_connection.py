@@ -13,8 +13,8 @@ import pytest
 from fedbus.agents.core.client_protocol.grants import AccessRefusedError
 from fedbus.agents.core.client_protocol.messages import Ping
 from fedbus.agents.core.schemas.events import RunFinished, UpdateRejected, UserJoined
-from fedbus.agents.gateway.access import refusal
-from fedbus.agents.gateway.party_responses import HelperMessageError, error_response
+from fedbus.agents.gateway.routes.party_responses import HelperMessageError, error_response
+from fedbus.agents.gateway.transport.access import refusal
 from fedbus.agents.runtime.address import GatewayUnreachableError
 from fedbus.agents.runtime.gateway_connection import RequestRefusedError
 from fedbus.bus.errors import ConflictingEventError

@@ -16,13 +16,13 @@ from fedbus.agents.core.client_protocol.connections import ClientSession
 from fedbus.agents.core.client_protocol.error_codes import CROWDED, CloseReason
 from fedbus.agents.core.client_protocol.frames import frames_of
 from fedbus.agents.core.client_protocol.vocabulary import first_vocabulary
-from fedbus.agents.gateway.access import address_of, process_of
-from fedbus.agents.gateway.client_outbox import Outbox
-from fedbus.agents.gateway.core_driver import CoreDriver
-from fedbus.agents.gateway.cross_origin import OriginRule
-from fedbus.agents.gateway.revisions import has_first_revision
-from fedbus.agents.gateway.socket_eviction import MIN_HOLD_S, AddressQueue
-from fedbus.agents.gateway.uvicorn_protocols import deliver_received_frames
+from fedbus.agents.gateway.driver.client_outbox import Outbox
+from fedbus.agents.gateway.driver.core_driver import CoreDriver
+from fedbus.agents.gateway.routes.revisions import has_first_revision
+from fedbus.agents.gateway.transport.access import address_of, process_of
+from fedbus.agents.gateway.transport.cross_origin import OriginRule
+from fedbus.agents.gateway.transport.socket_eviction import MIN_HOLD_S, AddressQueue
+from fedbus.agents.gateway.transport.uvicorn_protocols import deliver_received_frames
 from fedbus.bus.process.tasks import background
 
 CLOSE_S = 5.0

@@ -19,7 +19,7 @@ from typing import Any
 from fedbus.agents.core.client_protocol.effects import CommitUpdate
 from fedbus.agents.core.client_protocol.upload_rules import CheckedUpload, validate_upload, wrong_digest
 from fedbus.agents.core.rounds.update_checks import UpdateRefusedError
-from fedbus.agents.gateway.spool import MAX_IN_MEMORY, Spool
+from fedbus.agents.gateway.driver.spool import MAX_IN_MEMORY, Spool
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError, ObjectCorruptError
 from fedbus.bus.objects.store import SHORT_BYTES

@@ -15,8 +15,8 @@ from pydantic import BaseModel
 from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response
 
-from fedbus.agents.gateway.core_driver import CoreDriver
-from fedbus.agents.gateway.revisions import readable_json
+from fedbus.agents.gateway.driver.core_driver import CoreDriver
+from fedbus.agents.gateway.routes.revisions import readable_json
 from fedbus.bus.interface import JSON_TYPE
 from fedbus.bus.process.tasks import run_until
 

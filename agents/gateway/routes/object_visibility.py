@@ -13,9 +13,9 @@ from __future__ import annotations
 import asyncio
 
 from fedbus.agents.core.client_protocol.grants import Grant
-from fedbus.agents.gateway.core_driver import LAG_S, CoreDriver
-from fedbus.agents.gateway.run_objects import ObjectsByRun
-from fedbus.agents.gateway.site_presence import SitePresence
+from fedbus.agents.gateway.driver.core_driver import LAG_S, CoreDriver
+from fedbus.agents.gateway.routes.run_objects import ObjectsByRun
+from fedbus.agents.gateway.routes.site_presence import SitePresence
 from fedbus.bus.schemas.subjects import events_of
 
 

@@ -12,7 +12,7 @@ from starlette.datastructures import Headers
 from starlette.responses import PlainTextResponse, Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from fedbus.agents.gateway.cross_origin import METHODS, is_preflight
+from fedbus.agents.gateway.transport.cross_origin import METHODS, is_preflight
 from fedbus.agents.runtime.network import is_loopback
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.logs import escaped

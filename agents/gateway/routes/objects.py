@@ -16,12 +16,12 @@ from starlette.responses import PlainTextResponse, Response, StreamingResponse
 
 from fedbus.agents.core.client_protocol.grants import AccessRefusedError, Grant
 from fedbus.agents.core.client_protocol.site_data import SiteData
-from fedbus.agents.gateway.access import GRANT, refusal
-from fedbus.agents.gateway.byte_ranges import UnsatisfiableRangeError, parse_range
-from fedbus.agents.gateway.core_driver import CoreDriver
-from fedbus.agents.gateway.object_cache import MAX_OBJECT_BYTES
-from fedbus.agents.gateway.object_visibility import ObjectVisibility
-from fedbus.agents.gateway.site_presence import SitePresence
+from fedbus.agents.gateway.driver.core_driver import CoreDriver
+from fedbus.agents.gateway.driver.object_cache import MAX_OBJECT_BYTES
+from fedbus.agents.gateway.routes.object_visibility import ObjectVisibility
+from fedbus.agents.gateway.routes.site_presence import SitePresence
+from fedbus.agents.gateway.transport.access import GRANT, refusal
+from fedbus.agents.gateway.transport.byte_ranges import UnsatisfiableRangeError, parse_range
 from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.schemas.values import SHA256_PATTERN, Ref
 

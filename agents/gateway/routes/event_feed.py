@@ -19,10 +19,10 @@ from starlette.types import Receive, Scope, Send
 from fedbus.agents.core.client_protocol.grants import AccessRefusedError, Grant
 from fedbus.agents.core.client_protocol.vocabulary import first_vocabulary
 from fedbus.agents.core.schemas.events import Progress, RunStarted
-from fedbus.agents.gateway.access import GRANT, address_of, refusal
-from fedbus.agents.gateway.core_driver import CoreDriver
-from fedbus.agents.gateway.helpers import run_of_helper
-from fedbus.agents.gateway.revisions import has_first_revision
+from fedbus.agents.gateway.driver.core_driver import CoreDriver
+from fedbus.agents.gateway.routes.helpers import run_of_helper
+from fedbus.agents.gateway.routes.revisions import has_first_revision
+from fedbus.agents.gateway.transport.access import GRANT, address_of, refusal
 from fedbus.bus.client import CaughtUp
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.subjects import events_of, filter_of

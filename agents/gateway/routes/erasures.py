@@ -12,9 +12,9 @@ import logging
 
 from fedbus.agents.core.client_protocol.runs import RECALLED_EVENTS
 from fedbus.agents.core.schemas.events import RunDeleted, SiteWithdrawn
-from fedbus.agents.gateway.core_driver import CoreDriver
-from fedbus.agents.gateway.objects import ObjectPaths
-from fedbus.agents.gateway.site_presence import SitePresence
+from fedbus.agents.gateway.driver.core_driver import CoreDriver
+from fedbus.agents.gateway.routes.objects import ObjectPaths
+from fedbus.agents.gateway.routes.site_presence import SitePresence
 from fedbus.bus.broker.erasure import count_notes
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import stored_events

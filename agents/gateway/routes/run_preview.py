@@ -14,7 +14,7 @@ from pydantic import Field
 from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, Response
 
-from fedbus.agents.gateway.core_driver import CoreDriver
+from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.artifacts.manifest import STEP, STEP_HALF, STEP_VIT, TOKENIZER, TRAINABLE, ArtifactManifest
 from fedbus.artifacts.model_specs import ImageSpec, VectorSpec
 from fedbus.bus.errors import FedbusError

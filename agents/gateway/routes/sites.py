@@ -31,13 +31,13 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.protection import MAX_LISTED_RUNS
 from fedbus.agents.core.schemas.real_users import MAX_SITE_BYTES, SiteRuns, SiteStatus
-from fedbus.agents.gateway.access import GRANT
-from fedbus.agents.gateway.core_driver import CoreDriver
-from fedbus.agents.gateway.party_responses import error_response
-from fedbus.agents.gateway.request_body import Handler, InvalidRequestError, read_body, read_bytes
-from fedbus.agents.gateway.revisions import has_first_revision
-from fedbus.agents.gateway.run_polling import when_changed
-from fedbus.agents.gateway.site_presence import SitePresence
+from fedbus.agents.gateway.driver.core_driver import CoreDriver
+from fedbus.agents.gateway.routes.party_responses import error_response
+from fedbus.agents.gateway.routes.revisions import has_first_revision
+from fedbus.agents.gateway.routes.run_polling import when_changed
+from fedbus.agents.gateway.routes.site_presence import SitePresence
+from fedbus.agents.gateway.transport.access import GRANT
+from fedbus.agents.gateway.transport.request_body import Handler, InvalidRequestError, read_body, read_bytes
 from fedbus.agents.runtime.pooling import scored_classes
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import JSON_TYPE, reference_to

@@ -13,7 +13,7 @@ from fedbus.agents.core.client_protocol.shared_model import ModelInUse
 from fedbus.agents.core.rounds.model_choice import CHOICE_EVENTS
 from fedbus.agents.core.schemas.events import RunFinished, RunStarted
 from fedbus.agents.core.schemas.shared_model import SharedModel
-from fedbus.agents.gateway.core_driver import CoreDriver
+from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.bus.interface import stored_events
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.bus.schemas.values import NAME_PATTERN

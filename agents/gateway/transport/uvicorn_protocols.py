@@ -21,7 +21,7 @@ from uvicorn.protocols.http.h11_impl import H11Protocol
 from uvicorn.protocols.websockets.websockets_sansio_impl import WebSocketsSansIOProtocol
 from websockets.frames import Frame
 
-from fedbus.agents.gateway.connection_limits import (
+from fedbus.agents.gateway.transport.connection_limits import (
     MAX_UNREAD_BYTES,
     NO_REQUEST,
     NOT_READ,
@@ -29,7 +29,7 @@ from fedbus.agents.gateway.connection_limits import (
     ConnectionLimits,
     FrameLimit,
 )
-from fedbus.agents.gateway.socket_eviction import EvictionPool
+from fedbus.agents.gateway.transport.socket_eviction import EvictionPool
 
 _TRANSPORT = "fedbus.transport"
 """Key in the ``state`` of a request's scope for the transport below TLS. Only this one can be aborted in any state:

@@ -19,7 +19,7 @@ from typing import Literal
 from fedbus.agents.core.schemas.events import SITES_EVERY_S, SitesSeen
 from fedbus.agents.core.schemas.real_users import Problem, SiteState, SiteStatus
 from fedbus.agents.core.schemas.site_limits import MAX_SITES
-from fedbus.agents.gateway.core_driver import CoreDriver
+from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.bus.errors import ConflictingEventError, FedbusError
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.values import Ref

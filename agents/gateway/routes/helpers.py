@@ -34,11 +34,11 @@ from fedbus.agents.core.schemas.events import (
     SealsChecked,
 )
 from fedbus.agents.core.schemas.protection import MAX_LISTED_RUNS, HelpedRuns
-from fedbus.agents.gateway.access import GRANT, refusal
-from fedbus.agents.gateway.core_driver import CoreDriver
-from fedbus.agents.gateway.party_responses import HelperMessageError, error_response
-from fedbus.agents.gateway.request_body import read_bytes
-from fedbus.agents.gateway.run_polling import when_changed
+from fedbus.agents.gateway.driver.core_driver import CoreDriver
+from fedbus.agents.gateway.routes.party_responses import HelperMessageError, error_response
+from fedbus.agents.gateway.routes.run_polling import when_changed
+from fedbus.agents.gateway.transport.access import GRANT, refusal
+from fedbus.agents.gateway.transport.request_body import read_bytes
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError, FedbusError
 from fedbus.bus.interface import DEFAULT_TYPE, JSON_TYPE, reference_to

@@ -31,15 +31,15 @@ from fedbus.agents.core.client_protocol.messages import MAX_SLOTS, Hello
 from fedbus.agents.core.client_protocol.pool import ACK_WAIT_S
 from fedbus.agents.core.client_protocol.seats import Seats
 from fedbus.agents.core.schemas.events import RoundPlanned, RunFinished, RunStarted, TaskAssigned
-from fedbus.agents.gateway.access import Access
-from fedbus.agents.gateway.access_log import AccessLog
-from fedbus.agents.gateway.client_outbox import Outbox
-from fedbus.agents.gateway.commit_pipeline import CommitPipeline
-from fedbus.agents.gateway.lease_tokens import LeaseSigner
-from fedbus.agents.gateway.object_cache import ObjectCache
-from fedbus.agents.gateway.run_documents import RunDocuments
+from fedbus.agents.gateway.driver.access_log import AccessLog
+from fedbus.agents.gateway.driver.client_outbox import Outbox
+from fedbus.agents.gateway.driver.commit_pipeline import CommitPipeline
+from fedbus.agents.gateway.driver.lease_tokens import LeaseSigner
+from fedbus.agents.gateway.driver.object_cache import ObjectCache
+from fedbus.agents.gateway.driver.run_documents import RunDocuments
+from fedbus.agents.gateway.driver.spool import Spool
 from fedbus.agents.gateway.settings import GatewaySettings
-from fedbus.agents.gateway.spool import Spool
+from fedbus.agents.gateway.transport.access import Access
 from fedbus.agents.runtime.heartbeats import CLIENTS, DECLINED, LEFT_OUT, OUTDATED, SILENT, in_heartbeats
 from fedbus.agents.runtime.location import Location
 from fedbus.agents.runtime.start_position import find_start_position

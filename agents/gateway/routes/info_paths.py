@@ -11,8 +11,8 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, Response
 
 from fedbus.agents.core.client_protocol.grants import Grant
-from fedbus.agents.gateway.access import GRANT
-from fedbus.agents.gateway.core_driver import CoreDriver
+from fedbus.agents.gateway.driver.core_driver import CoreDriver
+from fedbus.agents.gateway.transport.access import GRANT
 
 
 class InfoPaths:

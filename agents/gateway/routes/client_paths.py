@@ -12,8 +12,8 @@ from starlette.responses import JSONResponse, PlainTextResponse, RedirectRespons
 from starlette.routing import Route
 
 from fedbus.agents.core.client_protocol.messages import PROTOCOL_VERSION, Hello
-from fedbus.agents.gateway.client_package import NAME, ClientNotBuiltError, ClientPackage
-from fedbus.agents.gateway.cross_origin import OriginRule
+from fedbus.agents.gateway.routes.client_package import NAME, ClientNotBuiltError, ClientPackage
+from fedbus.agents.gateway.transport.cross_origin import OriginRule
 from fedbus.bus.schemas.values import Frozen
 
 _TARBALL = re.compile(rf"/{NAME}(-[^/]+)?\.tgz")

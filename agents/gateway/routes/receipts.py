@@ -28,7 +28,7 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.receipts import Receipt
 from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND
-from fedbus.agents.gateway.core_driver import CoreDriver
+from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.bus.interface import stored_events
 from fedbus.bus.schemas.subjects import filter_of
 from fedbus.bus.schemas.values import NAME_PATTERN

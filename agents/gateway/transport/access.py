@@ -30,10 +30,10 @@ from fedbus.agents.core.client_protocol.access import AccessTable
 from fedbus.agents.core.client_protocol.grants import AccessRefusedError, Grant, Required
 from fedbus.agents.core.client_protocol.rate_limits import Failures, TokenBucket
 from fedbus.agents.core.schemas.events import MAX_PROCESS_ID
-from fedbus.agents.gateway.cross_origin import TOKEN_ORIGIN, OriginRule, how_to_admit
 from fedbus.agents.gateway.origins import usable_origins
 from fedbus.agents.gateway.settings import GatewaySettings
-from fedbus.agents.gateway.uvicorn_protocols import abort_connection
+from fedbus.agents.gateway.transport.cross_origin import TOKEN_ORIGIN, OriginRule, how_to_admit
+from fedbus.agents.gateway.transport.uvicorn_protocols import abort_connection
 from fedbus.agents.runtime.address import PROCESS_HEADER
 from fedbus.agents.runtime.network import is_loopback
 from fedbus.bus.broker.settings import BusSettings

@@ -7,8 +7,8 @@ from collections.abc import Callable, Mapping
 from starlette.datastructures import MutableHeaders
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from fedbus.agents.gateway.cross_origin import PUBLIC_HEADERS
 from fedbus.agents.gateway.settings import GatewaySettings
+from fedbus.agents.gateway.transport.cross_origin import PUBLIC_HEADERS
 
 CONTENT_POLICY = (
     "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; worker-src 'self'; connect-src 'self'; "

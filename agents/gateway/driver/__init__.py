@@ -1,0 +1,1 @@
+"""Perform the I/O that the gateway's core asks for."""

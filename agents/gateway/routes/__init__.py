@@ -1,0 +1,1 @@
+"""Serve the WebSocket and the HTTP paths."""

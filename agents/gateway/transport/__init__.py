@@ -1,0 +1,1 @@
+"""Guard the port: limits, tokens, origins and headers."""
