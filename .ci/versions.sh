@@ -12,8 +12,8 @@ NEWEST_PYTHON=3.14
 # These tests use nearly each dependency, and the private parts of nats-py, uvicorn, websockets and typer.
 [ $# -gt 0 ] || set -- \
     tests/commands/test_simulate.py::test_a_simulation_and_a_live_run_end_with_the_same_model \
-    tests/unit/tools/cli/test_options.py::test_the_help_names_every_command \
-    tests/unit/tools/cli/test_options.py::test_a_wrong_argument_gets_a_clear_line_and_a_hint \
+    tests/unit/tools/cli/shared/test_options.py::test_the_help_names_every_command \
+    tests/unit/tools/cli/shared/test_options.py::test_a_wrong_argument_gets_a_clear_line_and_a_hint \
     tests/replay/test_replay.py::test_fedbus_replay_ends_with_the_recorded_models_digest \
     tests/broker/bus/test_server_check.py \
     tests/broker/gateway/test_http.py::test_health_and_metrics \
@@ -24,10 +24,10 @@ NEWEST_PYTHON=3.14
     tests/unit/agents/labeller/test_openai_answers.py \
     tests/unit/tools/analysis/test_confusion_plot.py \
     tests/unit/data/tables/test_formats.py \
-    tests/unit/data/test_duplicates.py \
+    tests/unit/data/images/test_duplicates.py \
     tests/unit/data/test_image_files.py::test_photos_of_phones_are_read \
-    tests/unit/data/test_published_formats.py::test_arrays_are_read_from_npy_matlab_and_pickle_files \
-    tests/unit/data/test_published_formats.py::test_hdf5_is_read_or_converted
+    tests/unit/data/formats/test_published_formats.py::test_arrays_are_read_from_npy_matlab_and_pickle_files \
+    tests/unit/data/formats/test_published_formats.py::test_hdf5_is_read_or_converted
 
 uv="$PWD/.venv/bin/uv --quiet"
 folder=$(mktemp -d)

@@ -39,7 +39,7 @@ NOT_QUICK = (
     "tests/unit/agents/labeller/test_convnext.py",
     "tests/unit/agents/labeller/test_forward_pass.py",
     "tests/unit/agents/labeller/test_model_provider.py",
-    "tests/unit/tools/cli/test_artifacts.py",
+    "tests/unit/tools/cli/datasets/test_artifacts.py",
     "tests/unit/tools/lesson/test_recipe.py",
     "tests/unit/artifacts",
     "tests/unit/data/test_image_processors.py",
@@ -66,7 +66,7 @@ NOT_QUICK = (
     "tests/unit/tools/sites/test_site_guard.py",
     "tests/unit/tools/sites/test_site_split.py",
     "tests/unit/data/test_checks.py",
-    "tests/unit/data/test_published_formats.py",
+    "tests/unit/data/formats/test_published_formats.py",
     "tests/unit/data/test_sources.py",
 )
 """Exceptions within the folders of ``QUICK``."""

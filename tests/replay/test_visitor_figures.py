@@ -17,7 +17,7 @@ from fedbus.tools.exports.exporter import settled
 from fedbus.tools.exports.tracked_values import round_metrics
 from fedbus.tools.status.needs import awaited
 from tests.builders import RUN, planned
-from tests.unit.tools.cli.test_watch_view import drawn
+from tests.unit.tools.cli.watching.test_watch_view import drawn
 from tests.vectors.visitor_views import KINDS, UNTRUE, model_of, visit, waiting, with_visitors
 
 

@@ -24,7 +24,7 @@ from fedbus.bus.client import Bus
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.data.dataset import load_dataset
 from tests.broker.gateway.conftest import JOIN, Gateway, granted, reading, serving
-from tests.unit.data.test_child_process import DEEP_KEY
+from tests.unit.data.formats.test_child_process import DEEP_KEY
 
 pytestmark = pytest.mark.usefixtures("programs_with_fedbus")
 PREPARED_S = 300.0

@@ -33,9 +33,9 @@ from fedbus.artifacts.torch_engine.device import DeviceError, bytes_per_call, co
 from fedbus.artifacts.torch_engine.engine import TorchEngine
 from fedbus.artifacts.torch_engine.graph import OperatorUnknownError
 from tests.conftest import BuiltOnce
+from tests.unit.artifacts.building.test_batch_norms import Net
+from tests.unit.artifacts.building.test_loops import Sensors
 from tests.unit.artifacts.shared_builds import int8_artifacts
-from tests.unit.artifacts.test_batch_norms import Net
-from tests.unit.artifacts.test_loops import Sensors
 from tests.unit.artifacts.test_text_classifier import SIZES, with_tokenizer
 from tests.unit.artifacts.zoo import MODULES, hugging_face
 
