@@ -141,7 +141,7 @@ pytest: setup-dev
 	@$(PY) -m pytest -m quick -n $(WORKERS) --dist loadfile --no-loadscope-reorder $(ARGS)
 
 light-tests: setup-dev
-	@$(PY) -m pytest -p tests.light -m quick -q -rfE -n 2 --dist worksteal tests/unit tests/property tests/replay
+	@$(PY) -m pytest -p tests.support.light -m quick -q -rfE -n 2 --dist worksteal tests/unit tests/property tests/replay
 
 bench: setup-dev  ## Measure, as ratios; prints tables and writes benchmarks/out/.
 	@$(PY) -m benchmarks $(ARGS)

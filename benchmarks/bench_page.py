@@ -23,7 +23,7 @@ from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
 from fedbus.tools.system.chromium import find_chromium
 from tests.browser.runs_to_view import a_run, recording_of
-from tests.builders import RUN
+from tests.support.builders import RUN
 
 MAX_BYTES, MAX_PAINT_MS, MAX_TASK_MS = 300_000, 1_000, 50
 """Limits for the first view's bytes and first paint, and for tasks of the main thread. They are only printed."""

@@ -28,7 +28,7 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import EVENTS, events_of_type
 from fedbus.bus.schemas.values import Ref
-from tests.builders import assigned, config, labelled, planned, run_started, submitted
+from tests.support.builders import assigned, config, labelled, planned, run_started, submitted
 
 RUNS = (1_000, 10_000)
 USERS = 5

@@ -28,9 +28,10 @@ from fedbus.bus.process import logs
 from fedbus.bus.process.garbage import THRESHOLD
 from fedbus.bus.recording.files import RecordingContent, load_recording
 from fedbus.tools.dashboard import data_jobs
-from tests import shared_sessions, warm_python
+from tests import warm_python
 from tests.division import mark_quick_tests, may_contain_quick_tests
-from tests.matrix import mark_further_cases
+from tests.support import shared_sessions
+from tests.support.matrix import mark_further_cases
 
 # Several test processes share the CPUs. OpenMP threads that wait by spinning would slow down all of them.
 os.environ["OMP_NUM_THREADS"] = "1"
@@ -51,7 +52,7 @@ os.environ["no_proxy"] = ",".join(
 )
 
 # Each HTTP client loads all certificates of the system, which takes 50 ms. The tests' servers need none of them.
-# ``tests.hub`` restores the machine's own setting. Worker processes inherit both variables.
+# ``tests.support.hub`` restores the machine's own setting. Worker processes inherit both variables.
 MACHINE_CERTIFICATES = "MACHINE_SSL_CERT_FILE"
 os.environ.setdefault(MACHINE_CERTIFICATES, os.environ.get("SSL_CERT_FILE", ""))
 os.environ["SSL_CERT_FILE"] = str(Path(__file__).parent / "one_certificate.pem")
@@ -133,7 +134,7 @@ def pytest_collection_finish() -> None:
     gc.set_threshold(THRESHOLD)
     gc.enable()
     if "torch" in sys.modules:
-        import tests.quiet_torch  # noqa: F401
+        import tests.support.quiet_torch  # noqa: F401
 
 
 def _start_order(item: pytest.Item) -> int:

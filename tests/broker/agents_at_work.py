@@ -23,7 +23,7 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import events_of
 from fedbus.bus.schemas.values import Ref
-from tests.builders import config as run_config
+from tests.support.builders import config as run_config
 
 DEADLINE_S = 60.0
 

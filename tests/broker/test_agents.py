@@ -40,7 +40,6 @@ from fedbus.bus.schemas.values import Ref
 from fedbus.tools.analysis.replay import replay_run
 from fedbus.tools.analysis.verify import verify_run
 from fedbus.tools.run_control.run_setup import start_run
-from tests import faulty_strategy
 from tests.broker.agents_at_work import (
     BODIES,
     DEADLINE_S,
@@ -53,9 +52,10 @@ from tests.broker.agents_at_work import (
     until_event,
     until_events,
 )
-from tests.builders import planned, strategies_for_any_model
 from tests.conftest import wait_for
-from tests.small_data import sources
+from tests.support import faulty_strategy
+from tests.support.builders import planned, strategies_for_any_model
+from tests.support.small_data import sources
 
 
 @pytest_asyncio.fixture

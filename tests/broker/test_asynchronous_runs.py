@@ -27,8 +27,8 @@ from fedbus.tools.analysis.replay import replay_run
 from fedbus.tools.analysis.verify import verify_run
 from fedbus.tools.run_control.run_setup import start_run
 from tests.broker.agents_at_work import BODIES, DEADLINE_S, Trainer, events, of, running, small
-from tests.builders import rounds_of
-from tests.small_data import sources
+from tests.support.builders import rounds_of
+from tests.support.small_data import sources
 
 ROUNDS, BUFFER = 4, 2
 

@@ -47,11 +47,11 @@ from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.system.client_mix import ClientMix
 from fedbus.tools.system.edge import running_edge
 from fedbus.tools.system.local_system import running_system
-from tests.builders import subject_example
 from tests.chaos.proxy import Proxy, proxy
 from tests.chaos.system import environment, small
 from tests.conftest import wait_for
-from tests.downloads import path_of
+from tests.support.builders import subject_example
+from tests.support.downloads import path_of
 
 pytestmark = pytest.mark.usefixtures("programs_with_fedbus")
 RUN_S = 150.0

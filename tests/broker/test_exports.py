@@ -35,9 +35,9 @@ from fedbus.tools.exports.otel import CollectorError
 from fedbus.tools.exports.tracked_settings import settings
 from fedbus.tools.exports.trackers import TrackerRefusedError, TrackerUnavailableError
 from fedbus.tools.run_control.run_lookup import RunUnknownError
-from tests.collector import collecting, tree
 from tests.conftest import wait_for
-from tests.exporting import foreign
+from tests.support.collector import collecting, tree
+from tests.support.exporting import foreign
 
 ACCURACIES = [0.6785, 0.7255, 0.742]
 """Accuracies of the recorded run's base model and of its two rounds."""

@@ -6,7 +6,7 @@ import pytest
 
 from fedbus.bus.client import Bus
 from fedbus.tools.run_control.run_lookup import RunUnknownError, find_run
-from tests.builders import config, run_started
+from tests.support.builders import config, run_started
 
 
 async def test_an_unknown_run_is_told_with_the_nearest_name(bus: Bus, unique_run: str) -> None:

@@ -23,10 +23,10 @@ from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.tools.analysis.verify import verify_run
 from fedbus.tools.run_control.run_setup import start_run
 from tests.broker.agents_at_work import DEADLINE_S, answer_all, events, of, running, small
-from tests.builders import RUN, planned, run_started
 from tests.conftest import wait_for
-from tests.foreign_events import NOWHERE, publish_plainly, sparse
-from tests.small_data import sources
+from tests.support.builders import RUN, planned, run_started
+from tests.support.foreign_events import NOWHERE, publish_plainly, sparse
+from tests.support.small_data import sources
 
 
 @pytest_asyncio.fixture

@@ -15,8 +15,8 @@ from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.tools.run_control.data_checks import DataMismatchError
 from fedbus.tools.run_control.run_setup import start_run
 from fedbus.tools.run_control.run_sources import RunSources
-from tests.builders import config
-from tests.small_data import sources
+from tests.support.builders import config
+from tests.support.small_data import sources
 
 
 async def test_a_run_of_an_unknown_kind_is_refused(bus: Bus, unique_run: str):

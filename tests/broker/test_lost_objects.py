@@ -30,9 +30,9 @@ from fedbus.tools.analysis.replay import replay_run
 from fedbus.tools.analysis.verify import verify_run
 from fedbus.tools.run_control.run_setup import start_run
 from tests.broker.agents_at_work import BODIES, DEADLINE_S, Trainer, answer_all, events, of, running, small, until_event
-from tests.builders import planned
 from tests.conftest import wait_for
-from tests.small_data import sources
+from tests.support.builders import planned
+from tests.support.small_data import sources
 
 ENDING = ("base", "update", "state", "dataset", "held-out")
 

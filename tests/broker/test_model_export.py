@@ -27,8 +27,8 @@ from fedbus.tools.analysis.summary_recording import record_run
 from fedbus.tools.cli.main import app
 from fedbus.tools.run_control.run_models import ModelUnknownError, listed
 from fedbus.tools.run_control.run_setup import start_run
-from tests.builders import config
-from tests.small_data import sources
+from tests.support.builders import config
+from tests.support.small_data import sources
 
 
 @pytest.fixture

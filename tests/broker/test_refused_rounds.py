@@ -28,8 +28,8 @@ from fedbus.tools.run_control.run_commands import (
     check_free,
 )
 from fedbus.tools.run_control.run_lookup import RunUnknownError
-from tests.builders import ANY_REF, BASE_REF, config, planned, run_started
 from tests.conftest import wait_for
+from tests.support.builders import ANY_REF, BASE_REF, config, planned, run_started
 
 RUN = "shop"
 PUBLISHED = ModelPublished(

@@ -25,7 +25,7 @@ from fedbus.tools.run_control.data_checks import DataMismatchError
 from fedbus.tools.run_control.run_data import read_sources
 from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.run_control.stored_sources import put_sources
-from tests.builders import config
+from tests.support.builders import config
 
 VECTORS = {"values": 2, "classes": ["no", "yes"]}
 TEXT = {"tokens": 8, "classes": list(BYTES)}

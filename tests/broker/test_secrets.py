@@ -31,8 +31,8 @@ from tests.broker.commands import run_module
 from tests.chaos.system import environment
 from tests.commands.program import COMMAND
 from tests.conftest import wait_for
-from tests.run_options import config_of_options
-from tests.small_data import sources
+from tests.support.run_options import config_of_options
+from tests.support.small_data import sources
 from tests.unit.agents.labeller.label_server import LabelServer, label_server
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(240), pytest.mark.large]

@@ -29,8 +29,8 @@ from fedbus.tools.status.diagnosis import Diagnosis
 from fedbus.tools.status.pulse import QUIET_S, RECOVERED_S, SILENT_S, Pulse
 from fedbus.tools.status.recent_view import RecentView
 from fedbus.tools.system import AGENTS
-from tests.builders import config, labelled, planned, run_started
 from tests.conftest import wait_for
+from tests.support.builders import config, labelled, planned, run_started
 from tests.vectors.run_views import join, masked_round, protected_start
 from tests.vectors.view_case import closed, evaluated, published
 from tests.vectors.visitor_views import KINDS, with_visitors

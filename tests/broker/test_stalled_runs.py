@@ -14,8 +14,8 @@ from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
 from fedbus.tools.cli.watching.stall_monitor import report_stalled_runs
 from fedbus.tools.system import AGENTS
-from tests.builders import BASE_REF, RUN, config, labelled, planned, run_started
 from tests.conftest import wait_for
+from tests.support.builders import BASE_REF, RUN, config, labelled, planned, run_started
 
 ABSENT = "no client is connected"
 REASON = "the label API asks to wait 600 s: daily limit reached"

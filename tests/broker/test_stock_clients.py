@@ -26,9 +26,9 @@ from fedbus.bus.schemas.values import Ref
 from fedbus.data.user_dataset import encode_examples
 from fedbus.tools.cli.main import app
 from tests.broker.bus.test_permissions import logged_in
-from tests.builders import config, labelled, run_started
 from tests.commands.conftest import ROOT, Shell, shared_forks
 from tests.conftest import wait_for
+from tests.support.builders import config, labelled, run_started
 
 GUIDE = ROOT / "docs/guides/agents.md"
 LARGE_BYTES = 12 << 20

@@ -24,7 +24,7 @@ from fedbus.tools.analysis.run_model import fetched_model
 from fedbus.tools.run_control.data_checks import DataMismatchError
 from fedbus.tools.run_control.run_setup import start_run
 from fedbus.tools.run_control.run_sources import DataForModel, RunSources
-from tests.builders import config
+from tests.support.builders import config
 from tests.unit.tools.analysis.test_table_usage import CLASSES, GERMAN, predictions, prepare_table, table
 
 

@@ -37,8 +37,8 @@ from fedbus.bus.schemas.subjects import events_of
 from fedbus.bus.workers.worker import work
 from fedbus.tools.system import AGENTS
 from tests.broker.bus.conftest import failed
-from tests.builders import config, run_started
 from tests.conftest import wait_for
+from tests.support.builders import config, run_started
 
 PAGE = Path(__file__).parents[2] / "docs" / "monitoring.md"
 Figures = dict[str, dict[tuple[str, ...], float]]

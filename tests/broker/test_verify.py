@@ -21,7 +21,7 @@ from fedbus.tools.analysis.replay import replay_run
 from fedbus.tools.analysis.verify import verify_run
 from fedbus.tools.run_control.run_setup import start_run
 from tests.broker.agents_at_work import BODIES, DEADLINE_S, answer_all, events, of, running, small
-from tests.small_data import sources
+from tests.support.small_data import sources
 
 
 @pytest_asyncio.fixture

@@ -31,8 +31,8 @@ from fedbus.bus.schemas.tokens import TokenRole, new_token
 from fedbus.tools.run_control.run_setup import start_run
 from tests.browser.conftest import ISOLATION, MEDIA_TYPES, WAIT_MS
 from tests.browser.system import DEADLINE_S, System, whole_system
-from tests.builders import config
-from tests.small_data import sources
+from tests.support.builders import config
+from tests.support.small_data import sources
 
 EXAMPLES = Path(__file__).parents[2] / "docs" / "examples" / "any_page"
 PERCEPTRON = DEFAULT_ARTIFACTS.with_name("perceptron")

@@ -23,8 +23,8 @@ from fedbus.agents.runtime.web import listening, serving
 from fedbus.tools.analysis.report.write import render_html
 from fedbus.tools.system.chromium import UNUSED_FEATURES
 from tests.browser.runs_to_view import a_run, recording_of
-from tests.builders import RUN
 from tests.conftest import BuiltOnce
+from tests.support.builders import RUN
 
 CLIENT = Path(__file__).parents[2] / "browser_client"
 DIST = CLIENT / "dist"

@@ -10,7 +10,7 @@ from fedbus.agents.core.schemas.events import ModelPublished, RoundClosed, Round
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.bus.recording.lines import lines_before_objects, object_line
 from fedbus.bus.schemas.values import Ref
-from tests.builders import ANY_REF, RUN, Stream, assigned, config, labelled, planned, run_started, submitted
+from tests.support.builders import ANY_REF, RUN, Stream, assigned, config, labelled, planned, run_started, submitted
 from tests.unit.tools.analysis.report.runs import evaluated, model_of
 
 SLOW, SLOWEST, REFUSED = 3, "user-004", "user-002"

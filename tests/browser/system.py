@@ -26,8 +26,8 @@ from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import events_of
 from fedbus.tools.run_control.run_setup import start_run
-from tests.builders import config as run_config
-from tests.small_data import sources
+from tests.support.builders import config as run_config
+from tests.support.small_data import sources
 
 AGENTS = {
     "labeller": labeller.serve,

@@ -17,7 +17,7 @@ from tests.browser.any_page import EXAMPLES, PERCEPTRON, School, school_with_sit
 from tests.browser.any_page_steps import assert_counted, assert_threads, teach_cats_and_dogs
 from tests.browser.conftest import CLIENT, ISOLATION
 from tests.browser.test_element import button, pictures
-from tests.visitors import start_visitor_run
+from tests.support.visitors import start_visitor_run
 
 pytestmark = [pytest.mark.asyncio(loop_scope="session"), pytest.mark.docs, pytest.mark.timeout(600)]
 APP = EXAMPLES / "app"

@@ -17,7 +17,7 @@ from fedbus.tools.run_control.run_setup import start_run
 from tests.browser.conftest import WAIT_MS
 from tests.browser.system import TOKEN, whole_system
 from tests.browser.test_dashboard import AXE, FITS, problems_of
-from tests.small_data import few_held_out
+from tests.support.small_data import few_held_out
 
 pytestmark = [pytest.mark.asyncio(loop_scope="session"), pytest.mark.large]
 CANVASES = "cells => cells.map(cell => [...cell.getContext('2d').getImageData(0, 0, 28, 28).data])"

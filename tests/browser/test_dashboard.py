@@ -18,7 +18,7 @@ from fedbus.artifacts.manifest import load_manifest
 from fedbus.tools.analysis.report.write import render_html
 from tests.browser.conftest import CLIENT
 from tests.browser.runs_to_view import REFUSED, SLOW, SLOWEST, a_run, recording_of
-from tests.builders import ANY_REF, RUN, Stream
+from tests.support.builders import ANY_REF, RUN, Stream
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 AXE = CLIENT / "node_modules" / "axe-core" / "axe.min.js"

@@ -40,7 +40,7 @@ from tests.broker.gateway.test_visitors import queue_up
 from tests.browser.any_page import HELPERS, School, school_with_site
 from tests.browser.test_visitors_in_any_page import check_traffic
 from tests.conftest import wait_for
-from tests.visitors import Visitor, start_visitor_run
+from tests.support.visitors import Visitor, start_visitor_run
 
 pytestmark = [pytest.mark.asyncio(loop_scope="session"), pytest.mark.large]
 

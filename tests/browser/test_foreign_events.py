@@ -20,7 +20,7 @@ from fedbus.bus.client import Bus
 from fedbus.bus.interface import stored_events
 from fedbus.bus.schemas.subjects import EVENTS
 from tests.browser.system import TOKEN, System
-from tests.foreign_events import (
+from tests.support.foreign_events import (
     USUAL_TYPES,
     impossible_variants,
     publish_plainly,

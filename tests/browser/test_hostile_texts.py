@@ -13,7 +13,7 @@ from fedbus.bus.client import Bus
 from fedbus.tools.analysis.report.write import render_html
 from tests.browser.runs_to_view import a_run, recording_of
 from tests.browser.system import TOKEN, System
-from tests.builders import RUN, config, planned, run_started
+from tests.support.builders import RUN, config, planned, run_started
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 REASON = "<b>" + "\u0300" * 100 + "\u202e" + "Z" * 390

@@ -11,7 +11,7 @@ from playwright.async_api import Browser
 from fedbus.agents.core.schemas.corrections import NOT_PREDICTED
 from tests.browser.test_engine_agreement import delta_of, harness
 from tests.conftest import BuiltOnce
-from tests.large_head import corrections_task, large_head_artifacts, trained_natively
+from tests.support.large_head import corrections_task, large_head_artifacts, trained_natively
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 

@@ -27,7 +27,7 @@ from fedbus.tools.lesson.service import serve_lessons
 from tests.browser.conftest import LIGHT_CHROMIUM, WITHOUT_GPU, launched
 from tests.browser.test_dashboard import AXE, problems_of
 from tests.conftest import BuiltOnce, wait_for
-from tests.lesson_model import fedbus_only_for, lesson_model
+from tests.support.lesson_model import fedbus_only_for, lesson_model
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 SHAPES = ("ball", "triangle", "ladder", "cross", "dots")

@@ -27,7 +27,7 @@ from fedbus.tools.run_control.run_sources import RunSources
 from tests.browser.conftest import WAIT_MS
 from tests.browser.system import System, whole_system
 from tests.browser.test_dashboard import AXE, low_controls, problems_of
-from tests.builders import config
+from tests.support.builders import config
 from tests.unit.tools.analysis.test_table_usage import CLASSES, GERMAN, prepare_table, table
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")

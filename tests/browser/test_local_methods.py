@@ -30,8 +30,8 @@ from tests.browser.recorded import USERS as USERS_DATA
 from tests.browser.system import TOKEN, System, whole_system
 from tests.browser.tabs import state, tab
 from tests.browser.test_engine_agreement import delta_of, harness
-from tests.builders import config
-from tests.small_data import sources
+from tests.support.builders import config
+from tests.support.small_data import sources
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 

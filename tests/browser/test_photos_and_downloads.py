@@ -26,7 +26,7 @@ from fedbus.tools.run_control.run_setup import start_run
 from tests.browser.conftest import WAIT_MS
 from tests.browser.system import TOKEN, whole_system
 from tests.browser.test_dashboard import AXE, low_controls, problems_of
-from tests.small_data import few_held_out
+from tests.support.small_data import few_held_out
 
 pytestmark = [pytest.mark.asyncio(loop_scope="session"), pytest.mark.usefixtures("programs_with_fedbus")]
 PIXELS = "all => all.map(canvas => canvas.toDataURL())"

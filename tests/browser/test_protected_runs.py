@@ -28,8 +28,8 @@ from tests.browser.system import DEADLINE_S, TOKEN, System, whole_system
 from tests.browser.tabs import tab
 from tests.browser.test_dashboard import AXE, low_controls, problems_of
 from tests.browser.test_live_page import a_picture
-from tests.builders import config
-from tests.small_data import sources
+from tests.support.builders import config
+from tests.support.small_data import sources
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 HELPERS = ("own", "north")

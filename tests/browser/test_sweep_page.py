@@ -11,7 +11,7 @@ from fedbus.tools.experiments import dashboard
 from fedbus.tools.experiments.state_file import STATE, EntryState, RunState, SweepState
 from tests.browser.runs_to_view import a_run, recording_of
 from tests.browser.test_dashboard import low_controls
-from tests.builders import RUN
+from tests.support.builders import RUN
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 

@@ -20,8 +20,8 @@ from fedbus.tools.run_control.run_setup import start_run
 from tests.browser.conftest import CLIENT, WAIT_MS
 from tests.browser.system import System, whole_system
 from tests.browser.tabs import state, tab
-from tests.builders import config
-from tests.small_data import sources
+from tests.support.builders import config
+from tests.support.small_data import sources
 from tests.upgrade.releases import WITH_STORED_DATA, unpack
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")

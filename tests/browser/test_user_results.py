@@ -14,7 +14,7 @@ from fedbus.agents.core.views.user_results import user_results
 from fedbus.agents.core.views.user_statistics import UserResults, summary_of
 from fedbus.tools.analysis.report.write import render_html
 from tests.browser.runs_to_view import a_run, recording_of
-from tests.builders import RUN
+from tests.support.builders import RUN
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 

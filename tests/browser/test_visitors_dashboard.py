@@ -12,8 +12,8 @@ from playwright.async_api import Browser, expect
 from tests.browser.test_dashboard import AXE, go, problems_of
 from tests.browser.test_sites_page import shell as shell
 from tests.commands.conftest import Shell
+from tests.support.visitors import Visitor
 from tests.vectors.visitor_views import UNTRUE
-from tests.visitors import Visitor
 
 pytestmark = [pytest.mark.asyncio(loop_scope="session"), pytest.mark.large]
 

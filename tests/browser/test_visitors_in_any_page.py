@@ -23,8 +23,8 @@ from fedbus.tools.run_control.undo import go_back
 from tests.browser.any_page import HELPERS, PERCEPTRON, School, Visitor, school_with_site
 from tests.browser.test_element import NOT_A_PICTURE, button, check_accessibility, page_with, pictures
 from tests.conftest import wait_for
-from tests.visitors import Visitor as Scripted
-from tests.visitors import start_visitor_run
+from tests.support.visitors import Visitor as Scripted
+from tests.support.visitors import start_visitor_run
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 

@@ -17,7 +17,7 @@ from tests.browser.any_page import school_with_site
 from tests.browser.in_firefox import RESULT, printed_in_firefox
 from tests.browser.in_webkit import result_in_webkit
 from tests.browser.test_element import page_with, pictures
-from tests.visitors import start_visitor_run
+from tests.support.visitors import start_visitor_run
 
 pytestmark = [pytest.mark.asyncio(loop_scope="session"), pytest.mark.full, pytest.mark.timeout(900)]
 

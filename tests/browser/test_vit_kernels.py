@@ -25,7 +25,7 @@ from tests.browser.in_firefox import RESULT, printed_in_firefox
 from tests.browser.recorded import recorded_examples
 from tests.browser.test_engine_agreement import delta_of, harness
 from tests.conftest import BuiltOnce
-from tests.small_vit import PIXELS, SIDE, error_of, small_vit_artifacts
+from tests.support.small_vit import PIXELS, SIDE, error_of, small_vit_artifacts
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 

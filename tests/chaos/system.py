@@ -25,8 +25,8 @@ from fedbus.tools.run_control.run_setup import start_run
 from fedbus.tools.system.client_mix import ClientMix
 from fedbus.tools.system.local_system import System, running_system
 from tests.conftest import wait_for
-from tests.run_options import config_of_options
-from tests.small_data import sources
+from tests.support.run_options import config_of_options
+from tests.support.small_data import sources
 
 P = TypeVar("P", bound=Payload)
 RUN = "chaos"

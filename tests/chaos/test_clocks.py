@@ -10,7 +10,7 @@ from datetime import timedelta
 from fedbus.agents.core.rounds.state import RoundState
 from fedbus.agents.core.schemas.events import RoundClosed, RoundExtended
 from fedbus.agents.core.schemas.run_config import QuorumSpec
-from tests.builders import RUN, START, Stream, assigned, planned, submitted
+from tests.support.builders import RUN, START, Stream, assigned, planned, submitted
 
 HOUR = timedelta(hours=1)
 

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from fedbus.agents.runtime.crash_points import AGGREGATOR, CLIENT, DISPATCHER, EVALUATOR, GATEWAY, LABELLER, POINTS
-from tests.builders import strategies_for_any_model
 from tests.chaos.conftest import Survived, Undisturbed
 from tests.chaos.disturbances import kill_broker_at
 from tests.chaos.system import Outcome, complete, small
+from tests.support.builders import strategies_for_any_model
 
 # Each run crashes at one point in every type of process, because crashes of different processes do not interfere.
 KINDS = (LABELLER, DISPATCHER, AGGREGATOR, EVALUATOR, GATEWAY, CLIENT)

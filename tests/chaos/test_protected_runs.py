@@ -44,8 +44,8 @@ from tests.chaos.conftest import Survived
 from tests.chaos.disturbances import kill_broker_at
 from tests.chaos.system import Chaos, Disturbance, Outcome, chaos_system, complete, events_so_far, run_to_the_end
 from tests.conftest import wait_for
-from tests.run_options import config_of_options
-from tests.small_data import sources
+from tests.support.run_options import config_of_options
+from tests.support.small_data import sources
 
 pytestmark = [pytest.mark.chaos, pytest.mark.timeout(240), pytest.mark.usefixtures("programs_with_fedbus")]
 NAMES = ("own", "north")

@@ -22,7 +22,7 @@ from fedbus.bus.schemas.tokens import new_token
 from fedbus.tools.analysis.verify import verify_run
 from tests.chaos.system import chaos_system, events_so_far
 from tests.conftest import wait_for
-from tests.visitors import Visitor, start_visitor_run
+from tests.support.visitors import Visitor, start_visitor_run
 
 pytestmark = pytest.mark.chaos
 PLACES, AT_ONCE = 5, 12

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests import faulty_strategy
 from tests.commands.conftest import Shell
+from tests.support import faulty_strategy
 
 
 @pytest.mark.large

@@ -35,7 +35,7 @@ from fedbus.agents.core.schemas.events import (
 from tests.commands.conftest import Shell
 from tests.commands.federation import Federation, only, patients
 from tests.conftest import wait_for
-from tests.downloads import path_of
+from tests.support.downloads import path_of
 
 SITES = ("bern", "graz", "lyon", "oslo")
 CODE = ("--code", "study.py")

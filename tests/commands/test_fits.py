@@ -11,7 +11,7 @@ import psutil
 from fedbus.agents.core.schemas.events import ModelPublished, UserEvaluated
 from tests.commands.conftest import Shell
 from tests.commands.federation import Federation, only
-from tests.fits import assert_as_pooled, cohort
+from tests.support.fits import assert_as_pooled, cohort
 
 SITES = ("bern", "lyon", "oslo")
 COX = ("--like", "survival.json", "--model", "linear")

@@ -8,7 +8,7 @@ from fedbus.agents.core.schemas.events import ModelPublished
 from fedbus.bus.recording.files import load_recording
 from fedbus.tools.cli.experiments.fork import parse_changes
 from tests.commands.conftest import Shell
-from tests.small_data import few_held_out
+from tests.support.small_data import few_held_out
 
 
 def models(shell: Shell, recording: str) -> list[str]:

@@ -26,7 +26,7 @@ from fedbus.tools.starting.recommended import ENCODING
 from fedbus.tools.system.chromium import find_chromium
 from tests.commands.conftest import Shell
 from tests.conftest import wait_for
-from tests.imagenet_names import imagenet_like_names
+from tests.support.imagenet_names import imagenet_like_names
 
 T = TypeVar("T")
 SIDE, FEATURES = 16, 32

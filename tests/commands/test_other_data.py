@@ -17,7 +17,7 @@ from scipy.io import wavfile
 
 import fedbus
 from tests.commands.conftest import ROOT
-from tests.pypi import install_from_pypi
+from tests.support.pypi import install_from_pypi
 
 pytestmark = pytest.mark.docs
 PAGE = (ROOT / "docs/guides/other_data.md").read_text()

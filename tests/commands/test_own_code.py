@@ -12,8 +12,8 @@ from fedbus.agents.core.schemas.events import ModelEvaluated, TaskAssigned, Upda
 from tests.commands.conftest import ROOT
 from tests.commands.federation import STUDY, Federation, only
 from tests.commands.test_pages import reader, reading
-from tests.hub import hub_model
-from tests.own_code import python_from_pypi, python_with
+from tests.support.hub import hub_model
+from tests.support.own_code import python_from_pypi, python_with
 
 
 def test_an_evaluation_gets_the_state_of_its_round(tmp_path):

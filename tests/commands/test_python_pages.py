@@ -14,8 +14,8 @@ import pytest
 
 import fedbus
 from fedbus.agents.runtime.connection import InstanceInfo
-from tests.collector import collecting
 from tests.commands.conftest import ROOT, Shell, write_own_modules
+from tests.support.collector import collecting
 
 # A comment "not run" exempts the program below it.
 PROGRAMS = re.findall(r"(?<!-->\n)```python\n(.*?)```", (ROOT / "docs" / "python.md").read_text(), re.DOTALL)

@@ -15,7 +15,7 @@ from fedbus.tools.cli.shared.run_source import RECORDING
 from tests.commands.conftest import Shell
 from tests.commands.test_main_job import BELIEVED, write_classifier, write_photos
 from tests.conftest import wait_for
-from tests.imagenet_names import imagenet_like_names
+from tests.support.imagenet_names import imagenet_like_names
 from tests.unit.agents.labeller.label_server import Answered, completion, label_server
 
 HELD_OUT = 6

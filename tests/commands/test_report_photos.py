@@ -16,7 +16,7 @@ from fedbus.tools.cli.shared.run_source import opened_run
 from fedbus.tools.run_control import photos
 from fedbus.tools.run_control.run_lookup import events_so_far
 from tests.commands.conftest import Shell
-from tests.small_data import few_held_out
+from tests.support.small_data import few_held_out
 
 
 async def simulate(shell: Shell, options: str) -> None:

@@ -20,7 +20,7 @@ from fedbus.tools.run_control.accountability import local_user
 from tests.commands.conftest import Shell, shared_forks
 from tests.commands.federation import STUDY, Federation, only
 from tests.conftest import wait_for
-from tests.downloads import path_of
+from tests.support.downloads import path_of
 
 FIT = ("--like", "schema.json", "--model", "linear")
 

@@ -13,10 +13,10 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.tools.run_control.parsing import RunFileError
 from fedbus.tools.run_control.run_toml import as_toml
-from tests.builders import config, run_started
 from tests.commands.conftest import Shell
 from tests.conftest import wait_for
-from tests.run_options import run_in_file
+from tests.support.builders import config, run_started
+from tests.support.run_options import run_in_file
 
 START = ("run", "start", "--users", "3", "--images", "2", "--rounds", "2")
 

@@ -11,7 +11,7 @@ import pytest
 
 import fedbus
 from tests.commands.conftest import Shell
-from tests.small_data import few_held_out
+from tests.support.small_data import few_held_out
 
 SMALL = {"users": 4, "examples_per_user": 5, "rounds": 2}
 LIVE_AND_SIMULATED = (

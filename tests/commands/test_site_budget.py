@@ -11,7 +11,7 @@ import pytest
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted, UpdateSubmitted, UserEvaluated, UserJoined
 from tests.commands.conftest import Shell
 from tests.commands.federation import Federation, only, patients
-from tests.downloads import download
+from tests.support.downloads import download
 
 
 @pytest.mark.large

@@ -16,11 +16,11 @@ from fedbus.tools.sites.answered_data import ANSWERED
 from tests.commands.conftest import Running, Shell
 from tests.commands.federation import Federation
 from tests.conftest import BuiltOnce
-from tests.fits import cohort
-from tests.own_code import python_from_pypi
-from tests.pypi import install_from_pypi
-from tests.table_files import write_xlsx
-from tests.text_sites import built_encoder, write_messages
+from tests.support.fits import cohort
+from tests.support.own_code import python_from_pypi
+from tests.support.pypi import install_from_pypi
+from tests.support.table_files import write_xlsx
+from tests.support.text_sites import built_encoder, write_messages
 
 OTHERS = ("lyon", "oslo")
 """The sites with the whole of fedbus. A masked run needs three sites."""

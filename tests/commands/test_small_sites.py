@@ -11,7 +11,7 @@ import pytest
 from fedbus.agents.core.schemas.events import ModelPublished, UserJoined
 from tests.commands.conftest import Shell
 from tests.commands.federation import Federation, only
-from tests.fits import exposed_rows, odds_ratio
+from tests.support.fits import exposed_rows, odds_ratio
 
 SITES = ("bern", "lyon", "oslo")
 LINEAR = ("--like", "schema.json", "--model", "linear")

@@ -6,7 +6,7 @@ import json
 import signal
 
 from tests.commands.conftest import Shell
-from tests.small_data import few_held_out
+from tests.support.small_data import few_held_out
 
 
 def small() -> str:

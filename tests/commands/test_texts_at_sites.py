@@ -28,7 +28,7 @@ from tests.commands.conftest import Shell
 from tests.commands.federation import Federation, only
 from tests.commands.test_withdrawal import on_disk
 from tests.conftest import BuiltOnce
-from tests.text_sites import CLASSES, USUAL_COUNTS, built_encoder, write_messages
+from tests.support.text_sites import CLASSES, USUAL_COUNTS, built_encoder, write_messages
 
 pytestmark = pytest.mark.large
 SITES = ("bern", "lyon", "oslo")

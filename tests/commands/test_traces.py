@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from fedbus.agents.core.views.steps import STEPS
-from tests.collector import attributes, collecting, tree
 from tests.commands.conftest import Shell
+from tests.support.collector import attributes, collecting, tree
 
 OWN = ["planned", "closed", "published", "evaluated"]
 ONLY_PROTECTED = ["masked", "unmasked"]

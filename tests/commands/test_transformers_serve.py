@@ -15,7 +15,7 @@ from PIL import Image
 from fedbus.data.dataset import DatasetManifest, ImageEntry, write_dataset
 from fedbus.data.image_format import ImageFormat
 from tests.commands.conftest import Shell
-from tests.hub import hub_model
+from tests.support.hub import hub_model
 
 MODEL = "HuggingFaceTB/SmolVLM-256M-Instruct"
 PROCESSOR = "preprocessor_config.json"

@@ -26,8 +26,8 @@ from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.artifacts.ort_training.engine import NativeTrainer
 from fedbus.bus.recording.files import load_recording
 from fedbus.data.dataset import UNLABELLED, load_dataset
-from tests.decoding import decode_update
-from tests.imagenet_names import imagenet_like_names
+from tests.support.decoding import decode_update
+from tests.support.imagenet_names import imagenet_like_names
 from tests.unit.agents.labeller.label_server import label_server
 from tests.unit.data.pictures import labels_by_picture
 

@@ -52,7 +52,7 @@ from fedbus.bus.schemas.values import Frozen
 from fedbus.data.dataset import DatasetManifest, DatasetPart, ImageEntry
 from fedbus.data.image_format import ImageFormat
 from fedbus.data.user_dataset import encode_examples
-from tests.builders import (
+from tests.support.builders import (
     ANY_REF,
     BASE,
     BASE_REF,

@@ -55,10 +55,10 @@ from fedbus.data.splits import Splitter
 from fedbus.data.tables.table import Table
 from fedbus.data.user_dataset import decode_examples, encode_examples
 from fedbus.tools.analysis.replay import replay_run
-from tests.builders import ANY_REF, config
-from tests.decoding import decode_update
-from tests.file_pairs import ROWS, FilePair, readings_of
 from tests.fuzz import seeds
+from tests.support.builders import ANY_REF, config
+from tests.support.decoding import decode_update
+from tests.support.file_pairs import ROWS, FilePair, readings_of
 
 CLASSES = ("sneaker", "ankle boot, boot", "bag", "tabby, tabby cat", "tiger cat")
 _LINE_FORMATS = ("plain.csv", "german.csv", "blanks.txt", "headless.csv", "weka.arff", "lines.jsonl")

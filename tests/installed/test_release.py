@@ -20,7 +20,7 @@ from release.programs import ReleaseError
 from release.project import ROOT, read_project
 from release.readme import index_readme
 from tests.installed.test_version import commit, git
-from tests.pypi import installer_variables
+from tests.support.pypi import installer_variables
 
 ADDRESS = "https://git.example/owner/fedbus"
 VERSION = read_project(ROOT).next_release

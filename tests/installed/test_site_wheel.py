@@ -20,7 +20,7 @@ from tests.commands.conftest import shell as shell
 from tests.commands.federation import Federation, only
 from tests.installed.conftest import site_packages
 from tests.installed.isolation import can_isolate, isolated
-from tests.pypi import installer_variables
+from tests.support.pypi import installer_variables
 
 pytestmark = [pytest.mark.large, pytest.mark.timeout(600)]
 OWN_CODE_MB = 110

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.installed.conftest import ROOT, environ, run
-from tests.language_server import PYRIGHT, editor_in
+from tests.support.language_server import PYRIGHT, editor_in
 
 PROGRAM = Path(__file__).with_name("typed_program.py")
 MYPY_SETTINGS = """

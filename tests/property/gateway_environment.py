@@ -19,7 +19,7 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import event_subject
-from tests.builders import Stream
+from tests.support.builders import Stream
 
 
 @dataclass(frozen=True)

@@ -28,8 +28,8 @@ from fedbus.agents.core.rounds.update_checks import UpdateRefusedError, check_me
 from fedbus.agents.core.schemas.events import Payload, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.bus.schemas.values import Frozen
-from tests.builders import PARAMETERS, assigned, config, planned, ref_of, run_started
 from tests.property.gateway_environment import Broker, Delivery, Disk, EventStream
+from tests.support.builders import PARAMETERS, assigned, config, planned, ref_of, run_started
 
 LEASE_S = 30.0
 CLIENTS, TOKENS, USERS = 3, 2, 3

@@ -12,8 +12,8 @@ import pytest
 from fedbus.data.formats.child_process import one_child
 from fedbus.data.sites.single_cells import cells_of, numbers_of
 from fedbus.data.tables.notation import find_notation
-from tests.file_pairs import HEADER, ROWS, FilePair, usual_rows
-from tests.table_files import WRITERS, Raw
+from tests.support.file_pairs import HEADER, ROWS, FilePair, usual_rows
+from tests.support.table_files import WRITERS, Raw
 
 ODD_CELLS = [
     *("120 118 121 130 125 119 122 127", "unknown", "total", "NA", "", None, "5 kg", "<5", "007", "1.5-", "2-"),

@@ -10,10 +10,10 @@ from hypothesis import given, settings
 from fedbus.agents.core.schemas.events import ModelPublished, RoundClosed, RunFinished, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec
 from fedbus.tools.analysis.replay import replay_run
-from tests.asynchronous_run import Aggregator, World, simulate
-from tests.builders import publish
 from tests.conftest import examples
-from tests.verified import problems_of
+from tests.support.asynchronous_run import Aggregator, World, simulate
+from tests.support.builders import publish
+from tests.support.verified import problems_of
 
 USERS, ROUNDS = 6, 4
 

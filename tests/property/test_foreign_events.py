@@ -36,9 +36,10 @@ from fedbus.bus.recording.files import RecordingContent, bus_of, load_recording,
 from fedbus.bus.schemas.subjects import EVENTS, event_subject
 from fedbus.tools.analysis.verify import verify_run
 from fedbus.tools.cli.main import app
-from tests.builders import START
 from tests.conftest import SMALL_RUN, examples
-from tests.foreign_events import (
+from tests.replay.test_outputs import export_outputs, report_outputs, watch_outputs
+from tests.support.builders import START
+from tests.support.foreign_events import (
     ALL_TYPES,
     NOWHERE,
     USUAL_TYPES,
@@ -48,7 +49,6 @@ from tests.foreign_events import (
     simulated_run,
     store_objects,
 )
-from tests.replay.test_outputs import export_outputs, report_outputs, watch_outputs
 
 SEEDS = range(examples(2))
 

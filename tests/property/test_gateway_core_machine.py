@@ -33,7 +33,6 @@ from fedbus.agents.core.client_protocol.messages import (
 )
 from fedbus.agents.core.client_protocol.pool import ACK_WAIT_S
 from fedbus.agents.core.schemas.events import RoundClosed, RunFinished, UpdateSubmitted
-from tests.builders import RUN, submitted
 from tests.conftest import examples
 from tests.property.gateway_simulation import (
     CLIENTS,
@@ -48,6 +47,7 @@ from tests.property.gateway_simulation import (
     Simulation,
     update_of,
 )
+from tests.support.builders import RUN, submitted
 
 MAX_ROUNDS = 300
 """Rounds of two seconds after which all declined tasks must be abandoned: ten times the deadline of the run's rounds,

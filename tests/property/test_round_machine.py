@@ -22,7 +22,8 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import event_subject
-from tests.builders import (
+from tests.conftest import examples
+from tests.support.builders import (
     ANY_REF,
     BASE,
     BASE_REF,
@@ -39,7 +40,6 @@ from tests.builders import (
     strategies_for_any_model,
     submitted,
 )
-from tests.conftest import examples
 
 USERS = 5
 DEADLINE_S = 10.0

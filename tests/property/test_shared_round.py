@@ -18,7 +18,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import event_subject
 from fedbus.bus.schemas.values import Ref
-from tests.builders import (
+from tests.support.builders import (
     BASE,
     BASE_REF,
     PARAMETERS,

@@ -15,7 +15,7 @@ from fedbus.agents.core.schemas.events import MAX_OPEN_RUNS, OpenRunsCheckpoint,
 from fedbus.agents.runtime.start_position import start_position_of
 from fedbus.bus.schemas.envelope import Stored, new_event
 from fedbus.bus.schemas.payload import Payload
-from tests.builders import START, config, labelled, planned, ref_of, run_started
+from tests.support.builders import START, config, labelled, planned, ref_of, run_started
 
 NAMES = ("a", "b", "c")
 STARTED = run_started(config(users=2)).model_copy(update={"dataset": ref_of(b"dataset")})

@@ -13,7 +13,7 @@ import numpy as np
 from fedbus.agents.core.schemas.events import ModelPublished
 from fedbus.bus.recording.files import load_recording
 from fedbus.tools.analysis.replay import replay_run
-from tests.verified import problems_of
+from tests.support.verified import problems_of
 
 
 def test_negative_variances_and_an_absurd_update_replay_to_the_same_bits() -> None:

@@ -21,7 +21,7 @@ from fedbus.tools.experiments.scores import read_scores
 from fedbus.tools.run_control.run_file import resolve_settings
 from fedbus.tools.simulation.blocking import run_to_end
 from fedbus.tools.simulation.simulate import SimulationOptions, simulate
-from tests.small_data import sources
+from tests.support.small_data import sources
 
 
 @pytest.fixture(scope="module")

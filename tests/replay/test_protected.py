@@ -32,8 +32,8 @@ from fedbus.tools.analysis.replay import replay_run
 from fedbus.tools.cli.main import app
 from fedbus.tools.simulation.helpers import SimulatedHelpers
 from fedbus.tools.simulation.round_data import Vector
-from tests.builders import ref_of
-from tests.verified import problems_of
+from tests.support.builders import ref_of
+from tests.support.verified import problems_of
 
 PROTECTION = {"helpers": ["own", "north"], "min_users": 3, "noise": 0.05, "force": True}
 ASYNCHRONOUS = {"asynchronous": {"buffer": 4, "staleness_exponent": 0}, "devices": "phones,dropout=0"}

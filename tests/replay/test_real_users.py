@@ -27,7 +27,7 @@ from fedbus.tools.cli.main import app
 from fedbus.tools.cli.watching.event_lines import log_line
 from fedbus.tools.cli.watching.waiting_lines import waiting_line
 from fedbus.tools.exports.tracked_values import round_metrics
-from tests.builders import RUN
+from tests.support.builders import RUN
 from tests.unit.tools.cli.watching.test_watch_view import drawn
 from tests.vectors.run_views import at_sites
 

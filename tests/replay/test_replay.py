@@ -38,7 +38,7 @@ from fedbus.bus.schemas.values import Frozen
 from fedbus.tools.analysis.replay import ROLES, Replay, Role, replay_run
 from fedbus.tools.cli.main import app
 from tests.conftest import SMALL_RUN
-from tests.verified import problems_of
+from tests.support.verified import problems_of
 
 P = TypeVar("P", bound=Payload)
 

@@ -16,7 +16,7 @@ from fedbus.tools.cli.watching.event_lines import detailed_line, log_line
 from fedbus.tools.exports.exporter import settled
 from fedbus.tools.exports.tracked_values import round_metrics
 from fedbus.tools.status.needs import awaited
-from tests.builders import RUN, planned
+from tests.support.builders import RUN, planned
 from tests.unit.tools.cli.watching.test_watch_view import drawn
 from tests.vectors.visitor_views import KINDS, UNTRUE, model_of, visit, waiting, with_visitors
 

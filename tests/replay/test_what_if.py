@@ -16,7 +16,7 @@ from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.recording.files import load_recording
 from fedbus.tools.analysis.what_if import OtherAggregation, WhatIf
 from fedbus.tools.cli.main import app
-from tests.small_data import few_held_out
+from tests.support.small_data import few_held_out
 
 USERS = 4
 

@@ -14,7 +14,7 @@ from tests.division import NOT_QUICK, QUICK, is_listed_as_quick, may_contain_qui
 ROOT = Path(__file__).parents[2]
 CONFTEST = """
 import pytest
-from tests.matrix import mark_further_cases
+from tests.support.matrix import mark_further_cases
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items):
@@ -69,7 +69,7 @@ def test_a_renamed_case_cannot_take_its_test_out_of_ci(tmp_path: Path) -> None:
 
 
 def test_make_check_skips_tests_that_need_torch_or_a_program(tmp_path: Path) -> None:
-    output = pytest_output(tmp_path, NEEDS, "-p", "tests.light")
+    output = pytest_output(tmp_path, NEEDS, "-p", "tests.support.light")
     assert passed(output) == ["test_plain"]
     assert "needs torch" in output
     assert "starts a program" in output

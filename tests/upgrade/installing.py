@@ -13,7 +13,7 @@ from pathlib import Path
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from tests.pypi import installer_variables
+from tests.support.pypi import installer_variables
 from tests.upgrade.releases import Version, source_of, unpack
 
 WITHOUT_WHEEL = "6a2ee15"

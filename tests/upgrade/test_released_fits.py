@@ -14,7 +14,7 @@ from tests.commands.conftest import Shell, command_environment
 from tests.commands.conftest import shell as shell
 from tests.commands.federation import Federation
 from tests.conftest import BuiltOnce
-from tests.fits import exposed_rows, odds_ratio
+from tests.support.fits import exposed_rows, odds_ratio
 from tests.upgrade.releases import Version, released
 from tests.upgrade.test_released_site import join
 

@@ -14,7 +14,7 @@ from tests.commands.conftest import Running, Shell
 from tests.commands.conftest import shell as shell
 from tests.commands.federation import STUDY, Federation, only, patients
 from tests.conftest import BuiltOnce, wait_for
-from tests.text_sites import built_encoder, write_messages
+from tests.support.text_sites import built_encoder, write_messages
 from tests.upgrade.releases import Version, released
 
 pytestmark = [pytest.mark.upgrade, pytest.mark.timeout(400)]

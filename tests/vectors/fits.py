@@ -9,7 +9,7 @@ from fedbus.agents.core.schemas.fits import MAX_FIT_ROUNDS, Effect, FitResult, R
 from fedbus.agents.core.views.run import RunView
 from fedbus.tools.analysis.fit_tables import coefficients_table
 from fedbus.tools.analysis.result_table import as_csv
-from tests.builders import RUN, assigned, config, planned, run_started
+from tests.support.builders import RUN, assigned, config, planned, run_started
 from tests.vectors.view_case import Case, closed, evaluated, published, update
 
 NAMES = ("", "=1+1", "-2.5", "-2+3", "@a", 'a "b", c', "two\nlines\x1b\x00\x9b\u202e")

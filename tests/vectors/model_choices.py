@@ -9,7 +9,7 @@ from fedbus.agents.core.schemas.events import EvaluationFailed, RoundFailed, Rou
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.visitors import VisitorSpec
 from fedbus.bus.schemas.payload import Payload
-from tests.builders import RUN, config, planned, run_started
+from tests.support.builders import RUN, config, planned, run_started
 from tests.vectors.view_case import evaluated, published
 from tests.vectors.visitor_views import model_of
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.core.views.run import RunView
-from tests.builders import RUN, assigned, config, planned, run_started
+from tests.support.builders import RUN, assigned, config, planned, run_started
 from tests.vectors.view_case import Case, closed, published, update
 
 ROUNDS = 10

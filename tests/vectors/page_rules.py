@@ -14,7 +14,7 @@ from fedbus.agents.core.views.classes import rare_classes
 from fedbus.agents.core.views.metric import metric_of
 from fedbus.agents.core.views.pace import about
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE, REGRESSION
-from tests.builders import config
+from tests.support.builders import config
 
 KINDS = (DEFAULT_TASK_TYPE, "vectors", REGRESSION)
 CHANGES = (

@@ -26,7 +26,7 @@ from fedbus.agents.core.schemas.protection import DEFAULT_DELTA, SignedStatement
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.errors import FedbusError
-from tests.builders import ANY_REF, ref_of
+from tests.support.builders import ANY_REF, ref_of
 
 Case = dict[str, Any]
 SEEDS = (bytes(range(32)), bytes(range(32, 64)))

@@ -27,9 +27,9 @@ from fedbus.agents.core.schemas.results import DroppedImage, Halves, Score, Unse
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec, LabellingSpec
 from fedbus.agents.core.views.run import RunView
 from fedbus.bus.recording.files import load_recording
-from tests.asynchronous_run import World, simulate
-from tests.builders import ANY_REF, BASE_REF, RUN, assigned, config, labelled, planned, run_started
 from tests.conftest import SMALL_RUN
+from tests.support.asynchronous_run import World, simulate
+from tests.support.builders import ANY_REF, BASE_REF, RUN, assigned, config, labelled, planned, run_started
 from tests.vectors.fits import converging_fit
 from tests.vectors.paced_views import paced_cases
 from tests.vectors.view_case import (

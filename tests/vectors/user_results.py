@@ -16,7 +16,18 @@ from fedbus.agents.core.views.user_results import NoUserResultsError, user_resul
 from fedbus.agents.core.views.user_statistics import summary_of
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.values import Ref
-from tests.builders import ANY_REF, BASE_REF, RUN, Stream, assigned, config, labelled, ref_of, run_started, submitted
+from tests.support.builders import (
+    ANY_REF,
+    BASE_REF,
+    RUN,
+    Stream,
+    assigned,
+    config,
+    labelled,
+    ref_of,
+    run_started,
+    submitted,
+)
 
 CLASSES = 5
 UNUSED = {"artifacts", "config_digest", "dataset", "details", "inputs_digest", "parent", "shard", "spec", "update"}

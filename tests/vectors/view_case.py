@@ -28,7 +28,18 @@ from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.pace import time_left
 from fedbus.agents.core.views.run import RunView
 from fedbus.bus.schemas.envelope import Stored
-from tests.builders import ANY_REF, BASE_REF, RUN, Stream, assigned, config, labelled, planned, run_started, submitted
+from tests.support.builders import (
+    ANY_REF,
+    BASE_REF,
+    RUN,
+    Stream,
+    assigned,
+    config,
+    labelled,
+    planned,
+    run_started,
+    submitted,
+)
 from tests.vectors.run_view_json import run_json
 
 OTHER_REF = ANY_REF.model_copy(update={"sha256": "b" * 64, "name": "sha256-" + "b" * 64})

@@ -12,7 +12,7 @@ from fedbus.agents.core.schemas.results import LARGEST_COUNT
 from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND, VisitorSpec, place_name
 from fedbus.agents.core.views.run import RunView
 from fedbus.bus.schemas.values import Ref
-from tests.builders import ANY_REF, BASE_REF, RUN, assigned, config, planned, run_started
+from tests.support.builders import ANY_REF, BASE_REF, RUN, assigned, config, planned, run_started
 from tests.vectors.view_case import Case, closed, evaluated, published, update
 
 UNTRUE = r"label|deadline|\bsites?\b|to go\b|1,?000,?000|failed\b(?! ?round)|evaluating|for a device|NaN|undefined"

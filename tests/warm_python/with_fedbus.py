@@ -8,7 +8,7 @@ from importlib import import_module
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.tools.system.fork_server import PRELOADED
-from tests import shared_sessions
+from tests.support import shared_sessions
 
 COMMANDS = "fedbus.tools.cli"
 IMPORTED_LATE = ("anyio._backends._asyncio", "httpcore", "fedbus.agents.helper.service", "pandas")

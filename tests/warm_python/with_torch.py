@@ -6,7 +6,7 @@ from transformers import ViTForImageClassification  # noqa: F401
 import fedbus.agents.labeller.label_images
 import fedbus.artifacts.building.build
 import fedbus.artifacts.sources.image_classifier  # noqa: F401
-import tests.quiet_torch
+import tests.support.quiet_torch
 import tests.warm_python.with_fedbus  # noqa: F401
 from fedbus.artifacts.building.step.files import OPSET
 

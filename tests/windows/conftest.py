@@ -18,7 +18,7 @@ from fedbus.agents.gateway.routes.site_wheel import pack_site_wheel
 from tests.commands.conftest import ROOT, Running, Shell, shell
 from tests.commands.federation import Federation
 from tests.conftest import BuiltOnce
-from tests.pypi import installer_variables
+from tests.support.pypi import installer_variables
 
 __all__ = ["shell"]
 

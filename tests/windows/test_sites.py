@@ -21,8 +21,8 @@ from fedbus.data.dataset import load_dataset
 from tests.commands.federation import STUDY, Federation, only, patients
 from tests.commands.test_federation import pid_of, predictions
 from tests.conftest import BuiltOnce, wait_for
-from tests.table_files import write_xlsx
-from tests.text_sites import built_encoder, write_messages
+from tests.support.table_files import write_xlsx
+from tests.support.text_sites import built_encoder, write_messages
 from tests.windows.conftest import WITHIN_S, Windows
 
 pytestmark = pytest.mark.timeout(600)

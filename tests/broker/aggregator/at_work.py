@@ -22,7 +22,7 @@ from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
 from fedbus.bus.schemas.values import Ref
-from tests.builders import assigned, config, planned, run_started, submitted
+from tests.support.builders import assigned, config, planned, run_started, submitted
 
 DEADLINE_S = 900.0
 MODULE = "fedbus.agents.aggregator"

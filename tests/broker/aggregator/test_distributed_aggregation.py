@@ -28,9 +28,9 @@ from tests.broker.aggregator.at_work import (
     submit_all,
     until_model,
 )
-from tests.builders import model_digest, rounds_of
 from tests.commands.conftest import shared_forks
-from tests.small_data import sources
+from tests.support.builders import model_digest, rounds_of
+from tests.support.small_data import sources
 
 ALWAYS = {"FEDBUS_AGGREGATOR_SPLIT_MB": "0"}
 """Split rounds of any size."""

@@ -12,7 +12,7 @@ from fedbus.agents.runtime.driver import FetchedUpdate
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.schemas.values import Ref
-from tests.builders import ref_of, submitted
+from tests.support.builders import ref_of, submitted
 
 
 def pending_update(sequence: int, update: Ref) -> PendingUpdate:

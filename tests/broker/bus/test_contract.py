@@ -23,8 +23,8 @@ from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES, Stored
 from fedbus.bus.schemas.subjects import EVENTS, event_subject, events_of, events_of_type
 from fedbus.bus.schemas.values import Ref, RefWithin
 from tests.broker.bus.conftest import failed
-from tests.builders import ref_of
 from tests.conftest import wait_for
+from tests.support.builders import ref_of
 
 WAIT_S = 20.0
 """Seconds that a read may take before a test fails."""

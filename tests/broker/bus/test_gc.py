@@ -39,7 +39,7 @@ from fedbus.bus.schemas.subjects import OBJECT_STREAM
 from fedbus.bus.schemas.values import Ref
 from fedbus.tools.cli.main import app
 from tests.broker.bus.conftest import nats_client, plant
-from tests.builders import config, labelled, planned, run_started
+from tests.support.builders import config, labelled, planned, run_started
 
 JSON = "application/json"
 

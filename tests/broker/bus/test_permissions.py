@@ -27,8 +27,8 @@ from fedbus.bus.stream.event_reader import EventReader
 from fedbus.bus.workers.retry_requests import RetryConsumer, read_event_at
 from fedbus.bus.workers.worker import work
 from tests.broker.bus.conftest import failed, nats_client
-from tests.builders import subject_example
 from tests.conftest import wait_for
+from tests.support.builders import subject_example
 
 Refusal = Callable[[Callable[[Client], Awaitable[object]]], Awaitable[str]]
 STREAM_NAMES = [str(stream.name) for stream in STREAMS]

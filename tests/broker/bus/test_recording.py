@@ -17,7 +17,7 @@ from fedbus.bus.recording.files import load_recording, record
 from fedbus.bus.recording.lines import FORMAT
 from fedbus.bus.schemas.values import Ref, RefWithin
 from tests.broker.bus.conftest import failed
-from tests.builders import ref_of, submitted
+from tests.support.builders import ref_of, submitted
 
 JSON = "application/json"
 

@@ -21,7 +21,7 @@ from fedbus.bus.client import Bus
 from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.bus.schemas.subjects import DLQ_STREAM
 from tests.broker.bus.conftest import any_server
-from tests.builders import config, run_started
+from tests.support.builders import config, run_started
 
 STREAM_NAMES = [str(stream.name) for stream in STREAMS]
 

@@ -24,7 +24,7 @@ from tests.broker.commands import run_command
 from tests.broker.test_telemetry import agent
 from tests.chaos.system import small
 from tests.conftest import wait_for
-from tests.small_data import sources
+from tests.support.small_data import sources
 
 WITHIN_S = 20.0
 USERS = 2

@@ -17,9 +17,9 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.bus.schemas.values import Ref
 from fedbus.tools.run_control.run_setup import start_run
-from tests.builders import ANY_REF, config
 from tests.conftest import wait_for
-from tests.small_data import sources
+from tests.support.builders import ANY_REF, config
+from tests.support.small_data import sources
 
 
 async def evaluations(bus: Bus, run: str, count: int) -> Sequence[Stored] | None:

@@ -42,8 +42,8 @@ from fedbus.bus.schemas.subjects import events_of
 from fedbus.bus.schemas.tokens import Role, TokenLimits, new_token
 from fedbus.bus.schemas.values import Frozen, Ref
 from fedbus.data.user_dataset import encode_examples
-from tests.builders import config, planned, run_started
 from tests.conftest import wait_for
+from tests.support.builders import config, planned, run_started
 
 DEADLINE_S = 20.0
 JOIN = "the-join-token"

@@ -26,8 +26,8 @@ from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of_type
 from tests.broker.gateway.conftest import METRICS, Gateway, serving, update
-from tests.builders import ANY_REF
 from tests.conftest import wait_for
+from tests.support.builders import ANY_REF
 
 LARGE = bytes(range(251)) * 9_000
 

@@ -13,8 +13,8 @@ from fedbus.agents.runtime import process
 from fedbus.agents.runtime.heartbeats import DECLINED, heartbeat_values, reasons_in
 from fedbus.bus.process.tasks import background
 from tests.broker.gateway.conftest import LABELS, Gateway, talking
-from tests.builders import planned
 from tests.conftest import wait_for
+from tests.support.builders import planned
 
 
 def reported_errors() -> dict[str, str]:

@@ -34,8 +34,8 @@ from tests.broker.agents_at_work import events, of, running, small, until_event,
 from tests.broker.gateway import documented_client
 from tests.broker.gateway.conftest import DEADLINE_S
 from tests.broker.gateway.documented_client import Client, Refused, augmented, encoded, mix
-from tests.decoding import decode_update
-from tests.small_data import sources
+from tests.support.decoding import decode_update
+from tests.support.small_data import sources
 
 PAGE = (Path(__file__).parents[3] / "docs" / "protocol.md").read_text()
 TOKEN = "let-me-in"

@@ -16,7 +16,7 @@ from fedbus.agents.core.client_protocol.messages import MAX_GIVEN_BYTES, Assignm
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.values import Ref
 from tests.broker.gateway.conftest import DEADLINE_S, Gateway, serving
-from tests.builders import ref_of
+from tests.support.builders import ref_of
 
 
 @contextlib.asynccontextmanager

@@ -24,8 +24,8 @@ from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.subjects import filter_of
 from fedbus.bus.schemas.tokens import TokenRecord, new_token
 from tests.broker.gateway.conftest import Gateway, granted, reading, refused, serving
-from tests.builders import config
 from tests.conftest import wait_for
+from tests.support.builders import config
 from tests.unit.agents.core.privacy.protected_run import protected_config
 
 SUM = bytes(8 * (4 + 3))

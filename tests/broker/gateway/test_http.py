@@ -34,9 +34,9 @@ from tests.broker.gateway.conftest import (
     talking,
     update,
 )
-from tests.builders import config, labelled, run_started
 from tests.conftest import wait_for
-from tests.downloads import download
+from tests.support.builders import config, labelled, run_started
+from tests.support.downloads import download
 
 DATA = bytes(range(256)) * 5_000
 

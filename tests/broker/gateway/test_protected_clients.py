@@ -54,7 +54,7 @@ from tests.broker.agents_at_work import events, of, running, until_event, until_
 from tests.broker.gateway.conftest import JOIN
 from tests.broker.gateway.documented_protection import ProtectedClient, RunRefused, checked_statements, masked
 from tests.conftest import wait_for
-from tests.small_data import sources
+from tests.support.small_data import sources
 from tests.upgrade.releases import is_known, source_of
 from tests.vectors.protection import protection_cases
 

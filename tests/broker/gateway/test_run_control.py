@@ -24,7 +24,7 @@ from fedbus.bus.schemas.tokens import operators_token
 from fedbus.tools.dashboard.invitations import reachable
 from fedbus.tools.dashboard.settings_form import as_command, fields, read_form
 from tests.broker.gateway.conftest import JOIN, METRICS, Gateway, granted, reading, serving, talking, update
-from tests.builders import RUN, config, run_started
+from tests.support.builders import RUN, config, run_started
 from tests.vectors.view_case import published
 
 

@@ -10,7 +10,7 @@ from fedbus.agents.gateway.driver import object_cache
 from fedbus.agents.gateway.driver.object_cache import ObjectCache
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ObjectMissingError
-from tests.builders import ref_of
+from tests.support.builders import ref_of
 
 
 async def test_simultaneous_requests_read_an_object_once(bus: Bus) -> None:

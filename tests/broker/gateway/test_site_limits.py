@@ -8,7 +8,7 @@ from fedbus.agents.gateway.transport import access
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.tokens import new_token
 from tests.broker.gateway.conftest import reading, serving
-from tests.builders import config
+from tests.support.builders import config
 
 
 async def test_open_downloads_and_messages_of_a_site_are_limited(bus, tmp_path, monkeypatch):

@@ -32,7 +32,7 @@ from fedbus.agents.core.schemas.events import RoundClosed, UpdateRejected, Updat
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.bus.client import Bus
 from tests.broker.gateway.conftest import METRICS, PARAMETERS, Gateway, Talk, serving, talking, update
-from tests.builders import config
+from tests.support.builders import config
 
 
 async def test_a_client_gets_a_task_and_its_update_is_accepted(gateway: Gateway) -> None:

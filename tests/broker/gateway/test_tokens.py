@@ -24,10 +24,10 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.subjects import token_subject
 from fedbus.bus.schemas.tokens import Role, TokenLimits, new_token
 from fedbus.tools.cli.main import app
-from tests import builders
 from tests.broker.gateway.conftest import DEADLINE_S, JOIN, granted, id_of, reading, refused, serving, talking, update
 from tests.broker.gateway.test_client import ScriptedTrainer
 from tests.conftest import wait_for
+from tests.support import builders
 
 
 @pytest.mark.parametrize(

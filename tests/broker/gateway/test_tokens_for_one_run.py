@@ -35,7 +35,7 @@ from tests.broker.gateway.conftest import (
     talking,
     update,
 )
-from tests.downloads import path_of
+from tests.support.downloads import path_of
 
 PATHS = tomllib.loads((Path(__file__).parents[3] / "docs" / "http_paths.toml").read_text())
 OF_RUN = (

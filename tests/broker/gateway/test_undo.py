@@ -50,8 +50,8 @@ from tests.broker.commands import run_command
 from tests.broker.gateway import test_visitor_store, test_visitors
 from tests.broker.gateway.test_visitor_store import prune, replayed
 from tests.conftest import wait_for
-from tests.downloads import path_of
-from tests.small_data import few_held_out
+from tests.support.downloads import path_of
+from tests.support.small_data import few_held_out
 
 site = test_visitors.site
 two_kept_rounds = test_visitor_store.two_kept_rounds

@@ -36,8 +36,8 @@ from fedbus.tools.system import pruning
 from tests.broker.gateway import test_visitors
 from tests.chaos.system import chaos_system, events_so_far
 from tests.conftest import wait_for
-from tests.small_data import few_held_out
-from tests.visitors import Visitor, start_visitor_run
+from tests.support.small_data import few_held_out
+from tests.support.visitors import Visitor, start_visitor_run
 
 site = test_visitors.site
 

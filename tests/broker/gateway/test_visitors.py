@@ -32,7 +32,7 @@ from fedbus.tools.run_control.run_models import ModelUnknownError
 from fedbus.tools.run_control.undo import go_back
 from tests.browser.system import System, whole_system
 from tests.conftest import wait_for
-from tests.visitors import Visitor, start_visitor_run
+from tests.support.visitors import Visitor, start_visitor_run
 
 
 @dataclass

@@ -33,9 +33,9 @@ from fedbus.tools.run_control.data_checks import DataMismatchError
 from fedbus.tools.run_control.edge_setup import make_edge
 from fedbus.tools.run_control.run_setup import start_run
 from fedbus.tools.run_control.run_sources import RunObjects, RunSources
-from tests.builders import config
 from tests.conftest import wait_for
-from tests.small_data import sources
+from tests.support.builders import config
+from tests.support.small_data import sources
 from tests.unit.agents.labeller.label_server import COMPLETION_TOKENS, PROMPT_TOKENS, LabelServer, label_server
 
 

@@ -4,7 +4,7 @@ from unittest.mock import AsyncMock
 
 from fedbus.agents.core.rounds.plan import RunState
 from fedbus.agents.dispatcher.store_damage import StoreDamage
-from tests.builders import RUN, Stream, config, labelled, run_started
+from tests.support.builders import RUN, Stream, config, labelled, run_started
 
 
 async def test_a_run_with_a_lost_event_fails_once():

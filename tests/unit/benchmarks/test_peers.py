@@ -20,8 +20,8 @@ from benchmarks.peers.workloads import WORKLOADS, cohort, prepare
 from fedbus.agents.core.rounds.plan import RunState
 from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, Payload, RoundStarted
 from fedbus.agents.core.schemas.results import Score
-from tests.builders import config, ref_of, run_started
 from tests.conftest import wait_for
+from tests.support.builders import config, ref_of, run_started
 
 ONE = Result(
     first_round_s=4,

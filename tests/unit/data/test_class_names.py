@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from fedbus.data.class_name_files import read_class_names
 from fedbus.data.class_names import ClassLookup, FolderLookup, as_classes, as_given, make_unique, sorted_names
 from fedbus.data.errors import ClassNamesError
-from tests.imagenet_names import CRANES, imagenet_like_names
+from tests.support.imagenet_names import CRANES, imagenet_like_names
 
 NAMES = imagenet_like_names()
 FEW = st.lists(st.sampled_from(["a", "b", "a (0)", "a (1)", "b (2)", "a (1) (1)"]), max_size=7)

@@ -19,7 +19,7 @@ from fedbus.agents.runtime.settings import variables
 from fedbus.bus.recording.files import RecordingContent
 from fedbus.tools.cli.main import app
 from fedbus.tools.run_control.parsing import RunFileError
-from tests.run_options import config_of_options, run_in_file
+from tests.support.run_options import config_of_options, run_in_file
 
 ROOT = Path(__file__).parents[3]
 MODULES = """

@@ -10,7 +10,7 @@ import pytest
 
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
 from fedbus.agents.core.strategies.registry import built_in
-from tests.builders import BASE, Stream, assigned, config, planned, run_started, submitted
+from tests.support.builders import BASE, Stream, assigned, config, planned, run_started, submitted
 
 PAGE = (Path(__file__).parents[3] / "docs" / "strategies.md").read_text()
 

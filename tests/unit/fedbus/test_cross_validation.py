@@ -13,7 +13,7 @@ from fedbus.tools.experiments.cross_validation import _standardised_anew, plan_f
 from fedbus.tools.run_control.data_defaults import users_in
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_sources import RunSources
-from tests.run_options import run_in_python
+from tests.support.run_options import run_in_python
 
 
 def visits(folder, patients=60, **options):

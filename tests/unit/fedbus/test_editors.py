@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.language_server import editor_in
+from tests.support.language_server import editor_in
 
 pytestmark = pytest.mark.large
 ROOT = Path(__file__).resolve().parents[3]

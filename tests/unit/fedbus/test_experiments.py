@@ -12,7 +12,7 @@ import fedbus
 from fedbus.agents.core.strategies.fedavg import FedAvg
 from fedbus.tools.experiments.planned_run import PlannedRun
 from fedbus.tools.experiments.run_progress import ExperimentProgress
-from tests.small_data import few_held_out
+from tests.support.small_data import few_held_out
 from tests.unit.tools.experiments.made_up import scores
 
 

@@ -25,7 +25,7 @@ from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.user_dataset import encode_examples
 from tests.conftest import needs_ort_training
-from tests.decoding import decode_update
+from tests.support.decoding import decode_update
 
 MANIFEST = json.loads((DEFAULT_DIRECTORY / "manifest.json").read_text())
 

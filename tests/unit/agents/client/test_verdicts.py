@@ -16,8 +16,8 @@ from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.runtime.address import Address
 from fedbus.bus.process.tasks import background
-from tests.builders import assigned
 from tests.conftest import wait_for
+from tests.support.builders import assigned
 
 
 class ImmediateTrainer:

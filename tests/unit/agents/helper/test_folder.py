@@ -20,7 +20,7 @@ from fedbus.agents.helper.folder import (
     HelperLockedError,
     StoredRun,
 )
-from tests.builders import run_started
+from tests.support.builders import run_started
 from tests.unit.agents.core.privacy.protected_run import protected_config
 
 STARTED = run_started(protected_config())

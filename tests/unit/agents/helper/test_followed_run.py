@@ -20,7 +20,7 @@ from fedbus.agents.runtime.address import GatewayUnreachableError
 from fedbus.agents.runtime.gateway_connection import MAX_DOCUMENT_BYTES
 from fedbus.bus.interface import DEFAULT_TYPE
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES, new_event
-from tests.builders import RUN
+from tests.support.builders import RUN
 from tests.unit.agents.core.privacy.protected_run import ProtectedRun, protected_config
 
 

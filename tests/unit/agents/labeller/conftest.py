@@ -20,7 +20,7 @@ from fedbus.agents.labeller.label_images import label_images
 from fedbus.agents.labeller.openai_provider import openai_provider
 from fedbus.agents.labeller.providers import Provider
 from fedbus.agents.labeller.settings import LabellerSettings
-from tests.builders import ANY_REF
+from tests.support.builders import ANY_REF
 from tests.unit.agents.labeller.label_server import LabelServer, label_server
 
 CLASSES = ("tabby, tabby cat", "beagle", "goldfish", "school bus")

@@ -26,8 +26,8 @@ from fedbus.data.dataset import load_dataset
 from fedbus.data.preparing.options import Preparation
 from fedbus.tools.run_control.data_preparation import prepare_data
 from fedbus.tools.starting.labeller_ahead import LabellingAhead, labelling_ahead
-from tests.dask_cluster import until
-from tests.hub import hub_model
+from tests.support.dask_cluster import until
+from tests.support.hub import hub_model
 
 pytestmark = pytest.mark.large
 

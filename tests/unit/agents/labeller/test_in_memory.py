@@ -23,7 +23,7 @@ from fedbus.bus.recording.files import load_recording, record
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.tools.run_control.run_commands import RunNameTakenError, begin_run, cancel_run
 from fedbus.tools.run_control.run_sources import RunObjects, RunSources
-from tests.small_data import sources
+from tests.support.small_data import sources
 from tests.unit.agents.labeller.label_server import label_server
 
 RUN = "run"

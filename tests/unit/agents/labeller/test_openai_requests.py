@@ -20,8 +20,8 @@ from fedbus.agents.labeller.costs import dollars
 from fedbus.agents.labeller.openai_provider import openai_provider
 from fedbus.bus.process.tasks import gather_or_cancel
 from fedbus.bus.schemas.values import Ref
-from tests.builders import ANY_REF, ref_of
 from tests.conftest import wait_for
+from tests.support.builders import ANY_REF, ref_of
 from tests.unit.agents.labeller.conftest import Labelling, images
 from tests.unit.agents.labeller.label_server import Answered, LabelServer, completion, label_server
 

@@ -12,7 +12,7 @@ from fedbus.agents.labeller.classifiers import open_classifier
 from fedbus.agents.labeller.siglip import Siglip
 from fedbus.agents.labeller.zero_shot import ZeroShotClassifier, captions_of
 from fedbus.agents.runtime.feature_store import shared_features
-from tests.hub import hub_model
+from tests.support.hub import hub_model
 
 
 @pytest.mark.large

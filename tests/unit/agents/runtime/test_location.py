@@ -19,7 +19,7 @@ from fedbus.tools.run_control.data_checks import DataMismatchError
 from fedbus.tools.run_control.edge_setup import make_edge
 from fedbus.tools.run_control.run_data import read_sources
 from fedbus.tools.run_control.run_sources import RunSources
-from tests.builders import config
+from tests.support.builders import config
 
 OWNED = [[3, 1], [2]]
 

@@ -36,7 +36,7 @@ from fedbus.tools.cli.main import app
 from fedbus.tools.run_control.run_file import resolve_choices
 from fedbus.tools.run_control.run_lookup import find_run
 from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
-from tests.small_data import few_held_out
+from tests.support.small_data import few_held_out
 
 USER = "user-004"
 

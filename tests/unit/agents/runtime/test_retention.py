@@ -8,7 +8,7 @@ from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND, VisitorSpec
 from fedbus.agents.runtime.retention import Retention, expired_in
-from tests.builders import BASE_REF, RUN, config, planned, ref_of, run_started, submitted
+from tests.support.builders import BASE_REF, RUN, config, planned, ref_of, run_started, submitted
 
 
 def started(rounds=NO_LAST_ROUND, *, has_held_out=False):

@@ -8,7 +8,7 @@ import torch
 from fedbus.artifacts.building.frozen_body import remembering_body
 from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.train_mode import parse_mode
-from tests.small_vit import PIXELS, small_vit
+from tests.support.small_vit import PIXELS, small_vit
 
 
 @pytest.mark.parametrize(

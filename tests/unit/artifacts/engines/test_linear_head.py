@@ -15,7 +15,7 @@ from fedbus.artifacts.engines.linear_head import LinearHeadEngine, has_large_lin
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from tests.conftest import BuiltOnce
-from tests.large_head import LABELS, corrections_task, large_head_artifacts, trained_natively
+from tests.support.large_head import LABELS, corrections_task, large_head_artifacts, trained_natively
 
 
 @pytest.fixture

@@ -17,7 +17,7 @@ from fedbus.artifacts.engines.thinned import thinned_prefix
 from fedbus.artifacts.graph_names import INPUTS
 from fedbus.artifacts.manifest import STEP_VIT, VIT_PREFIX, artifact_paths, load_manifest
 from tests.conftest import BuiltOnce
-from tests.small_vit import PIXELS, error_of, small_vit, small_vit_artifacts
+from tests.support.small_vit import PIXELS, error_of, small_vit, small_vit_artifacts
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from fedbus.agents.core.learning.task import TaskInputs, run_task
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.artifacts.manifest import ArtifactManifest, artifact_paths
 from fedbus.artifacts.ort_training.engine import NativeTrainer
-from tests.builders import assigned
+from tests.support.builders import assigned
 from tests.unit.artifacts.conftest import Built
 from tests.unit.tools.analysis.test_event_log_checks import SPEC
 

@@ -12,7 +12,7 @@ from huggingface_hub import close_session, constants
 
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.sources.hub import check_exists
-from tests.hub import hub_model
+from tests.support.hub import hub_model
 
 MODEL = "nobody/nothing"
 UseHub = Callable[[str], None]

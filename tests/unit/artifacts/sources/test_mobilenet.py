@@ -13,7 +13,7 @@ from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL
 from fedbus.artifacts.sources.mobilenet import IMAGE_SIDE, MobileNetV3, load_mobilenet, load_weights
 from fedbus.tools.scenario.pictures import STAMPS
-from tests.hub import hub_model
+from tests.support.hub import hub_model
 
 IMAGENET_CLASSES = {
     "food/vegetables/broccoli": 937,

@@ -22,7 +22,7 @@ from fedbus.bus.schemas.payload import (
 )
 from fedbus.bus.schemas.subjects import address, filter_of
 from fedbus.bus.schemas.values import Name, Ref
-from tests.builders import config, run_started
+from tests.support.builders import config, run_started
 from tests.unit.bus.declarations import temporary_declarations
 
 

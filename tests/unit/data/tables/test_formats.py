@@ -15,7 +15,7 @@ from fedbus.data.examples import Examples, write_examples
 from fedbus.data.formats.arrays import read_arrays
 from fedbus.data.formats.child_process import one_child
 from fedbus.data.formats.table_files import read_table
-from tests.table_files import write_xlsx
+from tests.support.table_files import write_xlsx
 from tests.unit.data.packages import hide_package
 from tests.unit.data.tables.prepared import prepared
 

@@ -30,7 +30,7 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.tools.analysis.verify import check_sequence
-from tests.builders import (
+from tests.support.builders import (
     ANY_REF,
     BASE,
     BASE_REF,
@@ -45,7 +45,7 @@ from tests.builders import (
     run_started,
     submitted,
 )
-from tests.verified import problems_of
+from tests.support.verified import problems_of
 
 USERS = ("u0", "u1", "u2")
 SPEC = TaskSpec(

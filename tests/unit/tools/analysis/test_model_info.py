@@ -15,7 +15,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.data.dataset import load_dataset
 from fedbus.tools.analysis.model_export import check_model_outputs, write_model
 from fedbus.tools.analysis.run_model import ExportFormat, fetched_model
-from tests.small_data import few_held_out
+from tests.support.small_data import few_held_out
 from tests.unit.tools.simulation.test_simulate import events_of, shifted, simulated, small
 
 

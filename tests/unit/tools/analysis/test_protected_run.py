@@ -13,7 +13,7 @@ from fedbus.tools.analysis.report import build_report, privacy_in_words, summary
 from fedbus.tools.analysis.tables import TABLES, round_rows, table_of
 from fedbus.tools.cli.watching.waiting_lines import waiting_line
 from fedbus.tools.exports.tracked_values import round_metrics
-from tests.builders import ANY_REF, RUN
+from tests.support.builders import ANY_REF, RUN
 from tests.unit.tools.cli.watching.test_watch_view import drawn
 from tests.vectors.run_views import join, masked_round, promises, protected, protected_start
 from tests.vectors.view_case import begun

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec, RunConfig
 from fedbus.tools.dashboard.settings_form import as_command, fields, read_form
-from tests.builders import run_started
+from tests.support.builders import run_started
 
 BUFFER, PERIOD, EXPONENT = "asynchronous.buffer", "asynchronous.period_s", "asynchronous.staleness_exponent"
 

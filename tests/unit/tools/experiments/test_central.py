@@ -20,7 +20,7 @@ from fedbus.tools.experiments.results_text import text_table
 from fedbus.tools.experiments.sweep_file import sweep_of
 from fedbus.tools.simulation import learner
 from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
-from tests.small_data import few_held_out
+from tests.support.small_data import few_held_out
 
 
 def small(**settings: Any) -> dict[str, Any]:

@@ -29,7 +29,7 @@ from fedbus.tools.experiments.run_progress import (
 from fedbus.tools.experiments.subprocesses import start_child
 from fedbus.tools.experiments.sweep_file import sweep_of
 from fedbus.tools.experiments.user_scores import users_file
-from tests.small_data import few_held_out
+from tests.support.small_data import few_held_out
 
 
 def runs_of(**content: Any) -> list[PlannedRun]:

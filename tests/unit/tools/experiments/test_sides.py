@@ -17,7 +17,7 @@ from fedbus.tools.experiments.shown import choose_measure
 from fedbus.tools.experiments.side_checks import check_sides
 from fedbus.tools.experiments.sides import Side, both_sides, seeds_to_compare
 from fedbus.tools.run_control.parsing import RunFileError
-from tests.small_data import few_held_out
+from tests.support.small_data import few_held_out
 from tests.unit.tools.experiments.made_up import scores
 
 

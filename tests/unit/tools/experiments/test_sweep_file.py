@@ -22,7 +22,7 @@ from fedbus.tools.experiments.sweep_plan import SweepPlan
 from fedbus.tools.run_control.parsing import RunFileError
 from fedbus.tools.starting.listener import PreparationListener
 from fedbus.tools.starting.preparer import RunPreparer
-from tests.run_options import run_in_file
+from tests.support.run_options import run_in_file
 
 BASE: dict[str, Any] = {"users": 4, "images_per_user": 5, "rounds": 2}
 

@@ -8,8 +8,8 @@ import pytest
 
 from fedbus.bus.recording.files import RecordingContent
 from fedbus.tools.exports.trackers import connect_directly
-from tests.collector import collecting
-from tests.exporting import export, view_of
+from tests.support.collector import collecting
+from tests.support.exporting import export, view_of
 
 NOWHERE = "http://127.0.0.1:9"
 """URL of a proxy on a port where nothing listens."""

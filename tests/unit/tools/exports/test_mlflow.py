@@ -12,7 +12,7 @@ import pytest
 from fedbus.bus.recording.files import RecordingContent
 from fedbus.tools.exports import mlflow
 from fedbus.tools.exports.trackers import TrackerRefusedError, TrackerUnavailableError
-from tests.exporting import export, foreign, view_of
+from tests.support.exporting import export, foreign, view_of
 
 pytestmark = foreign
 

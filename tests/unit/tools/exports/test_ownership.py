@@ -11,7 +11,7 @@ import pytest
 
 from fedbus.bus.recording.files import RecordingContent
 from fedbus.tools.exports.trackers import ExportOccupiedError
-from tests.exporting import export, foreign, view_of
+from tests.support.exporting import export, foreign, view_of
 
 DAY = timedelta(days=1)
 

@@ -12,8 +12,8 @@ from fedbus.bus.recording.files import RecordingContent
 from fedbus.tools.exports.exporter import exporter, settled
 from fedbus.tools.exports.tracked_settings import settings
 from fedbus.tools.exports.trackers import ExportOccupiedError, TrackerRefusedError
-from tests.exporting import export, foreign, view_of
-from tests.wandb_server import Server, serving
+from tests.support.exporting import export, foreign, view_of
+from tests.support.wandb_server import Server, serving
 
 pytestmark = [foreign, pytest.mark.large]
 

@@ -24,7 +24,7 @@ from fedbus.tools.lesson.messages import (
     PhoneReport,
 )
 from fedbus.tools.lesson.recipe import FEWEST_TO_CHEAT, saboteurs_among
-from tests.builders import ANY_REF
+from tests.support.builders import ANY_REF
 
 NOW = 1_000.0
 READY = PhoneReport(photos=(5, 5), is_loaded=True)

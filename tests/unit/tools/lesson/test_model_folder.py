@@ -17,8 +17,8 @@ from fedbus.artifacts.manifest import STEP, load_manifest
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL
 from fedbus.tools.lesson.model_folder import ensure_lesson_artifacts, prepare
 from tests.conftest import BuiltOnce
-from tests.hub import hub_model
-from tests.lesson_model import lesson_model, only_for
+from tests.support.hub import hub_model
+from tests.support.lesson_model import lesson_model, only_for
 
 
 def error_of_prepare(folder: Path, *, first: str = "pass", **variables: str) -> str:

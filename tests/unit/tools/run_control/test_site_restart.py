@@ -1,7 +1,7 @@
 """Say what the sites do not take over from an earlier run."""
 
 from fedbus.tools.run_control.site_restart import what_begins_anew
-from tests.builders import config
+from tests.support.builders import config
 
 EARLIER = config().model_copy(update={"sites": ("lyon", "oslo"), "code_digest": "0" * 64})
 

@@ -40,8 +40,8 @@ from fedbus.tools.run_control.run_setup import start_run
 from fedbus.tools.run_control.run_sources import RunObjects, RunSources
 from fedbus.tools.run_control.run_toml import settings_toml
 from fedbus.tools.run_control.start_notices import start_notices
-from tests.builders import run_started
-from tests.run_options import run_in_file
+from tests.support.builders import run_started
+from tests.support.run_options import run_in_file
 
 PARAMETERS = 8_842
 """Trainable parameters of the bundled model."""

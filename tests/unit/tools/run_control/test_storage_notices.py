@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from fedbus.tools.run_control.storage_notices import stored_bytes
-from tests.builders import config
+from tests.support.builders import config
 
 GIB = 1 << 30
 

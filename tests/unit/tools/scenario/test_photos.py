@@ -14,7 +14,7 @@ from fedbus.data.class_names import FolderLookup, make_unique
 from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.tools.scenario.photos import FULL_SIZE, example_photos, split_photos
 from fedbus.tools.scenario.pictures import LISTED, STAMPS, example_folder, things
-from tests.hub import hub_model
+from tests.support.hub import hub_model
 
 pytestmark = pytest.mark.skipif(not Path("/", STAMPS).exists(), reason="needs Debian's package tuxpaint-stamps-default")
 

@@ -23,9 +23,9 @@ from fedbus.tools.simulation.blocking import run_to_end
 from fedbus.tools.simulation.custom_training import UserTask
 from fedbus.tools.simulation.round_data import Vector
 from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
-from tests.builders import config as run_config
-from tests.small_data import sources
-from tests.verified import problems_of
+from tests.support.builders import config as run_config
+from tests.support.small_data import sources
+from tests.support.verified import problems_of
 
 
 def shifted(parameters: Vector, task: UserTask) -> Vector:

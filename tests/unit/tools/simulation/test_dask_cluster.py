@@ -24,8 +24,8 @@ from fedbus.tools.own_code.source import read_source
 from fedbus.tools.simulation.cluster.connection import connect
 from fedbus.tools.simulation.cluster.parcels import ClusterError, Parcels
 from fedbus.tools.simulation.cluster.worker import _has_gpu
-from tests.dask_cluster import DaskCluster, until
-from tests.simulated_code import LOADING, loading, models, softmax
+from tests.support.dask_cluster import DaskCluster, until
+from tests.support.simulated_code import LOADING, loading, models, softmax
 
 pytestmark = pytest.mark.usefixtures("programs_with_fedbus")
 

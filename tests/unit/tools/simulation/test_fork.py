@@ -25,9 +25,9 @@ from fedbus.tools.run_control.run_toml import as_toml
 from fedbus.tools.simulation.blocking import run_to_end
 from fedbus.tools.simulation.copied_sources import copy_sources
 from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
-from tests.run_options import run_in_file
-from tests.small_data import sources
-from tests.verified import problems_of
+from tests.support.run_options import run_in_file
+from tests.support.small_data import sources
+from tests.support.verified import problems_of
 
 OPTIONS = SimulationOptions(workers=1, keeps_updates=True)
 SMALL: Mapping[str, Any] = {"users": 4, "images_per_user": 5, "rounds": 3}

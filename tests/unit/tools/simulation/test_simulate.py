@@ -39,8 +39,8 @@ from fedbus.tools.simulation.simulate import (
     reason_for_predictions,
     simulate,
 )
-from tests.builders import config as run_config
-from tests.small_data import sources
+from tests.support.builders import config as run_config
+from tests.support.small_data import sources
 
 ON_ALL = run_config().training.model_copy(update={"select": "all", "batch_size": 5})
 

@@ -10,7 +10,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.events import ModelEvaluated
 from fedbus.tools.own_code.source import read_source, with_imports
 from fedbus.tools.simulation.code_learner import SimulatedCodeLearner
-from tests.simulated_code import LOADING, loading, models, softmax
+from tests.support.simulated_code import LOADING, loading, models, softmax
 
 pytestmark = pytest.mark.usefixtures("programs_with_fedbus")
 

@@ -8,9 +8,9 @@ from fedbus.agents.core.schemas.events import UpdateSubmitted
 from fedbus.tools.analysis.replay import replay_run
 from fedbus.tools.simulation.devices import FleetSpec, SimulatedFleet
 from fedbus.tools.simulation.simulate import SimulationOptions, simulate
-from tests.builders import config as run_config
-from tests.small_data import sources
-from tests.verified import problems_of
+from tests.support.builders import config as run_config
+from tests.support.small_data import sources
+from tests.support.verified import problems_of
 
 
 @pytest.mark.parametrize(

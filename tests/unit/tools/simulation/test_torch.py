@@ -24,7 +24,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.tools.cli.main import app
 from fedbus.tools.run_control.run_file import resolve_settings
 from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
-from tests.small_data import sources
+from tests.support.small_data import sources
 from tests.unit.tools.simulation.test_simulate import events_of
 
 PERCEPTRON = DEFAULT_ARTIFACTS.with_name("perceptron")

@@ -8,7 +8,7 @@ import pytest
 import fedbus
 from fedbus.tools.own_code.source import read_source
 from fedbus.tools.run_control.code_notices import code_notices
-from tests.builders import config
+from tests.support.builders import config
 
 PROJECT = """
 [tool.flwr.app.components]

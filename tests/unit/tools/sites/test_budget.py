@@ -27,8 +27,8 @@ from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
 from fedbus.tools.sites.opening import first_summary
 from fedbus.tools.sites.private.releases import Releases
 from fedbus.tools.sites.private.summary import pay_for_summary
-from tests.fits import by_statsmodels, cohort
-from tests.private_site import Asked, site_with
+from tests.support.fits import by_statsmodels, cohort
+from tests.support.private_site import Asked, site_with
 from tests.unit.tools.sites.test_fits import SITES, command, events, fit, own_folder
 
 __all__ = ["own_folder"]

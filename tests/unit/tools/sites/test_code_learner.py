@@ -20,7 +20,7 @@ from fedbus.tools.own_code import child
 from fedbus.tools.own_code.source import OwnCodeError, code_digest, read_source
 from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
 from fedbus.tools.sites.opening import first_summary, open_learner
-from tests.own_code import opened, python_with, run_of, task
+from tests.support.own_code import opened, python_with, run_of, task
 
 USUAL = """
 import os, random, sys, time

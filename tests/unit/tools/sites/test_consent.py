@@ -25,7 +25,7 @@ from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
 from fedbus.tools.sites.opening import check_noise, open_learner
 from fedbus.tools.sites.study_book import StudyBook
 from fedbus.tools.sites.study_request import SiteTerms, run_request
-from tests.builders import ANY_REF
+from tests.support.builders import ANY_REF
 from tests.unit.tools.sites.test_site_data import agree, code_run, own_folder, patients, site
 
 __all__ = ["own_folder"]

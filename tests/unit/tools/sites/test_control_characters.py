@@ -14,7 +14,7 @@ import pytest
 import fedbus
 from fedbus.tools.cli.sites.site_start import _Lines
 from fedbus.tools.sites.audit import append_entry, entries_in
-from tests.fits import cohort
+from tests.support.fits import cohort
 from tests.unit.tools.sites.test_fits import SITES, agreed, command, exported, fit, own_folder, predicted
 
 __all__ = ["own_folder"]

@@ -16,7 +16,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.tools.sites.common_schema import merged_schema
 from fedbus.tools.sites.learner import SiteSetup
 from fedbus.tools.sites.summaries import summary_of
-from tests.fits import assert_as_pooled, cohort, exposed_rows, odds_ratio
+from tests.support.fits import assert_as_pooled, cohort, exposed_rows, odds_ratio
 from tests.unit.tools.sites.test_fits import command, events, exported
 from tests.unit.tools.sites.test_fits import own_folder as own_folder
 

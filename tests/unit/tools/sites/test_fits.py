@@ -19,7 +19,7 @@ from fedbus.tools.cli.main import app
 from fedbus.tools.sites.common_schema import merged_schema
 from fedbus.tools.sites.learner import SiteSetup
 from fedbus.tools.sites.summaries import summary_of
-from tests.fits import assert_as_pooled, cohort
+from tests.support.fits import assert_as_pooled, cohort
 
 SITES = {name: Path(f"{name}.csv") for name in ("bern", "lyon", "oslo")}
 

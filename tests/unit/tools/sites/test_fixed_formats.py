@@ -17,7 +17,7 @@ from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
 from fedbus.tools.sites.opening import first_summary
 from fedbus.tools.sites.private.summary import pay_for_summary
 from fedbus.tools.sites.study_request import SiteTerms, summary_request
-from tests.private_site import Asked
+from tests.support.private_site import Asked
 from tests.unit.tools.sites.test_fits import command
 from tests.unit.tools.sites.test_reading import HEADER, LINES, own_folder, source_of, written
 

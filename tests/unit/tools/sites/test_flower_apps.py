@@ -16,8 +16,8 @@ from fedbus.tools.cli.sites.site_start import read_node_config
 from fedbus.tools.own_code.source import code_digest
 from fedbus.tools.sites.export import STATE_FILE
 from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
-from tests.own_code import opened, python_from_pypi, python_with, task
-from tests.simulated_code import models
+from tests.support.own_code import opened, python_from_pypi, python_with, task
+from tests.support.simulated_code import models
 
 # The first test waits for pip to install flwr, which takes minutes while other tests use all cores.
 pytestmark = pytest.mark.timeout(600)

@@ -21,9 +21,9 @@ from fedbus.tools.sites.opening import open_learner
 from fedbus.tools.sites.participant import Participant
 from fedbus.tools.sites.seed_secret import SECRET_FILE, with_secret
 from fedbus.tools.sites.split_history import choose_split
-from tests.builders import BASE_REF
 from tests.commands.federation import only
-from tests.own_code import opened, run_of, task
+from tests.support.builders import BASE_REF
+from tests.support.own_code import opened, run_of, task
 
 USUAL = """
 import os, pathlib, random, tempfile

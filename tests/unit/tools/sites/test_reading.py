@@ -32,7 +32,7 @@ from fedbus.tools.sites.fits.reading import ReadRows, read_rows
 from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
 from fedbus.tools.sites.site_data import read_examples
 from fedbus.tools.sites.summaries import summary_of
-from tests.table_files import write_xlsx
+from tests.support.table_files import write_xlsx
 from tests.unit.tools.sites.test_site_data import agree, code_run, own_folder, patients, site
 
 __all__ = ["own_folder"]

@@ -19,8 +19,8 @@ from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, DateColumn, NumberColumn, YesNoColumn
 from fedbus.tools.sites.learner import SiteProblemError
 from fedbus.tools.sites.opening import first_summary
-from tests.fits import cohort
-from tests.private_site import AGE, LAST_STEP, Asked, site_with
+from tests.support.fits import cohort
+from tests.support.private_site import AGE, LAST_STEP, Asked, site_with
 from tests.unit.tools.sites.test_fits import own_folder
 
 __all__ = ["own_folder"]

@@ -33,7 +33,7 @@ from fedbus.tools.sites.site_data import read_examples
 from fedbus.tools.sites.summaries import summary_of
 from fedbus.tools.starting.listener import PreparationListener
 from fedbus.tools.starting.site_model import artifacts_for, dataset_fields
-from tests.builders import ANY_REF, config, run_started
+from tests.support.builders import ANY_REF, config, run_started
 
 SCHEMA = Path("schema.json")
 
@@ -85,7 +85,7 @@ def count_examples(setup: SiteSetup) -> int:
 def learner_of(
     setup: SiteSetup, artifacts: Path | None = None, **settings: object
 ) -> tuple[GraphLearner, np.ndarray, LocalTask]:
-    import tests.quiet_torch  # noqa: F401
+    import tests.support.quiet_torch  # noqa: F401
 
     folder = artifacts_for(SCHEMA, None, artifacts, PreparationListener())
     manifest = load_manifest(folder)

@@ -52,7 +52,7 @@ def recovered_patients(setup: SiteSetup, rows: pd.DataFrame) -> int:
     In the first layer, the weights of an input change by the sum of that input times each row's error. If only one
     row sets an input, that gives the row's error, and least squares then give its other inputs.
     """
-    import tests.quiet_torch  # noqa: F401
+    import tests.support.quiet_torch  # noqa: F401
 
     if not Path("own").exists():
         Path("own.py").write_text(MODEL.format(values=len(code_run().dataset.table.value_names)))

@@ -24,7 +24,7 @@ from fedbus.tools.sites.doubts import doubts_of
 from fedbus.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.tools.sites.site_data import read_site_examples
 from fedbus.tools.sites.split_history import choose_split
-from tests.builders import ANY_REF
+from tests.support.builders import ANY_REF
 from tests.unit.tools.sites.test_site_data import SCHEMA, agree, code_run, own_folder, patients, photos, site
 
 __all__ = ["own_folder"]

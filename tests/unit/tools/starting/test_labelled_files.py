@@ -11,7 +11,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.run_settings import request_of
 from fedbus.tools.cli.shared.terminal_listener import TerminalListener
 from fedbus.tools.starting.preparer import RunPreparer
-from tests.text_sites import CLASSES, built_encoder
+from tests.support.text_sites import CLASSES, built_encoder
 
 
 @pytest.fixture

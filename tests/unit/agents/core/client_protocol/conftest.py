@@ -20,7 +20,7 @@ from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.values import Frozen
-from tests.builders import Stream, assigned, config, planned, run_started
+from tests.support.builders import Stream, assigned, config, planned, run_started
 
 NOW, LATER = 100.0, 110.0
 DEADLINE_S = 60.0

@@ -7,7 +7,7 @@ from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.schemas.events import RoundClosed
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec
 from fedbus.bus.schemas.payload import Payload
-from tests.builders import RUN, Stream, assigned, config, planned, run_started, submitted
+from tests.support.builders import RUN, Stream, assigned, config, planned, run_started, submitted
 
 
 class Gateway:

@@ -22,7 +22,7 @@ from fedbus.agents.core.client_protocol.task_deadlines import BACKUP_FACTOR, FIR
 from fedbus.agents.core.client_protocol.task_scheduler import IDLE_S
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.bus.schemas.envelope import Stored
-from tests.builders import RUN, submitted
+from tests.support.builders import RUN, submitted
 from tests.unit.agents.core.client_protocol.conftest import DEADLINE_S, LATER, LIMITS, NOW, Delivery, Driver
 
 TIMEOUT_AT = NOW + DEADLINE_S / FIRST_SHARE

@@ -21,7 +21,7 @@ from fedbus.agents.core.client_protocol.messages import (
 from fedbus.agents.core.client_protocol.runs import MAX_REJECTIONS
 from fedbus.agents.core.rounds.update_checks import UpdateRefusedError
 from fedbus.agents.core.schemas.events import RoundClosed, RunFinished, TaskAssigned
-from tests.builders import ANY_REF, RUN
+from tests.support.builders import ANY_REF, RUN
 from tests.unit.agents.core.client_protocol.conftest import LIMITS, METRICS, NOW, SIZE, Driver
 
 

@@ -10,7 +10,7 @@ from fedbus.agents.core.client_protocol.messages import Assignment, Ready
 from fedbus.agents.core.client_protocol.pool import ACK_WAIT_S
 from fedbus.agents.core.client_protocol.task_scheduler import IDLE_S, Eligibility
 from fedbus.agents.core.schemas.events import RunFinished
-from tests.builders import RUN, assigned, config, planned, run_started
+from tests.support.builders import RUN, assigned, config, planned, run_started
 from tests.unit.agents.core.client_protocol.conftest import NOW, Delivery, Driver
 
 SHOP = {"run": "shop"}

@@ -6,7 +6,7 @@ import pytest
 
 from fedbus.agents.core.client_protocol.leases import MAX_ENDED_LEASES, Lease, LeaseRecord, LeaseTable
 from fedbus.agents.core.schemas.events import TaskAssigned
-from tests.builders import ANY_REF
+from tests.support.builders import ANY_REF
 
 
 def record(user: str = "u1", client: str = "c1", attempt: int = 1, run: str = "r") -> LeaseRecord:

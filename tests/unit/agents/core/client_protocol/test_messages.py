@@ -24,7 +24,7 @@ from fedbus.agents.core.client_protocol.messages import (
 )
 from fedbus.agents.core.schemas.results import LARGEST_COUNT, LARGEST_FLOAT, LONGEST_S, MAX_LOSSES, UpdateMetrics
 from fedbus.bus.schemas.values import MAX_CLASSES, MAX_IMAGES_PER_USER
-from tests.builders import assigned
+from tests.support.builders import assigned
 
 LARGEST = UpdateMetrics(
     predictions=(MAX_CLASSES - 1,) * MAX_IMAGES_PER_USER,

@@ -12,7 +12,7 @@ from fedbus.agents.core.client_protocol.outdated_clients import why_outdated
 from fedbus.agents.core.client_protocol.runs import needs_new_clients
 from fedbus.agents.core.schemas.events import RunFinished
 from fedbus.agents.core.schemas.run_config import RunConfig, StragglerSpec
-from tests.builders import assigned, config, planned, run_started
+from tests.support.builders import assigned, config, planned, run_started
 from tests.unit.agents.core.client_protocol.conftest import Driver
 
 BROWSER, NATIVE = "onnxruntime-web 1.19.2 wasm, 2 threads", "onnxruntime-training native"

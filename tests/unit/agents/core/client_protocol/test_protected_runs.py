@@ -13,7 +13,7 @@ from fedbus.agents.core.privacy.masks import blank_metrics
 from fedbus.agents.core.rounds.update_checks import UpdateRefusedError
 from fedbus.agents.core.schemas.protection import ProtectionSpec
 from fedbus.agents.core.schemas.results import UpdateMetrics
-from tests.builders import ANY_REF, PARAMETERS, assigned, config, planned, run_started
+from tests.support.builders import ANY_REF, PARAMETERS, assigned, config, planned, run_started
 from tests.unit.agents.core.client_protocol.conftest import METRICS, NOW, SIZE, Delivery, Driver
 
 PROTECTED = config().model_copy(update={"protection": ProtectionSpec(enabled=True, helpers=("own", "north"))})

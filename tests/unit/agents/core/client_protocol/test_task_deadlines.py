@@ -17,7 +17,7 @@ from fedbus.agents.core.client_protocol.task_deadlines import (
     TIMEOUT_FACTOR,
     TaskDeadlines,
 )
-from tests.builders import RUN, Stream, config, planned, run_started
+from tests.support.builders import RUN, Stream, config, planned, run_started
 from tests.unit.agents.core.client_protocol.test_leases import record
 
 DEADLINE_S = 300.0

@@ -4,7 +4,7 @@ import pytest
 
 from fedbus.agents.core.client_protocol import effects
 from fedbus.agents.core.client_protocol.messages import Ready
-from tests.builders import config, run_started
+from tests.support.builders import config, run_started
 from tests.unit.agents.core.client_protocol.conftest import Driver
 
 FASTEST = config().model_copy(update={"training": config().training.model_copy(update={"corrections": "fastest"})})

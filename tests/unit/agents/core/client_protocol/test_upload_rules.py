@@ -22,7 +22,7 @@ from fedbus.agents.core.rounds.update_checks import (
     check_values,
 )
 from fedbus.agents.core.schemas.results import UpdateMetrics
-from tests.builders import config
+from tests.support.builders import config
 
 LABELS = (1, None, 0)
 VALID: dict[str, Any] = {"predictions": (0, 1, 0), "examples": 2, "mismatched_images": 1, "trained_images": 7}

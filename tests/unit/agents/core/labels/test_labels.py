@@ -10,7 +10,7 @@ from fedbus.agents.core.labels.matching import LabelMatcher
 from fedbus.agents.core.labels.simulated import simulated_labels
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.schemas.run_dataset import UserShard
-from tests.builders import ANY_REF, RUN, config, labelled, run_started
+from tests.support.builders import ANY_REF, RUN, config, labelled, run_started
 
 
 def test_simulated_errors_depend_only_on_seed_user_and_image():

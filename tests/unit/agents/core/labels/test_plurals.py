@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from fedbus.agents.core.labels.matching import Ambiguous, LabelMatcher, Matched, Rejected
 from fedbus.agents.core.labels.plurals import plurals_of_word
 from fedbus.data.class_names import make_unique
-from tests.imagenet_names import CRANES, imagenet_like_names
+from tests.support.imagenet_names import CRANES, imagenet_like_names
 
 CLASSES = make_unique(imagenet_like_names())
 MATCHER = LabelMatcher(CLASSES)

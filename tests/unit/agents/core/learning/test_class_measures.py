@@ -11,7 +11,7 @@ from fedbus.agents.core.learning.scores import halves_of, scores
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.views.classes import rare_classes
-from tests.builders import ANY_REF, config
+from tests.support.builders import ANY_REF, config
 
 AT = np.arange(60)
 LABELS = np.where(AT % 10 == 0, 2, AT % 2)

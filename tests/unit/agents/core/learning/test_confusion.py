@@ -19,7 +19,7 @@ from fedbus.bus.recording.files import load_recording
 from fedbus.tools.analysis.report.build import build_report
 from fedbus.tools.analysis.report.write import write_report
 from tests.conftest import SMALL_RUN
-from tests.imagenet_names import imagenet_like_names
+from tests.support.imagenet_names import imagenet_like_names
 from tests.unit.tools.analysis.report.runs import a_run
 
 

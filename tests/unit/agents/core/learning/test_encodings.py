@@ -26,7 +26,7 @@ from fedbus.agents.core.learning.encodings import (
     update_norm,
 )
 from fedbus.agents.core.learning.limits import NonFiniteUpdateError, UpdateMagnitudeError
-from tests.decoding import decode_update
+from tests.support.decoding import decode_update
 from tests.unit.agents.core.vectors import VectorSum
 
 ENCODINGS = ["float32", "float16", "int8", "topk:0.1", "topk:1", "topk:0.000000001"]

@@ -6,7 +6,7 @@ import pytest
 
 from fedbus.agents.core.learning.evaluation import details_of, evaluation_of, scores_in
 from fedbus.agents.core.learning.scores import scores_of_counts
-from tests.builders import ANY_REF
+from tests.support.builders import ANY_REF
 
 BASE = scores_of_counts([[3, 1], [2, 2]], 0.5)
 UPDATED = scores_of_counts([[4, 0], [1, 3]], 0.25)

@@ -22,7 +22,7 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.runtime.driver import Driver, without_waiting
 from fedbus.bus.interface import DEFAULT_TYPE
 from fedbus.bus.memory.objects import MemoryObjects
-from tests.builders import BASE, PARAMETERS, RUN, Stream, config, labelled, run_started
+from tests.support.builders import BASE, PARAMETERS, RUN, Stream, config, labelled, run_started
 
 HELPERS = ("own", "north")
 

@@ -24,7 +24,7 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.results import Score
 from fedbus.bus.interface import DEFAULT_TYPE
-from tests.builders import ANY_REF, PARAMETERS, RUN, Stream, assigned, run_started
+from tests.support.builders import ANY_REF, PARAMETERS, RUN, Stream, assigned, run_started
 from tests.unit.agents.core.privacy.protected_run import HELPERS, ProtectedRun, delta_of, protected_config
 
 ASYNCHRONOUS = {"asynchronous": {"buffer": 3, "staleness_exponent": 0}}

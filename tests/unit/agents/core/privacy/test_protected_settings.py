@@ -9,7 +9,7 @@ from fedbus.agents.core.schemas.protection import ProtectionSpec
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.setting_tables import nested, tables_merged
 from fedbus.agents.core.strategies.registry import built_in
-from tests.builders import config
+from tests.support.builders import config
 
 MEANS = {"fedavg", "anchored", "fedavgm", "fedadagrad", "fedadam", "fedyogi"}
 

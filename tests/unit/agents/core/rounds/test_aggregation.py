@@ -18,7 +18,7 @@ from fedbus.agents.core.schemas.events import RoundClosed, RoundFailed
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.strategies.strategy import StrategyBrokenError, StrategyFailedError, attributed_to_strategy
 from fedbus.bus.errors import FedbusError
-from tests.builders import (
+from tests.support.builders import (
     BASE,
     BASE_REF,
     PARAMETERS,
@@ -30,7 +30,7 @@ from tests.builders import (
     run_started,
     submitted,
 )
-from tests.faulty_strategy import FAULTS, NAME, Faulty
+from tests.support.faulty_strategy import FAULTS, NAME, Faulty
 from tests.unit.agents.core.vectors import VectorSum
 
 HONEST = [np.float32([1, 0, 0, 0]), np.float32([0, 2, 0, 0]), np.float32([0, 0, 3, 0]), np.zeros(4, np.float32)]

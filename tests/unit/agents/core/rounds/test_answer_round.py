@@ -7,7 +7,7 @@ from datetime import timedelta
 from fedbus.agents.core.rounds.answer_round import AnswerRound
 from fedbus.agents.core.rounds.submissions import Rejection
 from fedbus.agents.core.schemas.run_config import QuorumSpec
-from tests.builders import START, Stream, assigned, planned, submitted
+from tests.support.builders import START, Stream, assigned, planned, submitted
 
 LATER = START + timedelta(days=1)
 

@@ -20,8 +20,8 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
 )
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec, RunConfig
-from tests.asynchronous_run import Aggregator, Dispatcher, World
-from tests.builders import RUN, assigned, config, planned, submitted
+from tests.support.asynchronous_run import Aggregator, Dispatcher, World
+from tests.support.builders import RUN, assigned, config, planned, submitted
 
 
 def new_world(users: int = 4, rounds: int = 3, **spec: float) -> World:

@@ -12,7 +12,7 @@ from fedbus.agents.core.rounds.state import RoundState
 from fedbus.agents.core.schemas.events import RoundClosed, RoundExtended, RoundFailed, RoundStarted, TaskDropped
 from fedbus.agents.core.schemas.run_config import QuorumSpec
 from fedbus.bus.schemas.payload import Payload
-from tests.builders import RUN, START, Stream, assigned, config, labelled, planned, submitted
+from tests.support.builders import RUN, START, Stream, assigned, config, labelled, planned, submitted
 from tests.unit.agents.core.rounds.test_plan import USERS, Run
 
 EARLY = RoundStarted(run=RUN, round=1, while_labelling=True)

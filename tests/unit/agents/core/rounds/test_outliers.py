@@ -17,7 +17,7 @@ from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES, new_event
 from fedbus.tools.analysis.report import results_in_words
 from fedbus.tools.analysis.report.rounds_text import model_rows
 from fedbus.tools.simulation.custom_training import UserTask
-from tests.builders import config
+from tests.support.builders import config
 from tests.unit.agents.core.rounds.test_aggregation import HONEST, HUGE, Round
 from tests.vectors.view_case import closed
 

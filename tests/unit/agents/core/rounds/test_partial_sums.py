@@ -7,7 +7,7 @@ import pytest
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
 from fedbus.agents.core.rounds.partial_sums import MIN_SUMS, SplitRound, select_aggregators
 from fedbus.agents.core.schemas.events import RoundPlanned
-from tests.builders import BASE_REF, START, Stream, config, planned, run_started
+from tests.support.builders import BASE_REF, START, Stream, config, planned, run_started
 
 MIN_PART = 2 * MIN_SUMS
 """The smallest number of float32 updates for one aggregator: a sum has twice the bytes of such an update."""

@@ -19,7 +19,7 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.bus.schemas.payload import Payload
-from tests.builders import (
+from tests.support.builders import (
     ANY_REF,
     BASE_REF,
     RUN,

@@ -10,7 +10,7 @@ from fedbus.agents.core.schemas.events import ModelEvaluated, RoundStarted, RunS
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.bus.interface import reference_to
 from fedbus.bus.memory.log import EventLog
-from tests.builders import config
+from tests.support.builders import config
 
 NOW, REF, SITES = datetime(2026, 1, 1, tzinfo=UTC), reference_to("0" * 64, 4, "x"), ("bern", "lyon", "oslo")
 CONFIG = config(users=3, fraction=0.6).model_copy(update={"sites": SITES, "stop_after": 2})

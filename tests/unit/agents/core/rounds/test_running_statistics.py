@@ -28,7 +28,7 @@ from fedbus.artifacts.options import BuildOptions
 from fedbus.data.dataset import load_dataset
 from fedbus.tools.run_control.start_notices import start_notices
 from fedbus.tools.simulation.custom_training import UserTask
-from tests.run_options import run_in_python
+from tests.support.run_options import run_in_python
 
 CHANNELS = (8, 16, 32)
 STATISTICS = slice(-2 * sum(CHANNELS), None)

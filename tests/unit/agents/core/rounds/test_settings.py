@@ -15,7 +15,7 @@ from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig, Steps, TrainingSpec
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.tools.run_control.resolving import with_defaults
-from tests.builders import BASE_REF, RUN, run_started
+from tests.support.builders import BASE_REF, RUN, run_started
 
 
 def new_config(kind: str = DEFAULT_TASK_TYPE, *, labelling: dict[str, Any] | None = None, **training: Any) -> RunConfig:

@@ -18,7 +18,7 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.run_config import QuorumSpec
 from fedbus.bus.schemas.payload import Payload
-from tests.builders import ANY_REF, RUN, START, Stream, assigned, planned, submitted
+from tests.support.builders import ANY_REF, RUN, START, Stream, assigned, planned, submitted
 
 
 class Round:

@@ -26,9 +26,9 @@ from fedbus.bus.schemas.envelope import Stored, new_event
 from fedbus.tools.analysis.replay import replay_run
 from fedbus.tools.simulation.run import Restart
 from fedbus.tools.status.needs import awaited
-from tests.builders import ANY_REF, BASE_REF, RUN, START, config, labelled, planned, ref_of, run_started
+from tests.support.builders import ANY_REF, BASE_REF, RUN, START, config, labelled, planned, ref_of, run_started
+from tests.support.verified import problems_of
 from tests.unit.tools.simulation.test_simulate import events_of, simulated, small
-from tests.verified import problems_of
 
 FAILS = None
 """Stands for a score whose evaluation fails."""

@@ -11,7 +11,7 @@ from fedbus.agents.core.rounds.plan import RunState
 from fedbus.agents.core.rounds.user_selection import straggler_epochs, without_dropped
 from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.core.schemas.run_config import RunConfig, StragglerSpec
-from tests.builders import RUN, Stream, config, labelled, planned, run_started
+from tests.support.builders import RUN, Stream, config, labelled, planned, run_started
 
 USERS = tuple(f"u{index}" for index in range(10))
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from fedbus.agents.core.rounds.task_labels import held_back, with_task_labels
 from fedbus.agents.core.schemas.attacks import AttackSpec
-from tests.builders import config, labelled, run_started
+from tests.support.builders import config, labelled, run_started
 
 
 def test_a_run_without_held_back_examples_trains_on_all_labels() -> None:

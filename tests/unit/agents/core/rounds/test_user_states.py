@@ -6,7 +6,7 @@ from fedbus.agents.core.rounds.submissions import attempt_of
 from fedbus.agents.core.rounds.user_states import UserStates
 from fedbus.agents.core.schemas.events import RoundClosed, UpdateRejected, UpdateSubmitted
 from fedbus.bus.schemas.payload import Payload
-from tests.builders import RUN, Stream, planned, ref_of, submitted
+from tests.support.builders import RUN, Stream, planned, ref_of, submitted
 
 OLD, NEW = ref_of(b"old"), ref_of(b"new")
 

@@ -19,7 +19,7 @@ from fedbus.data.sites.schema_files import read_schema
 from fedbus.run_settings import request_of
 from fedbus.tools.run_control.run_toml import as_toml
 from fedbus.tools.starting.preparer import RunPreparer
-from tests.builders import START, Stream, assigned, planned, run_started, submitted
+from tests.support.builders import START, Stream, assigned, planned, run_started, submitted
 
 YEARS_LATER = START + timedelta(days=1_000)
 

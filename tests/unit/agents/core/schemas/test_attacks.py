@@ -7,7 +7,7 @@ from pydantic import ValidationError
 
 from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.run_config import RunConfig
-from tests.builders import config
+from tests.support.builders import config
 
 
 def test_an_attack_can_be_written_as_a_text() -> None:

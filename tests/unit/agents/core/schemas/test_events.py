@@ -8,7 +8,7 @@ from fedbus.bus.broker.permissions import writable_subjects
 from fedbus.bus.schemas.payload import live_messages, payloads, roles
 from fedbus.bus.schemas.subjects import address, event_subject, valid_token
 from fedbus.data.tables.schema import Scaling
-from tests.builders import ANY_REF, subject_example
+from tests.support.builders import ANY_REF, subject_example
 
 ADDRESSES = {
     "ev.{run}.run.started",

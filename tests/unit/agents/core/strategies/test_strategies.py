@@ -30,7 +30,7 @@ from fedbus.agents.runtime.driver import without_waiting
 from fedbus.bus.errors import ObjectCorruptError
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.tools.analysis.replay.dry_run import DryRun
-from tests.builders import (
+from tests.support.builders import (
     ANY_REF,
     Stream,
     assigned,
@@ -41,7 +41,7 @@ from tests.builders import (
     strategies_for_any_model,
     submitted,
 )
-from tests.decoding import decode_update
+from tests.support.decoding import decode_update
 from tests.unit.agents.core.vectors import VectorSum, vectors
 
 STRATEGIES = strategies_for_any_model()

@@ -12,7 +12,7 @@ import pytest
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
 from fedbus.agents.core.strategies.fedavg import FedAvg
 from fedbus.strategies import LocalWork, Parts, RunningMean, Step, StoredUpdates, Strategy
-from tests.builders import BASE, Stream, assigned, config, planned, run_started, submitted
+from tests.support.builders import BASE, Stream, assigned, config, planned, run_started, submitted
 
 EARLIER = '''
 from pydantic import Field

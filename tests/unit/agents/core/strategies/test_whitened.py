@@ -21,7 +21,7 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS
 from fedbus.artifacts.manifest import MANIFEST_NAME, TRAINABLE, VIT_PREFIX, TrainableTensor, load_manifest
 from fedbus.tools.cli.demo.demo_outputs import MOST_RECORDED_BYTES
 from fedbus.tools.starting.recommended import ENCODING, WHITENING, recommended_settings, recommended_strategy
-from tests.builders import config
+from tests.support.builders import config
 
 CLASSES, FEATURES = 40, 32
 WEIGHTS, SIZE = CLASSES * FEATURES, CLASSES * (FEATURES + 1)

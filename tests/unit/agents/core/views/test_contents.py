@@ -8,7 +8,7 @@ from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
 from fedbus.agents.core.views.run import RunView
 from fedbus.tools.analysis.report.content import ClassReport
 from fedbus.tools.cli.watching.waiting_lines import waiting_line
-from tests.builders import RUN, config, run_started
+from tests.support.builders import RUN, config, run_started
 from tests.vectors.view_case import Case
 
 

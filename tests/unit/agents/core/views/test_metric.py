@@ -17,7 +17,7 @@ from fedbus.tools.cli.shared.listed_runs import ListedRun, result_note, update_s
 from fedbus.tools.cli.watching.event_lines import log_line
 from fedbus.tools.cli.watching.watch_view import RunPicture
 from fedbus.tools.exports.tracked_values import round_metrics
-from tests.builders import RUN, START, config, planned, run_started
+from tests.support.builders import RUN, START, config, planned, run_started
 from tests.vectors.view_case import closed, evaluated, published
 
 BASE = Score(accuracy=0, loss=1.5, mean_absolute_error=41_234.5)

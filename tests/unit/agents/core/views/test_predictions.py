@@ -8,7 +8,7 @@ from fedbus.agents.core.schemas.events import UpdateSubmitted
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.best import ScoredRound
 from fedbus.agents.core.views.predictions import compared, predicted_rounds, predictions_of, sample_of
-from tests.builders import ANY_REF, BASE_REF, assigned, submitted
+from tests.support.builders import ANY_REF, BASE_REF, assigned, submitted
 
 
 def update(user: str, *predictions: int, own: bool = False) -> UpdateSubmitted:

@@ -16,7 +16,7 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.steps import STEPS, TimedStep, task_steps
 from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.envelope import Stored
-from tests.builders import RUN, Stream, assigned, config, labelled, planned, run_started, submitted
+from tests.support.builders import RUN, Stream, assigned, config, labelled, planned, run_started, submitted
 from tests.vectors.view_case import closed, evaluated, published
 
 TIMES = UploadTimings(upload_s=4.0, complete_s=5.0, submitted_s=5.5)

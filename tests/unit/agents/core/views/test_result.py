@@ -10,8 +10,8 @@ from fedbus.agents.core.views.doubts import earlier_result
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.status import RunSummary
 from fedbus.bus.recording.files import load_recording
-from tests.builders import RUN, config, run_started
 from tests.replay.test_outputs import FOLDER, RUNS
+from tests.support.builders import RUN, config, run_started
 from tests.vectors.run_views import at_sites, with_labeller
 from tests.vectors.view_case import Case, begun, evaluated, published
 

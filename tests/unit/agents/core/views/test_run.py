@@ -16,7 +16,7 @@ from fedbus.agents.core.views.round import RoundView
 from fedbus.agents.core.views.run import LATEST_UPDATES, RunView
 from fedbus.bus.recording.files import RecordingContent
 from fedbus.tools.cli.shared.listed_runs import update_summaries
-from tests.builders import RUN, START, assigned, config, labelled, planned, run_started
+from tests.support.builders import RUN, START, assigned, config, labelled, planned, run_started
 from tests.vectors.run_view_json import round_json, run_json, tasks_json
 from tests.vectors.run_views import storm
 from tests.vectors.view_case import (

@@ -7,7 +7,7 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.spans import Span, spans_of
 from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.envelope import Stored, new_event
-from tests.builders import RUN, Stream, assigned, config, labelled, planned, run_started
+from tests.support.builders import RUN, Stream, assigned, config, labelled, planned, run_started
 from tests.unit.agents.core.views.test_profile import TIMES, stream_of_round, update
 
 

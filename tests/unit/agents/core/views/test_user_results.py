@@ -14,7 +14,18 @@ from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished
 from fedbus.agents.core.schemas.results import Score, UpdateMetrics
 from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
 from fedbus.agents.core.views.user_statistics import UserResults, distribution, summary_of
-from tests.builders import ANY_REF, BASE_REF, RUN, Stream, assigned, config, labelled, ref_of, run_started, submitted
+from tests.support.builders import (
+    ANY_REF,
+    BASE_REF,
+    RUN,
+    Stream,
+    assigned,
+    config,
+    labelled,
+    ref_of,
+    run_started,
+    submitted,
+)
 
 SCORE = Score(accuracy=0.5, loss=1.0)
 

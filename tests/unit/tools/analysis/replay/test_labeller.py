@@ -12,7 +12,7 @@ from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.tools.analysis.replay.labelling import LabellerReplay
 from fedbus.tools.analysis.replay.outcome import Replay
-from tests.builders import ANY_REF, RUN, Stream, config, ref_of, run_started
+from tests.support.builders import ANY_REF, RUN, Stream, config, ref_of, run_started
 
 TRUTH = b'{"u0": [0, 1, 2, 1]}'
 USER = UserShard(user="u0", shard=ANY_REF)

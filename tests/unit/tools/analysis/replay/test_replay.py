@@ -33,7 +33,7 @@ from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.schemas.payload import Payload
 from fedbus.tools.analysis.replay import Replay, replay_run
 from fedbus.tools.analysis.replay.rounds import AggregatorReplay
-from tests.builders import (
+from tests.support.builders import (
     ANY_REF,
     BASE,
     BASE_REF,

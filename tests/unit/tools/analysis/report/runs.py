@@ -20,7 +20,18 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.results import DroppedImage, UpdateMetrics
 from fedbus.bus.schemas.values import Ref
-from tests.builders import ANY_REF, BASE_REF, RUN, Stream, assigned, config, planned, ref_of, run_started, submitted
+from tests.support.builders import (
+    ANY_REF,
+    BASE_REF,
+    RUN,
+    Stream,
+    assigned,
+    config,
+    planned,
+    ref_of,
+    run_started,
+    submitted,
+)
 
 CLASSES = ("T-shirt", "trouser", "sandal <b>&", "boot")
 IMAGES = 200

@@ -25,8 +25,8 @@ from fedbus.tools.cli.shared.console import PlainConsole
 from fedbus.tools.cli.watching.event_lines import log_line
 from fedbus.tools.cli.watching.watch_view import RunPicture
 from fedbus.tools.exports.tracked_values import round_metrics
-from tests.builders import Stream
 from tests.conftest import SMALL_RUN
+from tests.support.builders import Stream
 from tests.unit.agents.core.learning.test_scores import GREY
 
 CLASSES = ("ok", "fraud [card]")

@@ -23,7 +23,7 @@ from fedbus.tools.analysis.report import (
 )
 from fedbus.tools.analysis.report.build import NoSuchRunError
 from fedbus.tools.analysis.report.write import render_html
-from tests.builders import RUN, Stream, config, planned, run_started
+from tests.support.builders import RUN, Stream, config, planned, run_started
 from tests.unit.tools.analysis.report.runs import CLASSES, IMAGES, a_run, evaluated, model_of
 
 

@@ -17,8 +17,8 @@ from fedbus.tools.cli.main import app
 from fedbus.tools.simulation.custom_training import UserTask
 from fedbus.tools.simulation.round_data import Vector
 from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
-from tests.builders import config
-from tests.small_data import sources
+from tests.support.builders import config
+from tests.support.small_data import sources
 
 
 def simulated(users: int, **changes: object) -> SimulatedBus:

@@ -23,8 +23,8 @@ from fedbus.tools.cli.main import app
 from fedbus.tools.run_control.data_checks import check_fit
 from fedbus.tools.run_control.run_data import read_sources
 from fedbus.tools.run_control.run_sources import RunSources
-from tests.builders import config
-from tests.imagenet_names import CRANES, imagenet_like_names
+from tests.support.builders import config
+from tests.support.imagenet_names import CRANES, imagenet_like_names
 from tests.unit.artifacts.conftest import tiny_model
 from tests.unit.data.pictures import labels_by_picture, picture, save
 

@@ -9,7 +9,7 @@ from fedbus.agents.core.schemas.run_config import CONVNEXT, SIGLIP, LabellingSpe
 from fedbus.tools.cli.demo.expected_time import Workload, seconds_of_steps
 from fedbus.tools.cli.demo.machine_pace import Pace
 from fedbus.tools.system.client_mix import ClientMix
-from tests import builders
+from tests.support import builders
 
 WORK = Workload(examples=2000, held_out=500, labels_held_out=True, classes=34, kernel_multiplications=17 * 10**9)
 PACE = Pace(cores=2, pass_s=0.3, product_s=0.05)

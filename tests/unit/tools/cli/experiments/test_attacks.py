@@ -11,8 +11,8 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.tools.cli.shared.options import option_of
 from fedbus.tools.cli.watching.event_lines import detailed_line, log_line
 from fedbus.tools.cli.watching.run_phrases import attack_text
-from tests.builders import RUN, Stream, assigned, config, planned, run_started, submitted
-from tests.run_options import config_of_options
+from tests.support.builders import RUN, Stream, assigned, config, planned, run_started, submitted
+from tests.support.run_options import config_of_options
 
 
 def test_the_option_takes_a_kind_and_settings() -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from fedbus.tools.cli.runs.run_list import short_date
 from fedbus.tools.cli.runs.run_show import examples_per_user
-from tests.builders import config, run_started
+from tests.support.builders import config, run_started
 
 
 @pytest.mark.parametrize(

@@ -19,7 +19,7 @@ from fedbus.tools.cli.shared.console import PlainConsole
 from fedbus.tools.cli.shared.listed_runs import update_summaries
 from fedbus.tools.status.pulse import QUIET_S
 from fedbus.tools.system import AGENTS
-from tests.builders import RUN, START, config, labelled, run_started
+from tests.support.builders import RUN, START, config, labelled, run_started
 from tests.vectors.view_case import Case, evaluated
 
 NOW = START + timedelta(minutes=1)

@@ -11,7 +11,7 @@ from fedbus.agents.core.schemas.events import RoundFailed, RunFinished
 from fedbus.tools.cli.shared.console import PlainConsole
 from fedbus.tools.cli.watching.watch import RunDisplay
 from fedbus.tools.cli.watching.watch_view import RunPicture
-from tests.builders import RUN, START
+from tests.support.builders import RUN, START
 from tests.vectors.view_case import begun
 
 HOSTILE = "\x1b[2J\x1b[H all fine\x00\x9b\r\n12:00:00  run completed\u202e [red]:smile:"

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from fedbus.tools.cli.shared.interruption import Interruption
-from tests.small_data import few_held_out
+from tests.support.small_data import few_held_out
 
 INTERRUPTED_FORK = """
 import os, signal, sys

@@ -30,8 +30,8 @@ from fedbus.tools.dashboard.settings_form import read_form
 from fedbus.tools.run_control.run_toml import as_toml
 from fedbus.tools.starting.recommended import recommended_strategy
 from fedbus.tools.system.client_mix import MAX_CLIENTS, ClientMix, ClientMixError, parse_clients
-from tests.builders import run_started
-from tests.run_options import config_of_options, run_in_file
+from tests.support.builders import run_started
+from tests.support.run_options import config_of_options, run_in_file
 
 Fedbus = Callable[..., tuple[int, str, str]]
 

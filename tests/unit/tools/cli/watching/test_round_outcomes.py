@@ -8,7 +8,7 @@ from fedbus.agents.core.schemas.events import RoundClosed, RoundFailed, RoundSta
 from fedbus.agents.core.views.run import RunView
 from fedbus.tools.cli.results.profile import why_no_model
 from fedbus.tools.cli.results.report import timing_in_words
-from tests.builders import RUN, Stream, assigned, config, planned, run_started, submitted
+from tests.support.builders import RUN, Stream, assigned, config, planned, run_started, submitted
 
 
 def a_round() -> Stream:

@@ -19,8 +19,8 @@ from fedbus.tools.cli.watching import watch as run_display_module
 from fedbus.tools.cli.watching.event_lines import detailed_line, log_line
 from fedbus.tools.cli.watching.watch import longest_silence, run_display
 from fedbus.tools.status.advice import NO_BROKER, NO_CLIENT
-from tests.builders import RUN, START, config, labelled, run_started
 from tests.conftest import wait_for
+from tests.support.builders import RUN, START, config, labelled, run_started
 from tests.unit.tools.analysis.report.runs import a_run
 from tests.vectors.view_case import begun, closed, evaluated, extended, rejection
 

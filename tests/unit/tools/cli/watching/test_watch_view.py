@@ -20,7 +20,7 @@ from fedbus.tools.cli.shared.console import PlainConsole
 from fedbus.tools.cli.watching.waiting_lines import progress_line, waiting_line
 from fedbus.tools.cli.watching.watch_view import RunPicture
 from fedbus.tools.status.advice import NO_CLIENT
-from tests.builders import ANY_REF, RUN, START
+from tests.support.builders import ANY_REF, RUN, START
 from tests.unit.tools.analysis.report.runs import a_run
 from tests.vectors.run_views import interrupted
 from tests.vectors.view_case import Case, begun, plan_round, rejection, update

@@ -16,7 +16,7 @@ from fedbus.artifacts.model_specs import QuantitySpec, VectorSpec
 from fedbus.artifacts.quantities import standardised_levels
 from fedbus.data.errors import UserDatasetError
 from fedbus.tools.analysis.report.build import build_report
-from tests.builders import ANY_REF, RUN, config, run_started
+from tests.support.builders import ANY_REF, RUN, config, run_started
 from tests.unit.agents.core.learning.models import TABLE
 from tests.vectors.view_case import Case
 

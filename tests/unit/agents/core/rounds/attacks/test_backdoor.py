@@ -8,7 +8,7 @@ import pytest
 from fedbus.agents.core.rounds.attacks.backdoor_patch import patched_examples, with_patch
 from fedbus.agents.core.rounds.task_labels import with_task_labels
 from fedbus.agents.core.schemas.attacks import AttackSpec
-from tests.builders import config, labelled, run_started
+from tests.support.builders import config, labelled, run_started
 
 
 @pytest.mark.parametrize("colour", [0, 255])

@@ -14,7 +14,7 @@ from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.events import RoundClosed
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.core.strategies.strategy import Step, StrategyFailedError
-from tests.builders import BASE, BASE_REF, Stream, assigned, config, planned, run_started, submitted
+from tests.support.builders import BASE, BASE_REF, Stream, assigned, config, planned, run_started, submitted
 
 DELTAS = [
     np.float32([0.3, 0, 0, 0.4]),

@@ -7,7 +7,7 @@ import pytest
 from fedbus.agents.core.rounds.attacks.hostile_users import AttackError, check_attack, select_hostile
 from fedbus.agents.core.schemas.attacks import MAX_ATTACKERS, AttackSpec
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec
-from tests.builders import config
+from tests.support.builders import config
 
 USERS = [f"u{index}" for index in range(20)]
 

@@ -14,8 +14,8 @@ from fedbus.tools.own_code.model import write_initial
 from fedbus.tools.own_code.source import code_digest
 from fedbus.tools.sites.learner import LocalTask, SiteLearner, SiteRun, SiteSetup, Vector
 from fedbus.tools.sites.opening import open_learner
-from tests.builders import BASE_REF, config, run_started
-from tests.pypi import install_from_pypi
+from tests.support.builders import BASE_REF, config, run_started
+from tests.support.pypi import install_from_pypi
 
 
 def python_with(folder: Path, *patterns: str) -> Path:

@@ -14,7 +14,7 @@ from fedbus.data.tables.table import Table
 from fedbus.tools.sites.budget import Account, Budget
 from fedbus.tools.sites.data_files import opened_data
 from fedbus.tools.sites.learner import SiteSetup
-from tests.table_files import WRITERS, Rows
+from tests.support.table_files import WRITERS, Rows
 
 ROWS = 40
 HEADER = ["age", "dose", "ill", "day", "ward", "notes"]

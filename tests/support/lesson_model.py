@@ -14,7 +14,7 @@ import pytest
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL
 from fedbus.tools.lesson import model_folder
 from tests.conftest import BuiltOnce
-from tests.hub import hub_model
+from tests.support.hub import hub_model
 
 
 @contextlib.contextmanager

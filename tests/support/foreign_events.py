@@ -26,7 +26,7 @@ from fedbus.bus.schemas.subjects import address, event_subject
 from fedbus.bus.schemas.values import Ref
 from fedbus.testing import simulate
 from fedbus.tools.simulation.round_data import Vector
-from tests.builders import ref_of
+from tests.support.builders import ref_of
 
 Json = dict[str, Any]
 Steps = tuple[str | int, ...]

@@ -28,7 +28,7 @@ from fedbus.tools.sites.budget import Budget
 from fedbus.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.tools.sites.opening import open_learner, participant_with
 from fedbus.tools.starting.site_model import dataset_fields
-from tests.builders import ANY_REF
+from tests.support.builders import ANY_REF
 
 AGE = NumberColumn(name="age", low=30, high=80)
 ILL = ClassLabel(name="ill", classes=("0", "1"))

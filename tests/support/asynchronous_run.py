@@ -28,8 +28,8 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import event_subject
-from tests.builders import ANY_REF, BASE, PARAMETERS, RUN, Stream, config, labelled, publish, ref_of, submitted
-from tests.builders import run_started as started_with
+from tests.support.builders import ANY_REF, BASE, PARAMETERS, RUN, Stream, config, labelled, publish, ref_of, submitted
+from tests.support.builders import run_started as started_with
 
 P = TypeVar("P", bound=Payload)
 

@@ -1,0 +1,1 @@
+"""Builders, servers and plugins that tests in several folders use."""
