@@ -112,13 +112,13 @@ lint-page: setup
 	@cd $(PAGE) && npm run --silent check
 
 docs: setup-dev  ## Write anew what of the documentation follows from the code.
-	@$(PY) docs/draw_architecture.py
-	@$(PY) docs/write_errors.py
-	@$(PY) docs/write_protocol.py
-	@$(PY) docs/write_setting_types.py
-	@$(PY) docs/write_reference.py
-	@$(PY) docs/write_typescript.py
-	@$(PY) docs/list_decisions.py
+	@$(PY) generators/draw_architecture.py
+	@$(PY) generators/write_errors.py
+	@$(PY) generators/write_protocol.py
+	@$(PY) generators/write_setting_types.py
+	@$(PY) generators/write_reference.py
+	@$(PY) generators/write_typescript.py
+	@$(PY) generators/list_decisions.py
 	@$(PY) -m fedbus.agents.core.schemas
 	@sed '/^# Within the binaries/,$$d' $(PAGE)/dist/THIRD_PARTY_LICENSES.md >$(PAGE)/licenses/THIRD_PARTY_LICENSES.md
 

@@ -1,6 +1,6 @@
 """Write the parts of docs/protocol.md that follow from the code: messages, values, codes, limits and examples.
 
-``python docs/write_protocol.py`` replaces the text between their marks. With ``--check``, it exits with 1 if the
+``python generators/write_protocol.py`` replaces the text between their marks. With ``--check``, it exits with 1 if the
 page is out of date.
 """
 

@@ -1,6 +1,6 @@
 """Write the pages of docs/reference from the code: events, commands, settings, variables, HTTP and Python.
 
-With ``--check``, ``python docs/write_reference.py`` writes nothing and exits with 1 if a page is out of date.
+With ``--check``, ``python generators/write_reference.py`` writes nothing and exits with 1 if a page is out of date.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Write the part of docs/architecture.md that follows from the code: the sizes of its parts, and the packages.
 
-``python docs/draw_architecture.py`` replaces the text between ``<!-- packages -->`` and ``<!-- /packages -->``.
+``python generators/draw_architecture.py`` replaces the text between ``<!-- packages -->`` and ``<!-- /packages -->``.
 With ``--check`` it exits with 1 if the page is out of date.
 
 A package is described by the docstring of its ``__init__.py``, a folder of TypeScript by its ``README.md``.
