@@ -21,6 +21,7 @@ from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.bundled_files import PAGE
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
+from fedbus.tools.dashboard.routes import with_dashboard
 from fedbus.tools.system.chromium import find_chromium
 from tests.browser.runs_to_view import a_run, recording_of
 from tests.support.builders import RUN
@@ -53,7 +54,7 @@ async def first_view(browser: Browser, folder: Path) -> dict[str, float]:
 
     async with embedded_server(folder / "nats") as server, Bus.connect(server.settings, name="page", wait_s=20) as bus:
         settings = GatewaySettings.model_validate({"port": 0, "spool_dir": folder / "spool"})
-        async with running_gateway(bus, settings) as url:
+        async with running_gateway(bus, settings, with_dashboard) as url:
             page = await browser.new_page()
             await page.add_init_script(OBSERVERS)
             page.on("requestfinished", record_size)

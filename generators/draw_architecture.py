@@ -21,7 +21,7 @@ ROOT = Path(__file__).resolve().parents[1]
 PAGE = ROOT / "docs" / "architecture.md"
 PART = re.compile(r"(<!-- packages -->\n).*?(<!-- /packages -->)", re.DOTALL)
 SIZED_ROW = re.compile(r"(?m)^(\|.*`.*\|) \d+ \|$")
-FOLDERS = ("agents", "bus", "artifacts", "data", "browser_client/src")
+FOLDERS = ("agents", "bus", "artifacts", "data", "fedbus/tools", "browser_client/src")
 
 
 def description(file: Path) -> str:
@@ -42,7 +42,8 @@ def packages_part() -> str:
         file
         for folder in FOLDERS
         for file in sorted(
-            (ROOT / folder).rglob("README.md" if "/" in folder else "__init__.py"), key=lambda f: f.parent
+            (ROOT / folder).rglob("README.md" if folder.startswith("browser_client") else "__init__.py"),
+            key=lambda f: f.parent,
         )
     ]
     return table(("folder", "purpose"), ((f"`{file.parent.relative_to(ROOT)}`", description(file)) for file in files))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-FOLDER = Path(__file__).resolve().parent / "adr"
+FOLDER = Path(__file__).resolve().parents[1] / "docs" / "adr"
 HEAD = """# Decisions
 
 These pages say why fedbus is built the way it is. Smaller decisions are in the docstring of their module.

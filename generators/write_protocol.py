@@ -51,7 +51,7 @@ from fedbus.artifacts.manifest import (
 from fedbus.artifacts.model_specs import ImageSpec, TextClassifierSpec, TextSpec, VectorSpec
 from fedbus.bus.schemas.values import Ref
 
-PAGE = Path(__file__).resolve().parent / "protocol.md"
+PAGE = Path(__file__).resolve().parents[1] / "docs" / "protocol.md"
 PROTECTION_VECTORS = PAGE.parents[1] / "tests" / "vectors" / "protection.json"
 PART = re.compile(r"(<!-- written: ([a-z-]+) -->\n).*?(<!-- /written -->)", re.DOTALL)
 

@@ -42,7 +42,7 @@ from fedbus.tools.cli.main import app
 from fedbus.tools.cli.shared.options import option_of
 from fedbus.tools.dashboard.routes import with_dashboard
 
-FOLDER = Path(__file__).resolve().parent / "reference"
+FOLDER = Path(__file__).resolve().parents[1] / "docs" / "reference"
 ROOT = FOLDER.parents[1]
 HTTP_PATHS: dict[str, str] = tomllib.loads((ROOT / "docs" / "http_paths.toml").read_text())
 WRITTEN = "Generated from the code by `make docs`."

@@ -1,7 +1,10 @@
-"""Run the gateway: ``python -m fedbus.agents.gateway``, with settings from ``FEDBUS_GATEWAY_*``."""
+"""Run gateway and dashboard: ``python -m fedbus.agents.gateway``, with settings from ``FEDBUS_GATEWAY_*``."""
+
+from functools import partial
 
 from fedbus.agents.gateway.service import serve
 from fedbus.agents.runtime.process import main
+from fedbus.tools.dashboard.routes import with_dashboard
 
 if __name__ == "__main__":
-    main("gateway", serve)
+    main("gateway", partial(serve, routing=with_dashboard))

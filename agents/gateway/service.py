@@ -9,7 +9,6 @@ import resource
 import ssl
 from collections.abc import AsyncIterator
 from pathlib import Path
-from pkgutil import resolve_name
 
 from fedbus.agents.core.client_protocol.messages import MAX_FRAME_BYTES
 from fedbus.agents.core.schemas.run_config import UNCLIPPED
@@ -26,9 +25,6 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import write_atomically
 
 log = logging.getLogger(__name__)
-DASHBOARD = "fedbus.tools.dashboard.routes:with_dashboard"
-"""Import path of the default ``Routing``, which adds the dashboard's routes to the gateway's. It is resolved at run
-time, so that the gateway's code does not depend on the dashboard."""
 
 
 class TlsFilesError(FedbusError):
@@ -40,19 +36,19 @@ class TlsFilesError(FedbusError):
     code = "tls_files"
 
 
-async def serve(bus: Bus, stop: asyncio.Event) -> None:
+async def serve(bus: Bus, stop: asyncio.Event, routing: Routing) -> None:
     """Run the gateway agent until ``stop`` is set."""
     _raise_file_limit()
     settings = GatewaySettings()
     url_file = settings.url_file or await asyncio.to_thread(gateway_file, bus.connection.settings)
-    async with running_gateway(bus, settings.model_copy(update={"url_file": url_file})) as url:
+    async with running_gateway(bus, settings.model_copy(update={"url_file": url_file}), routing) as url:
         if url_file:
             log.info("the dashboard is at %s/ (`fedbus dashboard` prints the link with your token)", url)
         await stop.wait()
 
 
 @contextlib.asynccontextmanager
-async def running_gateway(bus: Bus, settings: GatewaySettings, routing: Routing | None = None) -> AsyncIterator[str]:
+async def running_gateway(bus: Bus, settings: GatewaySettings, routing: Routing) -> AsyncIterator[str]:
     """Run a gateway within the block, and yield its base URL without a trailing slash.
 
     Raises:
@@ -67,7 +63,7 @@ async def running_gateway(bus: Bus, settings: GatewaySettings, routing: Routing 
     with listening(settings.host, settings.port, scheme="https" if tls else "http", hint=hint) as listener:
         driver = CoreDriver(bus, settings)
         async with (
-            application(driver, stop, routing or resolve_name(DASHBOARD)) as app,
+            application(driver, stop, routing) as app,
             driver,
             serving(
                 app,

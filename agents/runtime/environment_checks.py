@@ -30,15 +30,15 @@ Less similar names are assumed to belong to other programs."""
 
 @functools.cache
 def settings_classes() -> tuple[type[BaseSettings], ...]:
-    """Return all settings classes of the bus and of the ``settings`` modules of the agents.
+    """Return all settings classes of the bus and of the ``settings`` modules of agents and tools.
 
     A class is found only once its module is imported. The agents' packages do not import each other, so this function
     imports every module named ``settings``.
     """
-    agents = Path(__file__).parents[1]
-    files = [*agents.glob("*/settings.py"), *agents.glob("tools/*/settings.py")]
+    package = Path(__file__).parents[2]
+    files = [*package.glob("agents/*/settings.py"), *package.glob("tools/*/settings.py")]
     for file in sorted(files, key=lambda file: file.parent.name):
-        importlib.import_module(".".join(("fedbus.agents", *file.relative_to(agents).with_suffix("").parts)))
+        importlib.import_module(".".join(("fedbus", *file.relative_to(package).with_suffix("").parts)))
     return tuple(settings for settings in BaseSettings.__subclasses__() if settings.__module__.startswith("fedbus."))
 
 

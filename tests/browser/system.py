@@ -25,6 +25,7 @@ from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import events_of
+from fedbus.tools.dashboard.routes import with_dashboard
 from fedbus.tools.run_control.run_setup import start_run
 from tests.support.builders import config as run_config
 from tests.support.small_data import sources
@@ -56,7 +57,7 @@ class System:
         chosen = GatewaySettings.model_validate({**defaults, "heartbeat_s": 1.0, **settings})
         async with (
             Bus.connect(self.server.settings, name="gateway", wait_s=10) as bus,
-            running_gateway(bus, chosen) as url,
+            running_gateway(bus, chosen, with_dashboard) as url,
             sending_heartbeats(bus, "gateway"),
         ):
             try:

@@ -11,7 +11,7 @@ import pytest
 from PIL import Image
 
 import fedbus
-from fedbus.tools.cli.shared.run_source import RECORDING
+from fedbus.tools.run_control.run_lookup import RECORDING
 from tests.commands.conftest import Shell
 from tests.unit.agents.labeller.test_model_provider import saved
 

@@ -13,8 +13,9 @@ import fedbus
 from fedbus.agents.core.labels.sources import image_digest
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.data.dataset import load_dataset
-from fedbus.tools.cli.shared.run_source import RECORDING, opened_run
+from fedbus.tools.cli.shared.run_source import opened_run
 from fedbus.tools.run_control.photos import read_photos
+from fedbus.tools.run_control.run_lookup import RECORDING
 from tests.commands.conftest import Shell
 from tests.commands.test_main_job import text_of
 

@@ -52,7 +52,9 @@ def test_pip_brings_only_the_maintained_onnxruntime() -> None:
 
 def test_each_imported_package_is_declared() -> None:
     imported = set()
-    for path in (path for name in ("agents", "artifacts", "bus", "data") for path in (ROOT / name).rglob("*.py")):
+    for path in (
+        path for name in ("agents", "artifacts", "bus", "data", "fedbus/tools") for path in (ROOT / name).rglob("*.py")
+    ):
         for node in ast.walk(ast.parse(path.read_text())):
             if isinstance(node, ast.Import):
                 imported.update(alias.name.partition(".")[0] for alias in node.names)

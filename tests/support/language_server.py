@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
-PYRIGHT = Path(__file__).parents[1] / "browser_client/node_modules/.bin/pyright-langserver"
+PYRIGHT = Path(__file__).parents[2] / "browser_client/node_modules/.bin/pyright-langserver"
 
 
 class Editor:

@@ -1,16 +1,17 @@
 """Import what commands and agents need, without torch.
 
-This module imports nothing of the tests that changes environment variables. Released versions of fedbus run it too.
+This module imports nothing of the tests that changes environment variables. Released versions of fedbus run it too,
+so it imports modules by their old names.
 """
 
 import sys
 from importlib import import_module
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.tools.system.fork_server import PRELOADED
+from fedbus.agents.tools.system.fork_server import PRELOADED
 from tests.support import shared_sessions
 
-COMMANDS = "fedbus.tools.cli"
+COMMANDS = import_module("fedbus.agents.tools.cli").__name__
 IMPORTED_LATE = ("anyio._backends._asyncio", "httpcore", "fedbus.agents.helper.service", "pandas")
 """Modules that many commands and agents import only when they need them."""
 

@@ -1,4 +1,4 @@
-"""Describe the photos that a run's page and its report show. ``fedbus/tools/run_control/photos.py`` chooses and encodes them."""
+"""Describe the photos that a run's page and its report show."""
 
 from __future__ import annotations
 

@@ -28,9 +28,8 @@ from fedbus.tools.analysis.report import (
 )
 from fedbus.tools.analysis.result_table import as_csv
 from fedbus.tools.analysis.tables import table_of
-from fedbus.tools.cli.shared.run_source import RECORDING, RunSource
 from fedbus.tools.run_control.photos import read_photos
-from fedbus.tools.run_control.run_lookup import events_so_far
+from fedbus.tools.run_control.run_lookup import RECORDING, RunSource, events_so_far
 from fedbus.tools.system.client_mix import ClientMix
 
 

@@ -6,6 +6,7 @@ Commands use these functions for a single question. To follow a run as it goes o
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from difflib import get_close_matches
 
 from fedbus.agents.core.schemas.events import (
@@ -20,6 +21,8 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import events_of, events_of_type, valid_token
 
+RECORDING = "recording.jsonl.gz"
+"""Name of the recording in the folders that ``fedbus simulate --out`` and ``fedbus demo`` write."""
 CONNECT_S = 5.0
 """Seconds that a command waits for the broker before it fails."""
 
@@ -37,6 +40,14 @@ class RunStartLostError(FedbusError):
     """
 
     code = "run_start_lost"
+
+
+@dataclass(frozen=True)
+class RunSource:
+    """A run, and the bus or recording that has its events."""
+
+    bus: EventBus
+    started: RunStarted
 
 
 async def find_run(bus: EventBus, run: str) -> RunStarted:

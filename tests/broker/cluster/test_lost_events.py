@@ -19,6 +19,7 @@ from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import EVENT_STREAM, event_subject, events_of_type
+from fedbus.tools.dashboard.routes import with_dashboard
 from fedbus.tools.run_control.run_setup import start_run
 from tests.broker.commands import run_command
 from tests.broker.test_telemetry import agent
@@ -107,7 +108,7 @@ async def test_a_lost_start_is_named_by_watch_and_by_the_gateway(tmp_path: Path)
     async with embedded_server(store) as server, Bus.connect(server.settings, name="test", wait_s=10) as bus:
         watched, unknown = await asyncio.gather(command(server, "watch", "hurt"), command(server, "watch", "never"))
         settings = GatewaySettings(port=0, spool_dir=tmp_path / "spool", static_dir=tmp_path)
-        async with running_gateway(bus, settings) as url, httpx.AsyncClient(base_url=url) as http:
+        async with running_gateway(bus, settings, with_dashboard) as url, httpx.AsyncClient(base_url=url) as http:
 
             async def is_reported() -> bool:
                 answer = await http.get("/readyz")

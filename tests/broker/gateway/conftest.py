@@ -42,6 +42,7 @@ from fedbus.bus.schemas.subjects import events_of
 from fedbus.bus.schemas.tokens import Role, TokenLimits, new_token
 from fedbus.bus.schemas.values import Frozen, Ref
 from fedbus.data.user_dataset import encode_examples
+from fedbus.tools.dashboard.routes import with_dashboard
 from tests.conftest import wait_for
 from tests.support.builders import config, planned, run_started
 
@@ -130,7 +131,7 @@ async def serving(
             **settings,
         }
     )
-    async with running_gateway(bus, chosen) as url:
+    async with running_gateway(bus, chosen, with_dashboard) as url:
         yield Gateway(bus, url, chosen, "shop", started, dataset, base)
 
 

@@ -29,6 +29,7 @@ from fedbus.agents.gateway.service import running_gateway
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
+from fedbus.tools.dashboard.routes import with_dashboard
 from fedbus.tools.run_control.run_setup import start_run
 from tests.broker.agents_at_work import events, of, running, small, until_event, until_events
 from tests.broker.gateway import documented_client
@@ -44,7 +45,7 @@ TOKEN = "let-me-in"
 @contextlib.asynccontextmanager
 async def gateway(bus: Bus, folder: Path, **settings: object) -> AsyncIterator[str]:
     chosen = {"port": 0, "spool_dir": folder / "spool", "static_dir": folder, "join_token": TOKEN, **settings}
-    async with running_gateway(bus, GatewaySettings.model_validate(chosen)) as url:
+    async with running_gateway(bus, GatewaySettings.model_validate(chosen), with_dashboard) as url:
         yield url
 
 

@@ -24,6 +24,7 @@ from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.tokens import Role, TokenRecord, new_token
 from fedbus.tools.cli.server.client_list import ask_for_clients
+from fedbus.tools.dashboard.routes import with_dashboard
 from tests.broker.gateway.conftest import JOIN, granted, id_of, reading, refused, serving, talking
 from tests.broker.gateway.test_client import ScriptedTrainer, submitted
 from tests.conftest import wait_for
@@ -206,7 +207,7 @@ async def test_an_invalid_certificate_or_key_is_reported_at_the_start(
     files = {"tls_cert": authority / cert if cert else None, "tls_key": authority / key}
     settings = GatewaySettings.model_validate({"port": 0, "spool_dir": tmp_path / "spool", **files})
     with pytest.raises(TlsFilesError) as caught:
-        await running_gateway(bus, settings).__aenter__()
+        await running_gateway(bus, settings, with_dashboard).__aenter__()
     assert "FEDBUS_GATEWAY_TLS" in caught.value.hint
 
 
@@ -216,11 +217,11 @@ async def test_the_key_needs_its_own_setting_unless_the_certificate_file_contain
     both = tmp_path / "both.pem"
     both.write_bytes((authority / "cert.pem").read_bytes() + (authority / "key.pem").read_bytes())
     settings = GatewaySettings(port=0, spool_dir=tmp_path / "spool", tls_cert=both)
-    async with running_gateway(bus, settings) as url:
+    async with running_gateway(bus, settings, with_dashboard) as url:
         assert url.startswith("https://")
     alone = settings.model_copy(update={"tls_cert": authority / "cert.pem"})
     with pytest.raises(TlsFilesError, match="FEDBUS_GATEWAY_TLS_KEY is not set"):
-        await running_gateway(bus, alone).__aenter__()
+        await running_gateway(bus, alone, with_dashboard).__aenter__()
 
 
 def test_the_representation_of_an_address_does_not_contain_its_token() -> None:

@@ -22,6 +22,7 @@ from fedbus.bus.errors import HostUnusableError, PortTakenError
 from fedbus.bus.objects.bucket import meta_subject
 from fedbus.data.tables.schema import ClassLabel, Scaling, TableSchema
 from fedbus.data.user_dataset import encode_examples
+from fedbus.tools.dashboard.routes import with_dashboard
 from tests.broker.gateway.conftest import (
     JOIN,
     LABELS,
@@ -305,7 +306,7 @@ async def test_a_port_in_use_is_reported(gateway: Gateway) -> None:
         port = holder.getsockname()[1]
         settings = gateway.settings.model_copy(update={"port": port})
         with pytest.raises(PortTakenError, match=str(port)) as taken:
-            async with running_gateway(gateway.bus, settings):
+            async with running_gateway(gateway.bus, settings, with_dashboard):
                 pass
     assert "FEDBUS_GATEWAY_PORT" in taken.value.hint
 
@@ -313,7 +314,7 @@ async def test_a_port_in_use_is_reported(gateway: Gateway) -> None:
 async def test_an_address_of_another_machine_is_reported(gateway: Gateway) -> None:
     settings = gateway.settings.model_copy(update={"host": "192.0.2.7"})
     with pytest.raises(HostUnusableError, match=r"192\.0\.2\.7"):
-        await running_gateway(gateway.bus, settings).__aenter__()
+        await running_gateway(gateway.bus, settings, with_dashboard).__aenter__()
 
 
 OWN = ("localhost", "LOCALHOST.:8700", "127.0.0.1:1", "[::1]:8700", "192.0.2.7", "fl.example:443")

@@ -48,6 +48,7 @@ from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.tokens import new_token
+from fedbus.tools.dashboard.routes import with_dashboard
 from fedbus.tools.run_control.run_file import resolve_settings
 from fedbus.tools.run_control.run_setup import start_run
 from tests.broker.agents_at_work import events, of, running, until_event, until_events
@@ -100,7 +101,7 @@ async def system(nats: EmbeddedServer, bus: Bus, tmp_path: Path) -> AsyncIterato
     folders = {name: HelperFolder(tmp_path / name, name) for name in HELPERS}
     async with contextlib.AsyncExitStack() as stack:
         await stack.enter_async_context(running(nats, "labeller", "dispatcher", "aggregator"))
-        url = await stack.enter_async_context(running_gateway(bus, settings))
+        url = await stack.enter_async_context(running_gateway(bus, settings, with_dashboard))
         for name, (token, _) in tokens.items():
             await stack.enter_async_context(background(Helper(partial(Address, url, token), folders[name]).serve()))
         objects = ClientObjects(Address(url, JOIN), tmp_path / "cache")

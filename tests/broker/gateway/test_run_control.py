@@ -22,6 +22,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.bus.schemas.tokens import operators_token
 from fedbus.tools.dashboard.invitations import reachable
+from fedbus.tools.dashboard.routes import with_dashboard
 from fedbus.tools.dashboard.settings_form import as_command, fields, read_form
 from tests.broker.gateway.conftest import JOIN, METRICS, Gateway, granted, reading, serving, talking, update
 from tests.support.builders import RUN, config, run_started
@@ -165,7 +166,7 @@ async def test_the_gateway_publishes_as_the_operator_only_if_it_has_the_login(tm
                     "operator_password": password,
                 }
                 async with (
-                    running_gateway(bus, GatewaySettings.model_validate(settings)) as url,
+                    running_gateway(bus, GatewaySettings.model_validate(settings), with_dashboard) as url,
                     httpx.AsyncClient(base_url=url, headers={"Authorization": f"Bearer {token}"}, timeout=20) as http,
                 ):
                     assert (await http.get("/me")).json()["steers"] is (password is not None)

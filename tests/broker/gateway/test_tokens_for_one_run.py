@@ -23,6 +23,7 @@ from fedbus.bus.client import Bus
 from fedbus.bus.interface import JSON_TYPE
 from fedbus.bus.schemas.tokens import TokenRecord, new_token
 from fedbus.bus.schemas.values import Ref
+from fedbus.tools.dashboard.routes import with_dashboard
 from tests.broker.gateway.conftest import (
     JOIN,
     LABELS,
@@ -142,7 +143,7 @@ async def test_objects_are_those_of_its_run_without_updates_also_after_the_run_a
             assert await statuses(for_all_runs, shop.base, submitted.update) == [200, 200]
         for run in ("shop", "blog"):
             await bus.publish(RunFinished(run=run, status="cancelled", rounds=0))
-    async with running_gateway(bus, shop.settings) as url:
+    async with running_gateway(bus, shop.settings, with_dashboard) as url:
         async with reading(replace(shop, url=url), token) as http:
             assert await statuses(http, *shown, *hidden) == [200] * 5 + [404] * 5
         async with reading(replace(shop, url=url), watching) as http:
@@ -177,7 +178,7 @@ async def test_the_name_in_events_replaces_no_visitor_and_a_lease_survives_a_res
             await visitor.receive_a(Pong)
         lease = (await visitor.task()).lease
     async with (
-        running_gateway(bus, gateway.settings) as url,
+        running_gateway(bus, gateway.settings, with_dashboard) as url,
         talking(replace(gateway, url=url), "secret", token=token, resume=(lease,), welcome=False) as visitor,
     ):
         assert (await visitor.receive()).resumed == (lease,)

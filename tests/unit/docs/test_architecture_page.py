@@ -11,7 +11,7 @@ ROOT = Path(__file__).parents[3]
 
 def test_the_page_is_up_to_date() -> None:
     checked = subprocess.run(
-        [sys.executable, str(ROOT / "docs" / "draw_architecture.py"), "--check"],
+        [sys.executable, str(ROOT / "generators" / "draw_architecture.py"), "--check"],
         capture_output=True,
         text=True,
         timeout=60,
@@ -23,6 +23,8 @@ def test_the_page_is_up_to_date() -> None:
 
 def test_every_package_is_on_the_page() -> None:
     page = (ROOT / "docs" / "architecture.md").read_text()
-    packages = [path.parent for folder in ("bus", "agents") for path in (ROOT / folder).rglob("__init__.py")]
+    packages = [
+        path.parent for folder in ("bus", "agents", "fedbus/tools") for path in (ROOT / folder).rglob("__init__.py")
+    ]
     assert len(packages) > 15
     assert [path for path in packages if f"| `{path.relative_to(ROOT)}` |" not in page] == []

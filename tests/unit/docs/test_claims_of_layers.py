@@ -10,7 +10,11 @@ from pathlib import Path
 from tests.unit.docs.sources import nodes_of
 
 ROOT = Path(__file__).parents[3]
-SOURCES = [path for building in ("bus", "agents", "artifacts", "data") for path in (ROOT / building).rglob("*.py")]
+SOURCES = [
+    path
+    for building in ("bus", "agents", "artifacts", "data", "fedbus/tools")
+    for path in (ROOT / building).rglob("*.py")
+]
 _SUBJECT = re.compile(r"(ev|dlq|hb|progress|token)\.[\w*>{]")
 
 

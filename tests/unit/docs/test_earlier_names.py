@@ -167,7 +167,7 @@ def test_a_run_file_with_both_names_of_a_setting_is_rejected(tmp_path: Path) -> 
 
 
 def test_http_paths_still_exist(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.syspath_prepend(ROOT / "docs")
+    monkeypatch.syspath_prepend(ROOT / "generators")
     served = dict(importlib.import_module("write_reference").routes())
     assert [route for route in ROUTES.split() if f"GET {route}" not in served] == []
 

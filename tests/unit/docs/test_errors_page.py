@@ -56,7 +56,7 @@ def test_every_error_code_has_a_section_and_no_section_is_stale() -> None:
 
 
 def test_the_page_has_the_docstrings_of_the_error_classes() -> None:
-    subprocess.run([sys.executable, str(ROOT / "docs" / "write_errors.py"), "--check"], check=True, timeout=60)
+    subprocess.run([sys.executable, str(ROOT / "generators" / "write_errors.py"), "--check"], check=True, timeout=60)
 
 
 def test_no_code_has_two_sections() -> None:

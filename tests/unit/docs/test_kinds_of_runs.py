@@ -10,7 +10,7 @@ import pytest
 ROOT = Path(__file__).parents[3]
 SOURCES = [
     *ROOT.glob("fedbus/*.py"),
-    *(path for folder in ("agents", "artifacts", "data") for path in (ROOT / folder).rglob("*.py")),
+    *(path for folder in ("agents", "artifacts", "data", "fedbus/tools") for path in (ROOT / folder).rglob("*.py")),
     *(path for path in (ROOT / "browser_client/src").rglob("*.ts*") if path.parent.name != "generated"),
 ]
 # ``schemas.protection`` is a module's name, and ``hello.protection`` an ability of a client.

@@ -45,7 +45,7 @@ def _codes_in(name: str) -> set[str]:
 
 def test_the_page_is_up_to_date() -> None:
     checked = subprocess.run(
-        [sys.executable, str(ROOT / "docs" / "write_protocol.py"), "--check"],
+        [sys.executable, str(ROOT / "generators" / "write_protocol.py"), "--check"],
         capture_output=True,
         text=True,
         timeout=60,

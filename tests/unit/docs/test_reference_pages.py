@@ -12,7 +12,7 @@ ROOT = Path(__file__).parents[3]
 
 def test_the_pages_are_up_to_date() -> None:
     checked = subprocess.run(
-        [sys.executable, str(ROOT / "docs" / "write_reference.py"), "--check"],
+        [sys.executable, str(ROOT / "generators" / "write_reference.py"), "--check"],
         capture_output=True,
         text=True,
         timeout=60,

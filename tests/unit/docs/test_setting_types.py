@@ -15,7 +15,7 @@ ROOT = Path(__file__).parents[3]
 
 
 def test_the_types_are_up_to_date() -> None:
-    command = [sys.executable, ROOT / "docs" / "write_setting_types.py", "--check"]
+    command = [sys.executable, ROOT / "generators" / "write_setting_types.py", "--check"]
     checked = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
     assert checked.returncode == 0, checked.stderr
 

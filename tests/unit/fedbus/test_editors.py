@@ -31,7 +31,7 @@ def test_go_to_definition_opens_the_real_file(editor):
 @pytest.mark.parametrize("start", [DEFINING, USING])
 def test_a_rename_changes_each_use_once(editor, start):
     expected = {}
-    for path in [*ROOT.glob("agents/**/*.py"), *ROOT.glob("tests/**/*.py")]:
+    for path in [*ROOT.glob("agents/**/*.py"), *ROOT.glob("fedbus/tools/**/*.py"), *ROOT.glob("tests/**/*.py")]:
         if uses := re.findall(rf'\b{NAME}\b(?!["`])', path.read_text()):
             expected[str(path.relative_to(ROOT))] = len(uses)
     assert expected.keys() >= {DEFINING, USING}

@@ -50,14 +50,13 @@ from fedbus.tools.cli.shared.interruption import INTERRUPTED, until_interrupted
 from fedbus.tools.cli.shared.options import with_settings
 from fedbus.tools.cli.shared.progress_bar import busy_with
 from fedbus.tools.cli.shared.run_options import check_labeller, print_defaults, print_notices, request_of
-from fedbus.tools.cli.shared.run_source import RECORDING
 from fedbus.tools.cli.shared.shared_options import Threads
 from fedbus.tools.cli.shared.terminal_listener import TerminalListener
 from fedbus.tools.cli.watching.watch import follow_to_the_end, run_display
 from fedbus.tools.exports.saved_report import save_report
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_data import read_sources
-from fedbus.tools.run_control.run_lookup import CONNECT_S
+from fedbus.tools.run_control.run_lookup import CONNECT_S, RECORDING
 from fedbus.tools.run_control.run_setup import start_run
 from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.run_control.start_notices import start_notices

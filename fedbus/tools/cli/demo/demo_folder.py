@@ -20,8 +20,8 @@ from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.setting_tables import Settings, flat
 from fedbus.bus.process.files import write_atomically
 from fedbus.tools.cli.shared.console import print_notice
-from fedbus.tools.cli.shared.run_source import RECORDING
 from fedbus.tools.run_control.run_commands import new_run_name
+from fedbus.tools.run_control.run_lookup import RECORDING
 from fedbus.tools.starting.given_classes import given_classes
 from fedbus.tools.system import AGENTS
 

@@ -45,11 +45,12 @@ from fedbus.tools.cli.shared.from_options import FromRound, FromRun, round_to_st
 from fedbus.tools.cli.shared.options import with_settings
 from fedbus.tools.cli.shared.progress_bar import progress_bar
 from fedbus.tools.cli.shared.run_options import ConfigFile, RunName, prepare_in_terminal, print_notices, request_of
-from fedbus.tools.cli.shared.run_source import RECORDING, opened_run
+from fedbus.tools.cli.shared.run_source import opened_run
 from fedbus.tools.cli.shared.shared_options import ClusterAddress, Device, Engine, Together, Workers
 from fedbus.tools.run_control.from_run import check_on_server
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_commands import new_run_name
+from fedbus.tools.run_control.run_lookup import RECORDING
 from fedbus.tools.run_control.run_models import BEST, RoundChoice
 from fedbus.tools.run_control.run_sources import RunSources, SiteSources
 from fedbus.tools.run_control.start_notices import start_notices

@@ -49,7 +49,7 @@ def agents_to_restart(changed: Iterable[Path]) -> list[str]:
         if path.suffix != ".py" or not path.is_relative_to(PACKAGES):
             continue
         parts = path.relative_to(PACKAGES).parts
-        if parts[:2] in (("agents", "tools"), ("agents", "client"), ("agents", "helper")):
+        if parts[:2] in (("fedbus", "tools"), ("agents", "client"), ("agents", "helper")):
             continue
         package = Path(parts[1]).stem if parts[0] == "agents" and len(parts) > 1 else ""
         names |= {package} if package in AGENTS else set(AGENTS)

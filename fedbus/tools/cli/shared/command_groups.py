@@ -40,7 +40,7 @@ OPTION_ALIASES = {
 }
 """Options by their alias, in every ``AliasCommand`` that has the option. Settings of a run declare their own."""
 SITE_MODULES = frozenset(
-    f"fedbus.tools.cli.{name}" for name in ("helper", "site", "site_audit", "site_join", "site_studies")
+    f"fedbus.tools.cli.sites.{name}" for name in ("helper", "site", "site_audit", "site_join", "site_studies")
 )
 """The modules with the commands of sites and helpers. All others need ``has_server_features``."""
 _available_options: ContextVar[frozenset[str]] = ContextVar("available_options", default=frozenset())

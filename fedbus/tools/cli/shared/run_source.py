@@ -7,37 +7,24 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import AsyncIterator
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
-from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.bus.errors import MalformedRecordingError
-from fedbus.bus.interface import EventBus
 from fedbus.bus.recording.files import bus_of, is_recording_name, load_recording
 from fedbus.tools.cli.shared.bus_commands import reached
-from fedbus.tools.run_control.run_lookup import find_run
+from fedbus.tools.run_control.run_lookup import RECORDING, RunSource, find_run
 
 RunOrRecording = Annotated[
     str, typer.Argument(metavar="RUN", help="Name of the run, path of a recording, or folder with one.")
 ]
-RECORDING = "recording.jsonl.gz"
-"""Name of the recording in the folders that ``fedbus simulate --out`` and ``fedbus demo`` write."""
 
 NO_UPDATES = "This recording has no updates, so no model was computed again."
 """The notice that commands print if they would need the updates, and the recording omits them."""
 KEPT_FROM = "The run keeps its updates from round {} on, so no earlier model was computed again."
 """The notice for an endless run, which deletes old updates. It takes the number of the first round that is kept."""
-
-
-@dataclass(frozen=True)
-class RunSource:
-    """A run, and the bus or recording that has its events."""
-
-    bus: EventBus
-    started: RunStarted
 
 
 def recording_path(run: str) -> Path | None:

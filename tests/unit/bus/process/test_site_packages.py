@@ -16,13 +16,14 @@ from fedbus.data.images.recognising import USUAL_SUFFIXES, image_suffixes
 
 CLI = "fedbus.tools.cli"
 COMMANDS = [
-    f"{CLI}.{name}" for name in ("main", "site", "site_join", "site_start", "site_studies", "site_audit", "helper")
+    f"{CLI}.main",
+    *(f"{CLI}.sites.{name}" for name in ("site", "site_join", "site_start", "site_studies", "site_audit", "helper")),
 ]
 FOUND_AT_RUN_TIME = ("fedbus.agents.core.learning.task_types", "fedbus.agents.runtime.engines")
 """Packages whose modules are imported without an import statement."""
 EXCUSED = {
     # Only the coordinator gets there.
-    f"{CLI}.site_audit": {f"{CLI}.audit_trail"},
+    f"{CLI}.sites.site_audit": {f"{CLI}.server.audit_trail"},
     "fedbus.agents.core.fits.effects": {"scipy"},
     "fedbus.data.tokens": {"huggingface_hub", "transformers"},
     # The error for such a file names the package, when the site starts.

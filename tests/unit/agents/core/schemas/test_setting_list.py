@@ -108,7 +108,7 @@ def test_each_setting_has_a_key_in_run_files() -> None:
 
 
 def test_each_setting_has_one_row_in_the_reference(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.syspath_prepend(ROOT / "docs")
+    monkeypatch.syspath_prepend(ROOT / "generators")
     page = importlib.import_module("write_reference").run_settings()
     rows = re.findall(r"(?m)^\| `(\S+)` \| `?([\w-]*)`? \|", page)
     assert sorted(rows) == sorted((each.key, each.option) for each in SETTINGS)

@@ -33,10 +33,10 @@ def test_one_conflict_has_an_option_in_a_command_and_a_key_elsewhere(tmp_path: P
     assert of_file.hint == raised.value.hint == "for 80 %, write `stop_at=0.8`"
 
 
-@pytest.mark.parametrize("package", ["core/rounds", "runtime/run_control", "tools/starting"])
+@pytest.mark.parametrize("package", ["agents/core/rounds", "fedbus/tools/run_control", "fedbus/tools/starting"])
 def test_messages_name_only_settings_that_exist(package: str) -> None:
     keys = set()
-    for path in (PACKAGES / "agents" / package).rglob("*.py"):
+    for path in (PACKAGES / package).rglob("*.py"):
         nodes = list(ast.walk(ast.parse(path.read_text())))
         docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
         texts = [node for node in nodes if isinstance(node, ast.Constant | ast.JoinedStr) and node not in docstrings]

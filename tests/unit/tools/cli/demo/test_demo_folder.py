@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from fedbus.tools.cli.demo.demo_folder import LOG_FOLDER, demo_folder, remove_earlier_logs
-from fedbus.tools.cli.shared.run_source import RECORDING
+from fedbus.tools.run_control.run_lookup import RECORDING
 
 
 def test_only_the_second_demo_in_a_folder_warns(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

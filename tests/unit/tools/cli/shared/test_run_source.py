@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from fedbus.bus.errors import MalformedRecordingError
-from fedbus.tools.cli.shared.run_source import RECORDING, recording_path
+from fedbus.tools.cli.shared.run_source import recording_path
+from fedbus.tools.run_control.run_lookup import RECORDING
 
 
 def test_a_folder_stands_for_its_recording(tmp_path: Path) -> None:
