@@ -17,8 +17,8 @@ from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.tools.analysis.model_export import write_model
 from fedbus.tools.analysis.run_model import fetched_model
+from fedbus.tools.analysis.saved_report import rounds_csv, save_report
 from fedbus.tools.dashboard.downloads import EXIT_REFUSED, EXIT_UNKNOWN
-from fedbus.tools.exports.saved_report import rounds_csv, save_report
 from fedbus.tools.run_control.run_lookup import CONNECT_S, RunUnknownError, find_run
 from fedbus.tools.run_control.run_models import ModelUnknownError
 

@@ -23,8 +23,8 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.data.dataset import load_dataset, write_dataset
 from fedbus.data.findings import Finding
 from fedbus.tools.analysis.model_export import check_model_outputs
+from fedbus.tools.analysis.saved_report import save_report
 from fedbus.tools.cli.main import app
-from fedbus.tools.exports.saved_report import save_report
 from fedbus.tools.run_control.data_findings import doubtful_findings
 
 FINDINGS = (

@@ -39,6 +39,7 @@ from fedbus.tools.analysis.model_export import (
     check_model_outputs,
 )
 from fedbus.tools.analysis.report import check_report_outputs
+from fedbus.tools.analysis.saved_report import save_report
 from fedbus.tools.cli.demo.demo_folder import DATA_FOLDER, LOG_FOLDER, STATE_FOLDER, demo_folder, remove_earlier_logs
 from fedbus.tools.cli.demo.demo_outputs import export_round, record_demo, written_models
 from fedbus.tools.cli.demo.demo_summary import closing_lines
@@ -53,7 +54,6 @@ from fedbus.tools.cli.shared.run_options import check_labeller, print_defaults, 
 from fedbus.tools.cli.shared.shared_options import Threads
 from fedbus.tools.cli.shared.terminal_listener import TerminalListener
 from fedbus.tools.cli.watching.watch import follow_to_the_end, run_display
-from fedbus.tools.exports.saved_report import save_report
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_data import read_sources
 from fedbus.tools.run_control.run_lookup import CONNECT_S, RECORDING

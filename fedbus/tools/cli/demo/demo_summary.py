@@ -14,9 +14,9 @@ from fedbus.tools.analysis.report import RunReport, baseline_in_words, privacy_i
 from fedbus.tools.analysis.report.agreement_text import agreement_in_words
 from fedbus.tools.analysis.report.rounds_text import duration
 from fedbus.tools.analysis.report.text import choice_line, left_out_line
+from fedbus.tools.analysis.saved_report import SavedReport
 from fedbus.tools.cli.results.report import classes_line, timing_in_words
 from fedbus.tools.cli.watching.run_phrases import noun_of
-from fedbus.tools.exports.saved_report import SavedReport
 from fedbus.tools.run_control.run_lookup import RECORDING
 
 

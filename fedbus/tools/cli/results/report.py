@@ -40,12 +40,12 @@ from fedbus.tools.analysis.report import (
 from fedbus.tools.analysis.report.agreement_text import agreement_in_words
 from fedbus.tools.analysis.report.build import class_reports
 from fedbus.tools.analysis.report.real_text import absences, sites_table
+from fedbus.tools.analysis.saved_report import SavedReport, save_report
 from fedbus.tools.analysis.terminal_tables import ruled_table
 from fedbus.tools.cli.shared.async_commands import asynchronous
 from fedbus.tools.cli.shared.console import console, print_warnings
 from fedbus.tools.cli.shared.run_source import RunOrRecording, opened_run
 from fedbus.tools.cli.shared.token_options import for_researchers
-from fedbus.tools.exports.saved_report import SavedReport, save_report
 from fedbus.tools.run_control.run_lookup import RunSource
 
 
