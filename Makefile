@@ -11,7 +11,7 @@ export PATH := $(CURDIR)/$(VENV)/bin:$(PATH):$(CURDIR)/build/programs/bin
 export PYTHONDONTWRITEBYTECODE :=
 PAGE_SOURCES := $(shell find $(PAGE)/src $(PAGE)/kernels/*.* $(PAGE)/licenses/*.txt $(PAGE)/plugins $(PAGE)/package $(PAGE)/public $(PAGE)/*.html $(PAGE)/vite.config.ts $(PAGE)/tsconfig*.json LICENSE -type f 2>/dev/null)
 
-.PHONY: help setup setup-export setup-dev demo scenario example table wheel client release check test test-slow test-full test-docs test-large test-upgrade test-versions lint lint-python lint-page format docs site screenshots page-tests pytest light-tests bench bench-peers chaos fuzz load containers platforms clean
+.PHONY: help setup setup-export setup-dev demo scenario example table wheel client release check test test-slow test-full test-docs test-large test-upgrade test-versions lint lint-python lint-page format generate docs site screenshots page-tests pytest light-tests bench bench-peers chaos fuzz load containers platforms clean
 
 help:           ## Say what can be made.
 	@grep -hE '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):[^#]*## */  make \1\t/' | expand -t 20
@@ -111,7 +111,10 @@ lint-python: setup-dev
 lint-page: setup
 	@cd $(PAGE) && npm run --silent check
 
-docs: setup-dev  ## Write anew what of the documentation follows from the code.
+# This is the earlier name of the next target.
+docs: generate
+
+generate: setup-dev  ## Write the reference pages, types and schemas that follow from the code.
 	@$(PY) generators/draw_architecture.py
 	@$(PY) generators/write_errors.py
 	@$(PY) generators/write_protocol.py

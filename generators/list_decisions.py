@@ -8,7 +8,7 @@ FOLDER = Path(__file__).resolve().parents[1] / "docs" / "adr"
 HEAD = """# Decisions
 
 These pages say why fedbus is built the way it is. Smaller decisions are in the docstring of their module.
-`make docs` writes this list.
+`make generate` writes this list.
 """
 
 

@@ -16,7 +16,7 @@ from written_page import keep  # beside this script
 
 ROOT = Path(__file__).resolve().parents[1]
 PAGE = ROOT / "docs" / "errors.md"
-MARK = "<!-- `make docs` writes the rest of this page from the error classes. -->\n"
+MARK = "<!-- `make generate` writes the rest of this page from the error classes. -->\n"
 TITLES = {
     "bus": "Broker, events and objects",
     "data": "Data",

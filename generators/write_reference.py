@@ -45,7 +45,7 @@ from fedbus.tools.dashboard.routes import with_dashboard
 FOLDER = Path(__file__).resolve().parents[1] / "docs" / "reference"
 ROOT = FOLDER.parents[1]
 HTTP_PATHS: dict[str, str] = tomllib.loads((ROOT / "docs" / "http_paths.toml").read_text())
-WRITTEN = "Generated from the code by `make docs`."
+WRITTEN = "Generated from the code by `make generate`."
 
 
 def prose(text: str | None) -> str:

@@ -16,5 +16,5 @@ def keep(page: Path, text: str, arguments: list[str], *, sound: bool = True) -> 
         return 0
     if sound and page.exists() and page.read_text() == text:
         return 0
-    sys.stderr.write(f"{page.name} is out of date: run `make docs`\n")
+    sys.stderr.write(f"{page.name} is out of date: run `make generate`\n")
     return 1

@@ -75,7 +75,7 @@ def check_notices(release: Release) -> None:
         built = wheel.read(f"fedbus/agents/gateway/page/{name}")
         declared = wheel.read(f"fedbus-{release.version}.dist-info/licenses/browser_client/licenses/{name}")
     if declared != built.partition(b"# Within the binaries")[0]:
-        raise ReleaseError(f"browser_client/licenses/{name} is out of date: run `make docs`, and commit it")
+        raise ReleaseError(f"browser_client/licenses/{name} is out of date: run `make generate`, and commit it")
 
 
 def check_wheel(release: Release, programs: Path, folder: Path) -> None:

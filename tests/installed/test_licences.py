@@ -48,14 +48,14 @@ def lacking(notices: str, *libraries: str) -> set[str]:
 def test_the_dashboard_and_the_wheel_have_the_licence_of_each_dependency(page: Path, declared: str) -> None:
     dependencies = json.loads((CLIENT / "package.json").read_text())["dependencies"]
     assert lacking((page / NOTICES).read_text(), *dependencies, *INDIRECT) == set()
-    assert lacking(declared, *dependencies, *INDIRECT) == set(), "run `make docs`"
+    assert lacking(declared, *dependencies, *INDIRECT) == set(), "run `make generate`"
 
 
 @pytest.mark.parametrize("file", [NOTICES, f"package/{NOTICES}", "viewer.html", "kept.html"])
 def test_the_wheel_declares_all_that_the_bundler_has_found(page: Path, declared: str, file: str) -> None:
     titles = re.findall(r"^## \S+ \d\S+ \(.+\)$", (page / file).read_text(), re.MULTILINE)
     assert titles
-    assert [title for title in titles if title not in declared] == [], "run `make docs`"
+    assert [title for title in titles if title not in declared] == [], "run `make generate`"
 
 
 def test_files_that_are_passed_on_alone_have_their_own_notices(page: Path) -> None:

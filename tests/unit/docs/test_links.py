@@ -53,5 +53,5 @@ def test_every_page_can_be_reached_from_the_readme() -> None:
             seen.add(page)
             waiting += [file for _, file, _ in links(page) if file.suffix == ".md" and file.is_file()]
     assert [page.relative_to(ROOT) for page in PAGES if page not in seen] == [], (
-        "link it, or list a decision by `make docs`"
+        "link it, or list a decision by `make generate`"
     )
