@@ -24,10 +24,10 @@ from fedbus.data.samples import SAMPLES, VECTORS, fashion_vectors, write_images
 from fedbus.tools.cli.datasets import labels
 from fedbus.tools.cli.datasets.data_duplicates import duplicates
 from fedbus.tools.cli.datasets.data_partition import partition_command
-from fedbus.tools.cli.datasets.data_suggestions import suggest_build, suggest_training
 from fedbus.tools.cli.settings import SampleSettings
 from fedbus.tools.cli.shared.console import console
 from fedbus.tools.cli.shared.data_messages import print_line, print_prepared
+from fedbus.tools.cli.shared.data_suggestions import suggest_build, suggest_training
 from fedbus.tools.cli.shared.preparation_progress import progress_of_steps
 from fedbus.tools.run_control.data_preparation import prepare_data, write_datasets
 from fedbus.tools.run_control.image_preparation import prepare_sources

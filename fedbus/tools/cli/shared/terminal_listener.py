@@ -21,10 +21,10 @@ from fedbus.bus.errors import FedbusError
 from fedbus.data.dataset import HELD_OUT, USERS
 from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation
 from fedbus.data.wording import Progress
-from fedbus.tools.cli.datasets.data_suggestions import prepare_command
 from fedbus.tools.cli.shared.command_groups import spelled
 from fedbus.tools.cli.shared.console import errors, print_notice, print_warnings
 from fedbus.tools.cli.shared.data_messages import print_line, print_prepared, print_summary
+from fedbus.tools.cli.shared.data_suggestions import prepare_command
 from fedbus.tools.cli.shared.interruption import INTERRUPTED, until_interrupted
 from fedbus.tools.cli.shared.preparation_progress import progress_of_steps
 from fedbus.tools.cli.shared.progress_bar import build_progress
