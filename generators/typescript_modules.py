@@ -23,7 +23,7 @@ from fedbus.agents.core.client_protocol.messages import (
 )
 from fedbus.agents.core.client_protocol.presence import SILENT_HEARTBEATS
 from fedbus.agents.core.client_protocol.run_lines import RunLine
-from fedbus.agents.core.fits.study import MISSING
+from fedbus.agents.core.fits.formula import MISSING
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.learning.task import MAX_JOINED
 from fedbus.agents.core.learning.task_types import TRAITS, TaskTraits

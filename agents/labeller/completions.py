@@ -12,7 +12,7 @@ from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, BeforeValidator, ValidationError
 
-from fedbus.agents.labeller.plain_answers import plain_answer
+from fedbus.agents.labeller.plain_replies import plain_answer
 from fedbus.agents.labeller.prompt import MalformedReply, Prompt
 from fedbus.bus.schemas.problems import describe_error
 

@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 from PIL import Image
 
 from fedbus.agents.core.labels.matching import LabelMatcher, Matched
-from fedbus.agents.labeller.json_answers import answers_in, json_values
+from fedbus.agents.labeller.json_replies import answers_in, json_values
 from fedbus.data.class_names import as_given, synonyms_of
 
 MAX_ENUM = 200

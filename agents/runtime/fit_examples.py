@@ -14,9 +14,9 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.fits.calibration import calibration_of
 from fedbus.agents.core.fits.families import logits_of
+from fedbus.agents.core.fits.formula import Rows
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.model import read_model
-from fedbus.agents.core.fits.study import Rows
 from fedbus.agents.core.learning.scores import ModelScores
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.real_users import ScoreSums

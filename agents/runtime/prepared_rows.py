@@ -12,7 +12,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.fits.study import Rows, study_of
+from fedbus.agents.core.fits.formula import Rows, study_of
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.data.tables.encode import positions_of
 from fedbus.data.tables.filled_gaps import GAP_TOLERANCE, encoded_gaps

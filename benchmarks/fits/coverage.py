@@ -13,11 +13,11 @@ from typing import NamedTuple
 import numpy as np
 
 from benchmarks.common import write
+from fedbus.agents.core.fits.formula import Rows, Study, Variable
 from fedbus.agents.core.fits.interface import UNIT, Floats
 from fedbus.agents.core.fits.noisy.fit import NoisyFit
 from fedbus.agents.core.fits.noisy.forecast import widening
 from fedbus.agents.core.fits.registry import fit_named
-from fedbus.agents.core.fits.study import Rows, Study, Variable
 from fedbus.agents.core.privacy.row_budget import cost_of, with_noise
 from fedbus.agents.core.schemas.fits import Effect, FitName
 

@@ -18,7 +18,7 @@ from fedbus.data.examples import MAX_RANGE_RATIO
 from fedbus.data.sites.codings import other_codings, report_reversed
 from fedbus.data.sites.column_kinds import ANY_WORD, has_id_name
 from fedbus.data.sites.column_types import guessed_type
-from fedbus.data.sites.places import names_places
+from fedbus.data.sites.region_columns import names_places
 from fedbus.data.sites.remarks import Remarks, entry_of, sites_that
 from fedbus.data.sites.summary import Sums
 from fedbus.data.sites.sums import ANSWERS, BySite, SiteColumn, difference, moments, number_in, sites_by_value

@@ -9,12 +9,12 @@ from pathlib import Path
 import numpy as np
 import pandas as pd
 
+from fedbus.agents.core.fits.formula import study_of
 from fedbus.agents.core.fits.interface import UNIT
 from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.fits.noisy.fit import state_of
 from fedbus.agents.core.fits.noisy_plan import ROUNDS
 from fedbus.agents.core.fits.noisy_state import Features, NoisyState, Predictor
-from fedbus.agents.core.fits.study import study_of
 from fedbus.agents.core.privacy.masks import key_stream
 from fedbus.agents.core.rounds.task_specs import round_spec
 from fedbus.agents.core.schemas.events import RunStarted, TaskAssigned

@@ -23,12 +23,12 @@ from fedbus.agents.core.fits.basis import MAX_KNOTS, Curve, Levels, Term
 from fedbus.agents.core.fits.derivatives import Derivatives
 from fedbus.agents.core.fits.description import Description
 from fedbus.agents.core.fits.families import family_of
+from fedbus.agents.core.fits.formula import Study
 from fedbus.agents.core.fits.interface import FitFailedError, Floats, Solved
 from fedbus.agents.core.fits.knots import grid_of, knots_of
 from fedbus.agents.core.fits.model import Origin, TableModel
 from fedbus.agents.core.fits.newton import Step, newton_step
 from fedbus.agents.core.fits.smoothing import Penalties
-from fedbus.agents.core.fits.study import Study
 from fedbus.agents.core.fits.table_fit import TableFit
 from fedbus.agents.core.schemas.fits import MAX_STEPS
 from fedbus.data.wording import quoted

@@ -18,8 +18,8 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import Field, NonNegativeInt, PositiveFloat, model_validator
 
+from fedbus.agents.core.fits.formula import Rows, Variable
 from fedbus.agents.core.fits.interface import Floats
-from fedbus.agents.core.fits.study import Rows, Variable
 from fedbus.bus.schemas.values import Frozen
 
 MAX_KNOTS = 16

@@ -14,8 +14,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.fits.families import log_probabilities
+from fedbus.agents.core.fits.formula import Rows
 from fedbus.agents.core.fits.interface import Floats
-from fedbus.agents.core.fits.study import Rows
 from fedbus.agents.core.fits.survival import observed_risk
 from fedbus.agents.core.schemas.fits import CALIBRATION_GROUPS, CalibrationGroup
 from fedbus.agents.core.schemas.results import LARGEST_COUNT

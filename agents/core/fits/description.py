@@ -20,9 +20,9 @@ from typing import NamedTuple
 
 import numpy as np
 
+from fedbus.agents.core.fits.formula import MISSING, Study, Variable
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.knots import grid_of
-from fedbus.agents.core.fits.study import MISSING, Study, Variable
 from fedbus.agents.core.schemas.fits import Characteristic, RowsDescription
 
 _ROUNDING = 1e-9

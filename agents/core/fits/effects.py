@@ -20,10 +20,10 @@ from fedbus.agents.core.fits.algebra import dot, quadratic
 from fedbus.agents.core.fits.basis import Basis, Curve, Levels, Slope
 from fedbus.agents.core.fits.description import Description
 from fedbus.agents.core.fits.families import family_of
+from fedbus.agents.core.fits.formula import MISSING, Study, Variable
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.fits.newton import Step
-from fedbus.agents.core.fits.study import MISSING, Study, Variable
 from fedbus.agents.core.schemas.fits import Effect
 
 _UPPER_QUANTILE = 0.975

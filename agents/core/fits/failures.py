@@ -15,10 +15,10 @@ from fedbus.agents.core.fits.algebra import applied, inverse
 from fedbus.agents.core.fits.basis import Levels
 from fedbus.agents.core.fits.derivatives import Derivatives
 from fedbus.agents.core.fits.description import Description, Tally
+from fedbus.agents.core.fits.formula import Study
 from fedbus.agents.core.fits.interface import FitFailedError, Floats
 from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.fits.notes import gaps_in_words
-from fedbus.agents.core.fits.study import Study
 from fedbus.agents.core.schemas.fits import MAX_ATTEMPTS, MAX_COEFFICIENTS, MAX_FIT_CLASSES, WARNING
 from fedbus.data.wording import count_of, quoted, some_of
 

@@ -18,9 +18,9 @@ import numpy as np
 
 from fedbus.agents.core.fits.basis import Basis
 from fedbus.agents.core.fits.derivatives import Derivatives
+from fedbus.agents.core.fits.formula import Rows, Study
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.row_support import Support
-from fedbus.agents.core.fits.study import Rows, Study
 from fedbus.agents.core.fits.survival import cox_derivatives
 from fedbus.agents.core.schemas.fits import FamilyName
 

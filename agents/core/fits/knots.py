@@ -12,8 +12,8 @@ from functools import lru_cache
 
 import numpy as np
 
+from fedbus.agents.core.fits.formula import Variable
 from fedbus.agents.core.fits.interface import Floats
-from fedbus.agents.core.fits.study import Variable
 from fedbus.agents.core.schemas.fits import MAX_COEFFICIENTS
 
 _POINTS_PER_SPREAD = 10

@@ -13,10 +13,10 @@ from fedbus.agents.core.fits import failures
 from fedbus.agents.core.fits.basis import Levels, Slope, Term
 from fedbus.agents.core.fits.description import Description, Tally
 from fedbus.agents.core.fits.families import family_of
+from fedbus.agents.core.fits.formula import Study
 from fedbus.agents.core.fits.interface import FitFailedError, Floats
 from fedbus.agents.core.fits.model import Origin, TableModel
 from fedbus.agents.core.fits.newton import Step
-from fedbus.agents.core.fits.study import Study
 from fedbus.agents.core.fits.table_fit import TableFit
 from fedbus.data.wording import count_of, quoted
 

@@ -15,11 +15,11 @@ import numpy as np
 from fedbus.agents.core.fits.additive import UnreportedAdditiveFit
 from fedbus.agents.core.fits.derivatives import Derivatives
 from fedbus.agents.core.fits.families import family_of
+from fedbus.agents.core.fits.formula import Rows
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.model import TableModel, read_model
 from fedbus.agents.core.fits.registry import fit_named
 from fedbus.agents.core.fits.row_support import Support
-from fedbus.agents.core.fits.study import Rows
 
 _MOST_PASSES = 50
 """Most Newton steps of a refit. Far fewer are usual, so this only ends one that does not converge."""

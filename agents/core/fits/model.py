@@ -21,9 +21,9 @@ import numpy as np
 from pydantic import Field, model_validator
 
 from fedbus.agents.core.fits.basis import Basis, Curve, Levels, Slope
+from fedbus.agents.core.fits.formula import Rows, Study
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.noisy_state import NoisyState
-from fedbus.agents.core.fits.study import Rows, Study
 from fedbus.agents.core.schemas.fits import MAX_ATTEMPTS, MAX_COEFFICIENTS, FitName
 from fedbus.bus.schemas.values import Frozen
 

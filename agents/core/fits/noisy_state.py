@@ -18,8 +18,8 @@ from typing import Annotated, Self
 
 from pydantic import AfterValidator, Field, NonNegativeInt, model_validator
 
+from fedbus.agents.core.fits.formula import Study
 from fedbus.agents.core.fits.noisy_plan import COUNT_ROUNDS, ROUNDS
-from fedbus.agents.core.fits.study import Study
 from fedbus.agents.core.schemas.fits import MAX_COEFFICIENTS
 from fedbus.bus.schemas.values import Frozen
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from fedbus.agents.core.fits.description import Description, Tally
+from fedbus.agents.core.fits.formula import Study
 from fedbus.agents.core.fits.model import TableModel
-from fedbus.agents.core.fits.study import Study
 from fedbus.agents.core.fits.survival import horizon_of
 from fedbus.agents.core.schemas.fits import WARNING
 from fedbus.data.wording import count_of, quoted, some_of

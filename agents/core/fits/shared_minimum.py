@@ -9,13 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from fedbus.agents.core.fits.contributor import Owner
+from fedbus.agents.core.fits.formula import Study
 from fedbus.agents.core.fits.interface import Fit, FitFailedError, Floats, Solved
 from fedbus.agents.core.fits.merging_additive import MergingAdditiveFit
 from fedbus.agents.core.fits.model import read_model
-from fedbus.agents.core.fits.owner import Owner
 from fedbus.agents.core.fits.registry import fit_named
 from fedbus.agents.core.fits.row_support import fewest_rows
-from fedbus.agents.core.fits.study import Study
 from fedbus.agents.core.fits.table_fit import TableFit
 from fedbus.agents.core.fits.total_counts import TotalCounts, counts_length
 from fedbus.agents.core.schemas.run_config import RunConfig

@@ -16,9 +16,9 @@ import numpy as np
 
 from fedbus.agents.core.fits.basis import BLOCK_ROWS, Basis
 from fedbus.agents.core.fits.derivatives import Derivatives
+from fedbus.agents.core.fits.formula import Rows, Study
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.row_support import Support
-from fedbus.agents.core.fits.study import Rows, Study
 
 _LOWEST_LOG_RISK = -300.0
 """Lowest log risk, relative to the highest one. Below it, the square of a risk set's sum could underflow to 0."""

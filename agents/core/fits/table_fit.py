@@ -22,16 +22,16 @@ from numpy.typing import NDArray
 from fedbus.agents.core.fits import failures
 from fedbus.agents.core.fits.algebra import SingularError, quadratic
 from fedbus.agents.core.fits.basis import Basis, Term
+from fedbus.agents.core.fits.contributor import Owner
 from fedbus.agents.core.fits.derivatives import Derivatives, packed_length
 from fedbus.agents.core.fits.description import Description, description_length
 from fedbus.agents.core.fits.effects import effects_of
 from fedbus.agents.core.fits.families import family_of
+from fedbus.agents.core.fits.formula import Rows, Study
 from fedbus.agents.core.fits.interface import Fit, FitFailedError, Floats, Solved
 from fedbus.agents.core.fits.model import Origin, TableModel, read_model
 from fedbus.agents.core.fits.newton import Step, newton_step
 from fedbus.agents.core.fits.notes import notes_on, outcome_in_words, predicted_in_words
-from fedbus.agents.core.fits.owner import Owner
-from fedbus.agents.core.fits.study import Rows, Study
 from fedbus.agents.core.learning.threads import one_thread
 from fedbus.agents.core.schemas.fits import MAX_ATTEMPTS, MAX_STEPS, FitName, FitResult
 

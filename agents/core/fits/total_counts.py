@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 import numpy as np
 
+from fedbus.agents.core.fits.formula import Rows, Study, Variable
 from fedbus.agents.core.fits.interface import Floats
-from fedbus.agents.core.fits.study import Rows, Study, Variable
 from fedbus.data.wording import quoted, some_of
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from fedbus.agents.core.rounds.asynchronous import AsynchronousRound
-from fedbus.agents.core.rounds.helper_answers import HelperAnswers
+from fedbus.agents.core.rounds.helper_replies import HelperAnswers
 from fedbus.agents.core.rounds.removal_round import RoundWithRemovals, allows_removals
 from fedbus.agents.core.rounds.state import RoundState
 from fedbus.agents.core.rounds.visitor_round import VisitorRound

@@ -22,7 +22,7 @@ from datetime import datetime, timedelta
 from typing import Literal
 
 from fedbus.agents.core.learning.limits import outliers_among
-from fedbus.agents.core.rounds.helper_answers import HelperAnswers
+from fedbus.agents.core.rounds.helper_replies import HelperAnswers
 from fedbus.agents.core.rounds.submissions import PendingUpdate, Rejection, attempt_of
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import (

@@ -3,9 +3,9 @@ import { authorizedFetch } from '../objects/requests';
 import { receive } from '../objects/stalls';
 import { anything, type Check, type Checked, integer, list, record, text } from '../schemas/checks';
 import { RunLine, SiteState } from '../schemas/generated/gateway';
-import { GatewayError, isOpen, Me, readAnswer } from './answers';
+import { GatewayError, isOpen, Me, readAnswer } from './responses';
 
-export { GatewayError, type Me } from './answers';
+export { GatewayError, type Me } from './responses';
 
 /** Milliseconds of silence until a query fails, so that the page soon shows that the gateway does not respond. */
 const QUERY_TIMEOUT_MS = 5_000;

@@ -5,7 +5,7 @@
  * A view is the part of that state that one page shows, and its tag changes with it. The server answers when the tag
  * differs from the one in the request, or after `POLL_S` seconds.
  */
-import { GatewayError, readAnswer } from '../gateway/answers';
+import { GatewayError, readAnswer } from '../gateway/responses';
 import { REFUSAL_CODES } from '../gateway/api';
 import { authorizedFetch, sleep } from '../objects/requests';
 import type { Check } from '../schemas/checks';

@@ -8,7 +8,7 @@ import { addStyle, h } from './element/dom';
 import type { ChoiceDetail, PredictionDetail } from './element/events';
 import STYLE from './element/front.css?inline';
 import { open } from './element/opening';
-import { wordingOf } from './element/owner_words';
+import { wordingOf } from './element/page_words';
 import type { ModelState } from './element/state';
 
 export type { ChoiceDetail, ModelState, PredictionDetail, Words };

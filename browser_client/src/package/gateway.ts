@@ -6,7 +6,7 @@
  * only by invited institutions. Each response is validated by a `Check`, such as the `record`s below.
  */
 import { gatewayBase } from '../gateway/address';
-import { type GatewayError, isOpen, Me, readAnswer } from '../gateway/answers';
+import { type GatewayError, isOpen, Me, readAnswer } from '../gateway/responses';
 import { authorizedFetch } from '../objects/requests';
 import { receive } from '../objects/stalls';
 import {

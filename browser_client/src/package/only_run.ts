@@ -1,5 +1,5 @@
 /** Finds the run that a page means, in the list that its token opens. */
-import { isOpen } from '../gateway/answers';
+import { isOpen } from '../gateway/responses';
 
 /** Return the only open run, or else the only run. */
 export function onlyOf<Line extends { readonly status: string }>(lines: readonly Line[]): Line | undefined {

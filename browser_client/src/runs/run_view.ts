@@ -19,7 +19,7 @@ import { beginPrivacy, joinHelper, type Protection } from './privacy';
 import type { RealUser } from './real_users';
 import { baseAgreement, foldRound, foldRoundProgress, newRoundView, type RoundView } from './round_view';
 import { type Delivery, RoundRouter } from './router';
-import { joinUser, newRealUser } from './site_answers';
+import { joinUser, newRealUser } from './site_joins';
 import { VisitorsView } from './visitors';
 
 export interface RunClient {

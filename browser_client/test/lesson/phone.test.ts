@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { GatewayError } from '../../src/gateway/answers';
+import { GatewayError } from '../../src/gateway/responses';
 import type { ClientView } from '../../src/gateway/client';
 import { Phone, type PhoneClient } from '../../src/lesson/phone/phone';
 import { Reporter } from '../../src/lesson/phone/reporter';

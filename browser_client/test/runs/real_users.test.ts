@@ -6,7 +6,7 @@ import { bestRound } from '../../src/runs/best';
 import { awaitedUsers, problemOf, userCurves } from '../../src/runs/real_users';
 import { rejectedTasks } from '../../src/runs/round_view';
 import { currentRound, newRunView } from '../../src/runs/run_view';
-import { doubtsOfUsers } from '../../src/runs/site_answers';
+import { doubtsOfUsers } from '../../src/runs/site_joins';
 import { foldStored } from './views';
 
 const REF = { size: 4, sha256: 'a'.repeat(64) };

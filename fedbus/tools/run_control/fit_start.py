@@ -9,9 +9,9 @@ from __future__ import annotations
 import hashlib
 from pathlib import Path
 
+from fedbus.agents.core.fits.formula import Study, study_of
 from fedbus.agents.core.fits.interface import Solved
 from fedbus.agents.core.fits.registry import fit_named
-from fedbus.agents.core.fits.study import Study, study_of
 from fedbus.agents.core.schemas.fits import FitName
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.artifacts.label_scale import quantity_of

@@ -16,11 +16,11 @@ from statistics import mean, median
 
 from pydantic import ValidationError
 
+from fedbus.agents.core.fits.formula import Study, study_of
 from fedbus.agents.core.fits.model import read_model
 from fedbus.agents.core.fits.noisy.fit import NoisyFit, noisy_fit_of
 from fedbus.agents.core.fits.noisy.forecast import HELD_OUT_SHARE, cost_in_words, exact_rows, roughly
 from fedbus.agents.core.fits.registry import fit_named
-from fedbus.agents.core.fits.study import Study, study_of
 from fedbus.agents.core.privacy.row_budget import cost_of, epsilon_affordable
 from fedbus.agents.core.rounds.protection_notices import Notice
 from fedbus.agents.core.schemas.fits import MIN_ROW_EPSILON

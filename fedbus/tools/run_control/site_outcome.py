@@ -7,8 +7,8 @@ from contextlib import suppress
 
 from pydantic import ValidationError
 
+from fedbus.agents.core.fits.formula import Study
 from fedbus.agents.core.fits.model import read_model
-from fedbus.agents.core.fits.study import Study
 from fedbus.agents.core.rounds.protection_notices import Notice
 from fedbus.agents.core.schemas.real_users import SiteState
 from fedbus.bus.interface import Objects

@@ -12,8 +12,8 @@ from functools import cached_property
 
 import numpy as np
 
+from fedbus.agents.core.fits.contributor import Owner
 from fedbus.agents.core.fits.interface import SumsTooLargeError, as_integers
-from fedbus.agents.core.fits.owner import Owner
 from fedbus.agents.core.fits.registry import fit_named
 from fedbus.agents.core.learning.task import NO_DELTA, TaskResult
 from fedbus.agents.core.schemas.events import TaskAssigned

@@ -29,7 +29,7 @@ from fedbus.tools.sites.learner import SiteSetup
 from fedbus.tools.sites.study_book import StudyBook
 
 if TYPE_CHECKING:
-    from fedbus.tools.sites.answered_data import ComparedRows
+    from fedbus.tools.sites.released_data import ComparedRows
 
 LOOK_EVERY_S = 0.5
 LOOKING_SHARE = 0.02
@@ -185,7 +185,7 @@ class DataWatch:
             # Own code reads this folder, so fedbus cannot tell what its rows are.
             return DataVersion(summary=None, rows=None)
         # Imported here, because code that reads a folder needs no reader of files.
-        from fedbus.tools.sites.answered_data import ANSWERED, compare_rows
+        from fedbus.tools.sites.released_data import ANSWERED, compare_rows
 
         try:
             return DataVersion(summary, compare_rows(self._setup, self._folder))

@@ -21,8 +21,8 @@ from fedbus.bus.process.systems import shell_line
 from fedbus.data.examples import Examples
 from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.sites.column_kinds import ANY_WORD, has_ids, is_free_text, is_id_column, is_own_text
-from fedbus.data.sites.places import has_place_name
 from fedbus.data.sites.rare_values import without_outliers
+from fedbus.data.sites.region_columns import has_place_name
 from fedbus.data.sites.single_cells import Declared, Floats, ReadColumn
 from fedbus.data.sites.units import has_other_scale
 from fedbus.data.tables.content import Content, Contents

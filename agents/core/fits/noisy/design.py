@@ -30,12 +30,12 @@ import numpy as np
 from fedbus.agents.core.fits import failures
 from fedbus.agents.core.fits.algebra import applied, dot, positive_part, product
 from fedbus.agents.core.fits.basis import Basis
+from fedbus.agents.core.fits.formula import Study, Variable
 from fedbus.agents.core.fits.interface import FitFailedError, Floats
-from fedbus.agents.core.fits.noisy.answers import corners_of
+from fedbus.agents.core.fits.noisy.bounded_sums import corners_of
 from fedbus.agents.core.fits.noisy.histograms import moments_of, shares_of
 from fedbus.agents.core.fits.noisy.terms import Encoding, additive_encoding, linear_encoding
 from fedbus.agents.core.fits.noisy_state import Features, Histogram, NoisyState, Predictor
-from fedbus.agents.core.fits.study import Study, Variable
 from fedbus.agents.core.schemas.fits import FitName
 
 _SQUARED_LENGTH = 1.3

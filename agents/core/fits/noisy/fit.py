@@ -25,10 +25,11 @@ from itertools import takewhile
 import numpy as np
 
 from fedbus.agents.core.fits import failures
+from fedbus.agents.core.fits.formula import Rows, Study
 from fedbus.agents.core.fits.interface import Fit, FitFailedError, Floats, Solved
 from fedbus.agents.core.fits.model import TableModel, read_model
 from fedbus.agents.core.fits.noisy import histograms
-from fedbus.agents.core.fits.noisy.answers import (
+from fedbus.agents.core.fits.noisy.bounded_sums import (
     MAIN_WEIGHT,
     StepSums,
     answer_length,
@@ -42,7 +43,6 @@ from fedbus.agents.core.fits.noisy.steps import Steps
 from fedbus.agents.core.fits.noisy_plan import COUNT_ROUNDS, ROUNDS, SHARES, Stage
 from fedbus.agents.core.fits.noisy_state import Curvature, Gradient, NoisyState
 from fedbus.agents.core.fits.registry import fit_named
-from fedbus.agents.core.fits.study import Rows, Study
 from fedbus.agents.core.fits.table_fit import TableFit
 from fedbus.agents.core.learning.threads import one_thread
 from fedbus.agents.core.privacy.row_budget import cost_of, deviation_for

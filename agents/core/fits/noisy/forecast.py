@@ -12,9 +12,9 @@ from __future__ import annotations
 
 import math
 
+from fedbus.agents.core.fits.formula import Study
 from fedbus.agents.core.fits.noisy.fit import NoisyFit
 from fedbus.agents.core.fits.noisy_plan import SHARES
-from fedbus.agents.core.fits.study import Study
 
 HELD_OUT_SHARE = 0.2
 """The share of its rows that a site does not train on, and uses to evaluate the model."""

@@ -22,9 +22,9 @@ from decimal import Decimal
 import numpy as np
 
 from fedbus.agents.core.fits.algebra import dot
+from fedbus.agents.core.fits.formula import Variable
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.noisy_state import Histogram
-from fedbus.agents.core.fits.study import Variable
 
 _MOST_QUANTILES = 10
 MOST_KNOTS = _MOST_QUANTILES + 2

@@ -20,13 +20,13 @@ from fedbus.agents.core.fits.algebra import applied, product
 from fedbus.agents.core.fits.description import LONGEST_NAME
 from fedbus.agents.core.fits.effects import Estimates, effects_from
 from fedbus.agents.core.fits.families import family_of
+from fedbus.agents.core.fits.formula import MISSING, Study
 from fedbus.agents.core.fits.interface import Floats, Solved
 from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.fits.noisy.design import Design
 from fedbus.agents.core.fits.noisy.histograms import fixed_knots
 from fedbus.agents.core.fits.noisy_state import NoisyState
 from fedbus.agents.core.fits.notes import predicted_in_words
-from fedbus.agents.core.fits.study import MISSING, Study
 from fedbus.agents.core.fits.table_fit import TableFit
 from fedbus.agents.core.schemas.fits import Characteristic, FitResult, RowsDescription
 from fedbus.data.wording import quoted, some_of

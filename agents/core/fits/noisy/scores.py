@@ -12,10 +12,10 @@ import math
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.agents.core.fits.formula import Rows, Study
 from fedbus.agents.core.fits.interface import Floats
-from fedbus.agents.core.fits.noisy.answers import features_of, in_blocks, outputs_of, probabilities_of
+from fedbus.agents.core.fits.noisy.bounded_sums import features_of, in_blocks, outputs_of, probabilities_of
 from fedbus.agents.core.fits.noisy_state import Predictor
-from fedbus.agents.core.fits.study import Rows, Study
 from fedbus.agents.core.learning.score_sums import LABEL, SQUARED_LABEL
 from fedbus.agents.core.schemas.measures import MEAN_ERROR
 from fedbus.agents.core.schemas.real_users import ScoreSums

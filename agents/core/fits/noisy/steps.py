@@ -19,7 +19,7 @@ import numpy as np
 
 from fedbus.agents.core.fits.algebra import applied, dot, inverse, product
 from fedbus.agents.core.fits.interface import Floats
-from fedbus.agents.core.fits.noisy.answers import SIDE_WEIGHT, symmetric_of
+from fedbus.agents.core.fits.noisy.bounded_sums import SIDE_WEIGHT, symmetric_of
 from fedbus.agents.core.fits.noisy.design import Design
 from fedbus.agents.core.fits.noisy_state import Curvature
 

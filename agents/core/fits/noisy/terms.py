@@ -21,10 +21,10 @@ import numpy as np
 
 from fedbus.agents.core.fits.algebra import applied, product
 from fedbus.agents.core.fits.basis import Curve, Levels, Slope, Term
+from fedbus.agents.core.fits.formula import Variable
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.noisy.histograms import fixed_knots, moments_of, ranks_of, shares_of, smooth_step
 from fedbus.agents.core.fits.noisy_state import Histogram
-from fedbus.agents.core.fits.study import Variable
 
 _FLAG_HEIGHT = math.sqrt(2)
 """A *flag* is a feature with only two values, and its height is the difference between them. This height equals the

@@ -14,7 +14,7 @@ import { useDraft } from '../starting/drafts';
 import { hasAny, useSubmission } from '../starting/submission';
 import { ClientElement } from './client_element';
 import { CopyBlock } from './copy_block';
-import { mayManage, PageFields, problemsOfPage, useOwnersPage } from './owners_page';
+import { mayManage, PageFields, problemsOfPage, useOwnersPage } from './embedding_page';
 
 /**
  * The gateway's response with the code. `link` and `preview`, the attributes for a `<fedbus-client>` element, let

@@ -4,7 +4,7 @@
  * events.
  */
 import type { JSX } from 'preact';
-import { doubtsOfUsers } from '../../runs/site_answers';
+import { doubtsOfUsers } from '../../runs/site_joins';
 import { RunName } from '../context';
 import type { OpenRun } from '../model';
 import { Warning } from '../parts/elements';

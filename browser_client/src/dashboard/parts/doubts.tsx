@@ -10,7 +10,7 @@ import { estimatesFromAllRows } from '../../runs/contents';
 import type { ClassResults } from '../../runs/details';
 import { shownModel } from '../../runs/result';
 import type { RunView } from '../../runs/run_view';
-import { doubtsOfUsers } from '../../runs/site_answers';
+import { doubtsOfUsers } from '../../runs/site_joins';
 import { sum } from '../../runs/statistics';
 import { BETTER_RECALL, GUESSED_AUC, USEFUL_AUC } from '../../schemas/generated/results';
 import { percent, shortList } from '../format';

@@ -1,7 +1,7 @@
 /** Lets an administrator invite other devices to train, with a QR code that contains a temporary token. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import { GatewayError } from '../../gateway/answers';
+import { GatewayError } from '../../gateway/responses';
 import { type Checked, integer, record, text } from '../../schemas/checks';
 import { useModel } from '../context';
 import { Problem } from './elements';

@@ -5,7 +5,7 @@
  * `interim_models` is a regression that iterates until it converges, so it has neither a known end nor a best round.
  */
 import type { JSX } from 'preact';
-import { isOpen } from '../../gateway/answers';
+import { isOpen } from '../../gateway/responses';
 import { NO_CLEAR_CHANGE } from '../../runs/chance';
 import { type ListedContents, listedContents, traitsOf } from '../../runs/contents';
 import { displayName } from '../../runs/details';

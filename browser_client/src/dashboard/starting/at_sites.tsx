@@ -4,7 +4,7 @@
  */
 import type { JSX } from 'preact';
 import { useRef } from 'preact/hooks';
-import { isOpen } from '../../gateway/answers';
+import { isOpen } from '../../gateway/responses';
 import { literal, record, text } from '../../schemas/checks';
 import { WITHHELD } from '../../schemas/generated/events';
 import type { SiteState } from '../../schemas/generated/gateway';

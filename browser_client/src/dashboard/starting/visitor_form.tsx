@@ -8,7 +8,7 @@ import type { GatewayApi } from '../../gateway/api';
 import { type Checked, literal, named, record, text } from '../../schemas/checks';
 import { useModel } from '../context';
 import { CopyBlock } from '../embed/copy_block';
-import { PageFields, problemsOfPage, useOwnersPage } from '../embed/owners_page';
+import { PageFields, problemsOfPage, useOwnersPage } from '../embed/embedding_page';
 import { useLoaded } from '../loading';
 import { Card, Problem } from '../parts/elements';
 import { Heading } from '../parts/heading';

@@ -11,7 +11,7 @@
  * 2. `#check` classifies them with the newest model.
  * After each step, the phone reports its counts to the laptop.
  */
-import type { GatewayError } from '../../gateway/answers';
+import type { GatewayError } from '../../gateway/responses';
 import { sleep } from '../../objects/requests';
 import { MAX_PHOTOS, type OwnScore, type PhoneReport, type PhoneView } from '../../schemas/generated/lesson';
 import { messageOf } from '../../training/engine';

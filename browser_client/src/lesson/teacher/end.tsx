@@ -6,7 +6,7 @@ import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { byteSize, counted, quantity } from '../../dashboard/format';
 import { Problem } from '../../dashboard/parts/elements';
-import { GatewayError, readAnswer } from '../../gateway/answers';
+import { GatewayError, readAnswer } from '../../gateway/responses';
 import { anything } from '../../schemas/checks';
 import type { Deleted } from '../../schemas/generated/lesson';
 import { DialogButton } from './dialog_button';

@@ -5,7 +5,7 @@
 import type { JSX } from 'preact';
 import { shortList } from '../../dashboard/format';
 import { FileButton, Problem } from '../../dashboard/parts/elements';
-import { GatewayError } from '../../gateway/answers';
+import { GatewayError } from '../../gateway/responses';
 import { anything } from '../../schemas/checks';
 import { MAX_PHOTOS } from '../../schemas/generated/lesson';
 import { shrunk } from '../photos';

@@ -23,8 +23,8 @@ from .confinement import Confinement
 from .importing import import_file, use_sources
 from .messages import Answered, AnswerT, Call, Done, FirstModel, Loaded, RunFacts, SeededCall, Seeds, Selected
 from .seeding import Seeder
-from .study import Study
 from .tensors import first_model
+from .training_file import Study
 from .wire import Message, Wire
 from .wrong_result import WrongResult
 

@@ -12,7 +12,7 @@ from typing import NamedTuple
 import numpy as np
 
 from fedbus.agents.core.fits.description import LONGEST_NAME
-from fedbus.agents.core.fits.study import Study
+from fedbus.agents.core.fits.formula import Study
 from fedbus.agents.core.fits.table_fit import TableFit
 from fedbus.agents.core.schemas.fits import MAX_REMARKS, OBSTACLES, FitAnswer, Remark
 from fedbus.data.findings import CODES, REPEATED_PERSONS

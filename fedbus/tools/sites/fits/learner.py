@@ -9,12 +9,12 @@ from pathlib import Path
 from pydantic import ValidationError
 
 from fedbus.agents.core.fits.calibration import calibration_of, calibration_of_risks
+from fedbus.agents.core.fits.formula import Rows, Study, study_of
 from fedbus.agents.core.fits.interface import FitFailedError, SumsTooLargeError, as_integers
 from fedbus.agents.core.fits.local import fitted_alone, without_held_out
 from fedbus.agents.core.fits.model import TableModel, read_model
 from fedbus.agents.core.fits.registry import fit_named
 from fedbus.agents.core.fits.shared_minimum import shared_minimum_fit_of
-from fedbus.agents.core.fits.study import Rows, Study, study_of
 from fedbus.agents.core.fits.survival import concordance, predicted_risks
 from fedbus.agents.core.learning.task import NO_DELTA
 from fedbus.agents.core.learning.threads import one_thread
@@ -31,7 +31,7 @@ from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.wording import listed
 from fedbus.tools.sites.fits.admission import admission_of
-from fedbus.tools.sites.fits.owner import GuardedOwner
+from fedbus.tools.sites.fits.contributor import GuardedOwner
 from fedbus.tools.sites.fits.reading import read_rows
 from fedbus.tools.sites.learner import LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained, Vector
 from fedbus.tools.sites.outdated import unreadable_error

@@ -17,10 +17,10 @@ import numpy as np
 
 from fedbus.agents.core.fits.basis import Basis, Curve, Levels
 from fedbus.agents.core.fits.derivatives import Derivatives
+from fedbus.agents.core.fits.formula import Rows, Variable
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.merging_additive import Merge
 from fedbus.agents.core.fits.row_support import ROWS_PER_PARAMETER, effective_count
-from fedbus.agents.core.fits.study import Rows, Variable
 from fedbus.data.sites.rare_values import grouped
 
 _SHARE_OF_DETAIL = 0.1

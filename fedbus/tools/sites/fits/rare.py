@@ -10,9 +10,9 @@ from typing import NamedTuple
 
 import numpy as np
 
+from fedbus.agents.core.fits.formula import Rows, Variable
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.merging_additive import Merge
-from fedbus.agents.core.fits.study import Rows, Variable
 from fedbus.data.sites.rare_values import grouped
 from fedbus.data.sites.summary import FEW_VALUES
 

@@ -13,8 +13,8 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.agents.core.fits.formula import Rows, Study, Variable
 from fedbus.agents.core.fits.interface import LARGEST_TOTAL
-from fedbus.agents.core.fits.study import Rows, Study, Variable
 from fedbus.agents.runtime.prepared_rows import PreparedRows
 from fedbus.data.class_names import as_classes
 from fedbus.data.errors import PreparationError

@@ -10,8 +10,8 @@ from typing import Literal, NamedTuple
 
 import numpy as np
 
+from fedbus.agents.core.fits.formula import Rows
 from fedbus.agents.core.fits.merging_additive import Merge
-from fedbus.agents.core.fits.study import Rows
 from fedbus.agents.core.fits.table_fit import TableFit
 from fedbus.data.wording import count_of
 from fedbus.tools.sites.fits.rare import merge_rare_values, with_grouped_numbers

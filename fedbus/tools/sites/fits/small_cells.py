@@ -13,9 +13,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.fits.description import LONGEST_NAME
+from fedbus.agents.core.fits.formula import MISSING, Variable
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.row_support import fewest_rows
-from fedbus.agents.core.fits.study import MISSING, Variable
 from fedbus.agents.core.schemas.fits import Remark, RemarkKind
 from fedbus.data.wording import count_of, quoted, some_of
 from fedbus.tools.sites.fits.reading import ReadRows, Words

@@ -17,13 +17,13 @@ from pathlib import Path
 
 import numpy as np
 
+from fedbus.agents.core.fits.formula import study_of
 from fedbus.agents.core.fits.interface import UNIT
 from fedbus.agents.core.fits.local import fitted_alone
 from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.fits.noisy.fit import state_of
 from fedbus.agents.core.fits.noisy.scores import bounded_scores, scores_in
 from fedbus.agents.core.fits.noisy_plan import ROUNDS
-from fedbus.agents.core.fits.study import study_of
 from fedbus.agents.core.learning.task import NO_DELTA, TaskResult
 from fedbus.agents.core.learning.threads import one_thread
 from fedbus.agents.core.privacy.client_rules import statements_in

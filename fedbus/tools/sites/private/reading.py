@@ -14,9 +14,9 @@ from typing import NamedTuple
 
 import numpy as np
 
+from fedbus.agents.core.fits.formula import Rows, Study
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.noisy.forecast import HELD_OUT_SHARE
-from fedbus.agents.core.fits.study import Rows, Study
 from fedbus.data.sites.single_cells import Declared, ReadColumn, is_named_id, read_column
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.tables.notation import find_notation

@@ -13,9 +13,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from fedbus.agents.core.fits.formula import study_of
 from fedbus.agents.core.fits.noisy.fit import NoisyFit, noisy_fit_of
 from fedbus.agents.core.fits.noisy.forecast import cost_in_words
-from fedbus.agents.core.fits.study import study_of
 from fedbus.agents.core.privacy.accounting import LARGEST_USEFUL_EPSILON
 from fedbus.agents.core.privacy.row_budget import cost_of, epsilon_spent
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup

@@ -77,7 +77,7 @@ def test_the_extras_cover_every_import_that_a_site_can_reach() -> None:
 @pytest.mark.parametrize(
     ("modules", "extra"),
     [
-        ([*COMMANDS, "fedbus.tools.sites.answered_data"], None),
+        ([*COMMANDS, "fedbus.tools.sites.released_data"], None),
         (
             [f"fedbus.tools.sites.{name}" for name in ("head_learner", "private.learner", "private.summary")],
             "tables",

@@ -9,7 +9,7 @@ import pytest
 
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.tools.sites import data_watch
-from fedbus.tools.sites.answered_data import ANSWERED, compare_rows
+from fedbus.tools.sites.released_data import ANSWERED, compare_rows
 from fedbus.tools.sites.summaries import summary_of
 from tests.unit.tools.sites.test_site_data import own_folder, patients, photos, site
 

@@ -11,11 +11,11 @@ from pydantic import ValidationError
 
 from fedbus.agents.core.fits.basis import Basis, Curve, Levels, Slope
 from fedbus.agents.core.fits.derivatives import Derivatives, packed_length
+from fedbus.agents.core.fits.formula import Rows, Study, Variable
 from fedbus.agents.core.fits.interface import FitFailedError
 from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.fits.registry import fit_named
-from fedbus.agents.core.fits.study import Rows, Study, Variable
-from fedbus.tools.sites.fits.owner import GuardedOwner
+from fedbus.tools.sites.fits.contributor import GuardedOwner
 from fedbus.tools.sites.fits.reading import ReadRows
 from fedbus.tools.sites.fits.rows import exact_rows, guarded_rows
 from fedbus.tools.sites.learner import SiteProblemError

@@ -16,7 +16,7 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from fedbus.agents.core.fits.study import study_of
+from fedbus.agents.core.fits.formula import study_of
 from fedbus.data.formats.table_files import read_table
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.sites.split_rule import Split
@@ -24,12 +24,12 @@ from fedbus.data.sites.units import has_other_scale
 from fedbus.data.tables.notation import days_in
 from fedbus.data.tables.schema import NumberColumn
 from fedbus.tools.sites import data_files, memory
-from fedbus.tools.sites.answered_data import compare_rows
 from fedbus.tools.sites.data_files import opened_data
 from fedbus.tools.sites.doubts import doubts_of
 from fedbus.tools.sites.file_versions import ParsedTables
 from fedbus.tools.sites.fits.reading import ReadRows, read_rows
 from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
+from fedbus.tools.sites.released_data import compare_rows
 from fedbus.tools.sites.site_data import read_examples
 from fedbus.tools.sites.summaries import summary_of
 from tests.support.table_files import write_xlsx

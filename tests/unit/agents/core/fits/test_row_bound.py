@@ -6,7 +6,8 @@ import numpy as np
 import pytest
 from pydantic import ValidationError
 
-from fedbus.agents.core.fits.noisy.answers import answer_length, bounded_answer
+from fedbus.agents.core.fits.formula import Rows, Study, Variable
+from fedbus.agents.core.fits.noisy.bounded_sums import answer_length, bounded_answer
 from fedbus.agents.core.fits.noisy.scores import bounded_scores
 from fedbus.agents.core.fits.noisy_state import (
     LARGEST_FACTOR,
@@ -16,7 +17,6 @@ from fedbus.agents.core.fits.noisy_state import (
     NoisyState,
     Predictor,
 )
-from fedbus.agents.core.fits.study import Rows, Study, Variable
 
 ODD_NUMBERS = [0.0, 5e-324, 1e-300, 1.0, np.nextafter(1, 2), -3e38, 3e38]
 

@@ -10,11 +10,11 @@ import pytest
 
 from fedbus.agents.core.fits import algebra, basis, survival
 from fedbus.agents.core.fits.calibration import calibration_of, calibration_of_risks, pooled_calibration
+from fedbus.agents.core.fits.formula import Rows, Study, Variable
 from fedbus.agents.core.fits.interface import UNIT, FitFailedError, SumsTooLargeError, as_integers
 from fedbus.agents.core.fits.local import derivatives_at, without_held_out
 from fedbus.agents.core.fits.model import read_model
 from fedbus.agents.core.fits.registry import fit_named
-from fedbus.agents.core.fits.study import Rows, Study, Variable
 from fedbus.agents.core.schemas.fits import MAX_FIT_ROUNDS
 
 ILL = Variable(name="ill", levels=("no", "yes"))

@@ -22,10 +22,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.fits.basis import BLOCK_ROWS
+from fedbus.agents.core.fits.formula import Rows
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.noisy_plan import Kind
 from fedbus.agents.core.fits.noisy_state import Histogram, NoisyState, Predictor
-from fedbus.agents.core.fits.study import Rows
 
 SIDE_WEIGHT = 0.125
 """The factor of the count and of the squared residuals in an answer. Together they take 2 * 0.125², or 3 %, of the

@@ -16,12 +16,12 @@ import numpy as np
 from pydantic import BaseModel
 
 from fedbus.agents.core.fits.basis import Basis
+from fedbus.agents.core.fits.contributor import Owner
 from fedbus.agents.core.fits.derivatives import Derivatives, packed_length
 from fedbus.agents.core.fits.description import Description, Totals
 from fedbus.agents.core.fits.families import family_of
 from fedbus.agents.core.fits.interface import LARGEST_TOTAL, Floats
 from fedbus.agents.core.fits.model import TableModel
-from fedbus.agents.core.fits.owner import Owner
 from fedbus.agents.core.fits.row_support import EXTREME_PREDICTOR, Support
 from fedbus.agents.core.schemas.fits import MAX_STEPS
 from fedbus.bus.process.files import write_atomically

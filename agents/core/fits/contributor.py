@@ -13,11 +13,11 @@ import numpy as np
 
 from fedbus.agents.core.fits.description import Description, Tally, Totals
 from fedbus.agents.core.fits.families import family_of
+from fedbus.agents.core.fits.formula import Rows
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.knots import counts_on, grid_of
 from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.fits.row_support import Support
-from fedbus.agents.core.fits.study import Rows
 
 
 class Owner:
