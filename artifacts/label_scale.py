@@ -1,7 +1,7 @@
 """Measure the scale of a dataset's labels if they are a quantity, such as a price, and not classes.
 
 A model for such data learns (quantity - mean) / deviation, so that its learning rate does not depend on the unit. The
-build records both numbers in the manifest. Despite its name, `dataset.images` lists examples of any kind.
+build records both numbers in the manifest.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ def quantity_of(dataset: DatasetManifest) -> QuantitySpec | None:
     """Return mean and standard deviation of the labels, or None if the labels of a dataset are not quantities."""
     if dataset.quantity is None:
         return None
-    if not dataset.images:
+    if not dataset.entries:
         # The examples stay at sites, such as hospitals, which report only sums. So `low` and `high` are no extremes:
         # they were set to the mean minus and plus `SPREAD` deviations, which is undone here.
         low = dataset.quantity.low
@@ -25,7 +25,7 @@ def quantity_of(dataset: DatasetManifest) -> QuantitySpec | None:
         mean = (low + high) / 2
         deviation = abs(high - low) / (2 * SPREAD)
     else:
-        labels = [float(entry.label) for entry in dataset.images if entry.label is not None]
+        labels = [float(entry.label) for entry in dataset.entries if entry.label is not None]
         # The levels are the fixed values to which labels are rounded. They stand in if no example has a label.
         values = np.array(labels or dataset.quantity.levels, np.float64)
         mean = float(values.mean())

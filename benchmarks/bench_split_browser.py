@@ -17,7 +17,7 @@ from benchmarks.bench_split import vit_base_artifacts
 from benchmarks.common import report
 from benchmarks.runs import demo_report
 from fedbus.artifacts.manifest import MANIFEST_NAME, load_manifest
-from fedbus.data.dataset import DatasetManifest, ImageEntry, write_dataset
+from fedbus.data.dataset import DatasetManifest, ExampleEntry, write_dataset
 from fedbus.data.image_format import ImageFormat
 
 EPOCHS = 3
@@ -55,7 +55,7 @@ def measure(mode: str, images: int, threads: int) -> None:
             image=ImageFormat(size=model.image_size, channels=3),
             classes=model.classes,
         )
-        entries = [ImageEntry(id=f"i{index}", source="noise", label=model.classes[index]) for index in range(images)]
+        entries = [ExampleEntry(id=f"i{index}", source="noise", label=model.classes[index]) for index in range(images)]
         write_dataset(data, dataset, entries, pixels)
         ours = task_seconds(artifacts, data, images, threads)
         reference = task_seconds(whole, data, images, threads)

@@ -40,7 +40,7 @@ from fedbus.bus.stream.live_reader import LiveReader
 from fedbus.bus.stream.publisher import Publisher
 from fedbus.bus.stream.valid_events import event_in, find_event
 from fedbus.bus.workers.consumer import PullConsumer
-from fedbus.bus.workers.measuring import Measured, measure, measure_all
+from fedbus.bus.workers.measuring import BusFigures, measure, measure_all
 from fedbus.bus.workers.retry_requests import Retry, retry, settle
 
 __all__ = ["Bus", "BusStatistics", "CaughtUp", "Published"]
@@ -346,14 +346,14 @@ class Bus:
             finally:
                 self.consumers.discard(consumer)
 
-    async def measure(self, *, within_s: float) -> Measured:
+    async def measure(self, *, within_s: float) -> BusFigures:
         """Return how many events each consumer of this bus has yet to finish, and the number of dead letters.
 
         Values that the broker does not send within ``within_s`` seconds are missing.
         """
         return await measure(self.connection, self.consumers, within_s=within_s)
 
-    async def measure_all(self, *, within_s: float) -> Measured:
+    async def measure_all(self, *, within_s: float) -> BusFigures:
         """Measure all durable consumers of the event stream, as ``measure`` does. Only the operator may call this."""
         return await measure_all(self.connection, within_s=within_s)
 

@@ -20,7 +20,7 @@ from typing import Annotated, Any, Literal, NamedTuple, Self
 
 import numpy as np
 from numpy.typing import NDArray
-from pydantic import Field, ValidationError, model_validator
+from pydantic import ConfigDict, Field, ValidationError, model_validator
 from safetensors import safe_open
 from safetensors.numpy import save
 
@@ -86,7 +86,7 @@ class ExampleFormat(NamedTuple):
         return f"images of {shape}"
 
 
-class ImageEntry(Frozen):
+class ExampleEntry(Frozen):
     """One example of any form: its unique id, the file or row that it came from, and its class if known.
 
     `user` is its owner, such as the author of a text, if known. The partition `by-user` keeps an owner's examples
@@ -130,6 +130,8 @@ class DatasetManifest(Frozen):
     `labeller_score` is set if held-out photos have their true classes, and a labeller was measured against them.
     """
 
+    model_config = ConfigDict(validate_by_name=True, serialize_by_alias=True)
+
     version: Literal[1] = 1
     name: Annotated[str, Field(max_length=200)]
     licence: str
@@ -145,7 +147,7 @@ class DatasetManifest(Frozen):
     findings: tuple[Finding, ...] = Field(default=(), exclude_if=lambda findings: not findings)
     labeller_score: LabellerScore | None = Field(default=None, exclude_if=is_none)
     classes: tuple[ClassName, ...]
-    images: tuple[ImageEntry, ...] = ()
+    entries: tuple[ExampleEntry, ...] = Field(default=(), alias="images")
     skipped: tuple[SkippedEntry, ...] = ()
     parts: tuple[DatasetPart, ...] = ()
 
@@ -176,11 +178,11 @@ class DatasetManifest(Frozen):
 
     @model_validator(mode="after")
     def _is_consistent(self) -> Self:
-        if len({entry.id for entry in self.images}) != len(self.images):
+        if len({entry.id for entry in self.entries}) != len(self.entries):
             raise ValueError("duplicate id")
         if len(set(self.classes)) != len(self.classes):
             raise ValueError("duplicate class")
-        unknown = {entry.label for entry in self.images if entry.label is not None} - set(self.classes)
+        unknown = {entry.label for entry in self.entries if entry.label is not None} - set(self.classes)
         if unknown:
             raise ValueError(f"the labels {sorted(unknown)[:3]} are not in classes")
         first = 0
@@ -188,8 +190,8 @@ class DatasetManifest(Frozen):
             if part.first != first:
                 raise ValueError(f"{part.path} begins at {part.first}, expected {first}")
             first += part.count
-        if first != len(self.images):
-            raise ValueError(f"the parts have {first} examples, the manifest lists {len(self.images)}")
+        if first != len(self.entries):
+            raise ValueError(f"the parts have {first} examples, the manifest lists {len(self.entries)}")
         return self
 
 
@@ -201,18 +203,18 @@ class Dataset:
     manifest: DatasetManifest
 
     def __len__(self) -> int:
-        return len(self.manifest.images)
+        return len(self.manifest.entries)
 
     @cached_property
     def labels(self) -> NDArray[np.int64]:
         """Class indices int64 [n], with `UNLABELLED` for examples without a label."""
         indices = {name: index for index, name in enumerate(self.manifest.classes)}
-        values = [UNLABELLED if image.label is None else indices[image.label] for image in self.manifest.images]
+        values = [UNLABELLED if entry.label is None else indices[entry.label] for entry in self.manifest.entries]
         return np.array(values, dtype=np.int64)
 
     def without_label(self, indices: Iterable[int] | None = None) -> list[str]:
         """Return the sources of the examples without a label, among all examples or those at `indices`."""
-        entries = self.manifest.images
+        entries = self.manifest.entries
         chosen = entries if indices is None else (entries[index] for index in indices)
         return [entry.source for entry in chosen if entry.label is None]
 
@@ -305,7 +307,7 @@ def _without_gc() -> Iterator[None]:
 
 
 def write_dataset(
-    directory: Path, header: DatasetManifest, entries: Iterable[ImageEntry], examples: NDArray[Any]
+    directory: Path, header: DatasetManifest, entries: Iterable[ExampleEntry], examples: NDArray[Any]
 ) -> DatasetManifest:
     """Write a dataset folder with examples [n, ...], and return its manifest.
 
@@ -333,7 +335,7 @@ def write_dataset(
             f"{directory / MANIFEST_NAME} exists and does not belong to a dataset", hint="write to another folder"
         )
     parts = write_parts(directory, form, examples)
-    manifest = DatasetManifest.model_validate({**dict(header), "images": entries, "parts": parts})
+    manifest = DatasetManifest.model_validate({**dict(header), "entries": entries, "parts": parts})
     if manifest.table is not None:
         write_atomically(directory / SCHEMA_NAME, schema_file(manifest.table, manifest.scaling).to_json())
     write_manifest(directory / MANIFEST_NAME, manifest)
@@ -413,7 +415,7 @@ def write_labels(
         DatasetError: a label is not one of the dataset's classes.
     """
     before = dataset.manifest
-    entries = [entry.model_copy(update={"label": labels.get(entry.id)}) for entry in before.images]
+    entries = [entry.model_copy(update={"label": labels.get(entry.id)}) for entry in before.entries]
     kept = list(range(len(entries)))
     if drop_unlabelled:
         kept = [index for index in kept if entries[index].label is not None]
@@ -430,7 +432,7 @@ def write_labels(
         parts = write_parts(dataset.directory, before.form, dataset.examples[np.array(kept)], number=number)
     changed = {
         "classes": class_names,
-        "images": tuple(entries[index] for index in kept),
+        "entries": tuple(entries[index] for index in kept),
         "parts": parts,
         "labeller_score": labeller_score,
     }

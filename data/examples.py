@@ -1,7 +1,6 @@
 """Hold labelled examples in memory, and finish them as a dataset: scale them, settle their classes, and write them.
 
-`parts` are the sets into which a source was split: first the training examples, and then any held-out ones. An
-`ImageEntry` contains the id, label and user of an example of any form, not only of an image.
+`parts` are the sets into which a source was split: first the training examples, and then any held-out ones.
 A `Scaling` lists the `mean`, the `deviation` and the name (`columns`) of each value in a vector.
 """
 
@@ -17,7 +16,7 @@ from numpy.typing import NDArray
 
 from fedbus.bus.schemas.values import MAX_CLASSES
 from fedbus.data.class_names import check_name_lengths, sorted_names
-from fedbus.data.dataset import DatasetManifest, ExampleFormat, ImageEntry, SkippedEntry, write_dataset
+from fedbus.data.dataset import DatasetManifest, ExampleEntry, ExampleFormat, SkippedEntry, write_dataset
 from fedbus.data.errors import PreparationError
 from fedbus.data.findings import Finding
 from fedbus.data.image_format import ImageFormat, as_size
@@ -53,7 +52,7 @@ class Examples:
     """
 
     values: NDArray[Any]
-    entries: Sequence[ImageEntry]
+    entries: Sequence[ExampleEntry]
     classes: tuple[str, ...] | None = None
     columns: tuple[str, ...] = ()
     scaling: Scaling | None = None

@@ -12,7 +12,7 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.data.dataset import ImageEntry
+from fedbus.data.dataset import ExampleEntry
 from fedbus.data.errors import SourceMissingError
 from fedbus.data.examples import Examples, write_examples
 from fedbus.data.formats.mnist import read_idx
@@ -60,7 +60,7 @@ def split_examples(split: str, source: Path) -> Examples:
     """Return a split as `load_split` does, with an entry for each image."""
     content = load_split(split, source)
     entries = [
-        ImageEntry(id=f"{split}-{index:05d}", source=f"{split} image {index}", label=CLASSES[label])
+        ExampleEntry(id=f"{split}-{index:05d}", source=f"{split} image {index}", label=CLASSES[label])
         for index, label in enumerate(content.labels.tolist())
     ]
     return Examples(content.images, entries, CLASSES)

@@ -2,8 +2,7 @@
 
 The same arguments always give the same partition. A user is a participant of a run. An owner is a person or group that
 the dataset names for an example, such as the author of a text. `labels` are the class indices of all examples, int64
-[n], with -1 for an example without a label. `sizes` has the number of examples of each user. "Images" in names such as
-`MAX_IMAGES_PER_USER` and `manifest.images` stands for examples of any kind.
+[n], with -1 for an example without a label. `sizes` has the number of examples of each user.
 
 Schemes from the literature follow their published definitions, so that results can be compared with their tables.
 """
@@ -20,7 +19,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
+from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER
 from fedbus.data.dataset import Dataset
 from fedbus.data.errors import PartitionError
 from fedbus.data.partition_sizes import SIZES_HELP, check_enough, check_mean, sizes_of
@@ -31,7 +30,7 @@ Partition = list[list[int]]
 SCHEMES_HELP = "iid, dirichlet:ALPHA, by-user or another scheme (see docs/data.md)"
 """Help text for options that take a scheme."""
 MAX_MOVED_SHARE = 0.1
-"""Maximum share of the examples that ``dirichlet_split`` may move to keep users within `MAX_IMAGES_PER_USER`."""
+"""Maximum share of the examples that ``dirichlet_split`` may move to keep users within `MAX_EXAMPLES_PER_USER`."""
 _LABELS_HINT = "use in-order or iid, or label the examples first"
 _ALL_SCHEMES = (
     "in-order, iid, dirichlet:ALPHA, hsu:ALPHA, pathological:CLASSES, shards:COUNT, dirichlet-split:ALPHA, "
@@ -104,7 +103,7 @@ def partition(dataset: Dataset, users: int, per_user: int, scheme: str, *, seed:
             case "by-user", _:
                 return _limit(by_user(dataset, owners_per_user=int(argument or 1)), users, per_user, "owners")
             case "by-folder", "":
-                folders = by_folder([image.source for image in dataset.manifest.images])
+                folders = by_folder([entry.source for entry in dataset.manifest.entries])
                 return _limit(folders, users, per_user, "folders")
     except ValueError as error:
         raise PartitionError(f"{scheme!r} has an invalid number: {error}", hint=f"use {_ALL_SCHEMES}") from error
@@ -153,9 +152,9 @@ def dirichlet_split(labels: NDArray[np.int64], users: int, per_user: int, *, alp
     al. 2019 (arXiv 1905.12022). `niid_dirichlet` is the version of later benchmarks, in which sizes differ less.
     `users * per_user` examples are drawn in total.
 
-    A user without examples gets one from the user with most. Examples beyond `MAX_IMAGES_PER_USER` go to the users with
-    fewest. Raises PartitionError if these would be more than `MAX_MOVED_SHARE` of all, because the users would then
-    be much more similar than the method intends.
+    A user without examples gets one from the user with most. Examples beyond `MAX_EXAMPLES_PER_USER` go to the users
+    with fewest. Raises PartitionError if these would be more than `MAX_MOVED_SHARE` of all, because the users would
+    then be much more similar than the method intends.
     """
     _check_alpha(alpha)
     check_mean(per_user)
@@ -168,10 +167,10 @@ def dirichlet_split(labels: NDArray[np.int64], users: int, per_user: int, *, alp
         cuts.append(np.rint(ends[:-1]).astype(np.int64))
     partition = _deal_classes(members, cuts, users)
     drawn = sum(map(len, members))
-    excess = sum(max(0, len(owned) - MAX_IMAGES_PER_USER) for owned in partition)
+    excess = sum(max(0, len(owned) - MAX_EXAMPLES_PER_USER) for owned in partition)
     if excess > MAX_MOVED_SHARE * drawn:
         raise PartitionError(
-            f"{excess} of {drawn} examples exceed the maximum of {MAX_IMAGES_PER_USER} per user",
+            f"{excess} of {drawn} examples exceed the maximum of {MAX_EXAMPLES_PER_USER} per user",
             hint="use fewer examples per user, or more users",
         )
     _move_into_bounds(partition)
@@ -179,13 +178,13 @@ def dirichlet_split(labels: NDArray[np.int64], users: int, per_user: int, *, alp
 
 
 def _move_into_bounds(partition: Partition) -> None:
-    """Move examples from the largest users to the smallest, until each has 1 to `MAX_IMAGES_PER_USER`."""
+    """Move examples from the largest users to the smallest, until each has 1 to `MAX_EXAMPLES_PER_USER`."""
     # Both heaps hold (size, user), with negated sizes in `largest`, because heapq keeps the smallest entry at index 0.
     largest = [(-len(owned), user) for user, owned in enumerate(partition)]
     smallest = [(len(owned), user) for user, owned in enumerate(partition)]
     heapify(largest)
     heapify(smallest)
-    while smallest[0][0] == 0 or -largest[0][0] > MAX_IMAGES_PER_USER:
+    while smallest[0][0] == 0 or -largest[0][0] > MAX_EXAMPLES_PER_USER:
         negative_size, giver = largest[0]
         size, receiver = smallest[0]
         partition[receiver].append(partition[giver].pop())
@@ -333,7 +332,7 @@ def by_user(dataset: Dataset, *, owners_per_user: int = 1) -> Partition:
     """
     if owners_per_user < 1:
         raise PartitionError(f"a user needs at least one owner, not {owners_per_user}")
-    entries = dataset.manifest.images
+    entries = dataset.manifest.entries
     unowned = next((entry for entry in entries if entry.user is None), None)
     if unowned:
         raise PartitionError(
@@ -458,8 +457,8 @@ def _deal_classes(members: list[NDArray[np.int64]], ends: list[NDArray[np.int64]
 
 
 def _check_largest(count: int) -> None:
-    if count > MAX_IMAGES_PER_USER:
+    if count > MAX_EXAMPLES_PER_USER:
         raise PartitionError(
-            f"a user would have {count} examples, and the maximum is {MAX_IMAGES_PER_USER}",
+            f"a user would have {count} examples, and the maximum is {MAX_EXAMPLES_PER_USER}",
             hint="use fewer examples per user, or more users",
         )

@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
+from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER
 from fedbus.data.errors import PartitionError
 
 SIZES_HELP = "linear, square, exponential or power-law:EXPONENT"
@@ -21,7 +21,7 @@ def sizes_of(users: int, mean: int, sizes: str) -> list[int]:
     - "power-law:A": sizes fall as 1 / index^A, so that few users have most examples (as in Li et al. 2020, arXiv
       1812.06127).
 
-    All numbers are from 1 to `MAX_IMAGES_PER_USER`.
+    All numbers are from 1 to `MAX_EXAMPLES_PER_USER`.
 
     Raises PartitionError if the distribution is unknown, or if its exponent or the average is out of range. Raises
     ValueError if the exponent is not a number.
@@ -51,8 +51,8 @@ def sizes_of(users: int, mean: int, sizes: str) -> list[int]:
 
 def check_mean(mean: int) -> None:
     """Raise PartitionError if the average number of examples per user is out of range."""
-    if not 1 <= mean <= MAX_IMAGES_PER_USER:
-        raise PartitionError(f"a user can have 1 to {MAX_IMAGES_PER_USER} examples, not {mean}")
+    if not 1 <= mean <= MAX_EXAMPLES_PER_USER:
+        raise PartitionError(f"a user can have 1 to {MAX_EXAMPLES_PER_USER} examples, not {mean}")
 
 
 def check_enough(count: int, users: int, per_user: int, *, own_sizes: bool = False) -> None:
@@ -78,26 +78,26 @@ def _fitting_hint(count: int, users: int, per_user: int) -> str:
 
 
 def _within_bounds(weights: NDArray[np.float64], total: int) -> NDArray[np.int64]:
-    """Return whole numbers from 1 to `MAX_IMAGES_PER_USER` with the sum `total`, nearly in proportion to `weights` [n].
+    """Return integers from 1 to `MAX_EXAMPLES_PER_USER` with the sum `total`, nearly proportional to `weights` [n].
 
     Numbers at a bound are clipped, and the others are scaled to keep the sum. `total` must be between n and
-    n * `MAX_IMAGES_PER_USER`.
+    n * `MAX_EXAMPLES_PER_USER`.
     """
     # With a positive weight, even the smallest number can grow when all others are at their bound.
     weights = np.maximum(weights / weights.max(), 1e-12)
     low = 0.0
-    high = MAX_IMAGES_PER_USER / float(weights.min())
+    high = MAX_EXAMPLES_PER_USER / float(weights.min())
     # Find the scale factor by bisection, until no float lies between the bounds. The sum grows with the factor.
     while low < (factor := (low + high) / 2) < high:
-        if np.clip(weights * factor, 1, MAX_IMAGES_PER_USER).sum() < total:
+        if np.clip(weights * factor, 1, MAX_EXAMPLES_PER_USER).sum() < total:
             low = factor
         else:
             high = factor
-    exact = np.clip(weights * low, 1, MAX_IMAGES_PER_USER)
+    exact = np.clip(weights * low, 1, MAX_EXAMPLES_PER_USER)
     sizes = np.floor(exact).astype(np.int64)
     # Distribute what rounding down has lost, beginning with the numbers that lost most.
     by_loss = np.argsort(sizes - exact, kind="stable")
     while missing := total - int(sizes.sum()):
-        can_grow = by_loss[sizes[by_loss] < MAX_IMAGES_PER_USER]
+        can_grow = by_loss[sizes[by_loss] < MAX_EXAMPLES_PER_USER]
         sizes[can_grow[:missing]] += 1
     return sizes

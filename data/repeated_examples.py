@@ -12,7 +12,7 @@ from collections.abc import Hashable, Iterable, Sequence
 import numpy as np
 
 from fedbus.data.errors import PreparationError
-from fedbus.data.wording import Note, count_of
+from fedbus.data.wording import Note, number_of
 
 
 def distinct_indices(keys: Sequence[Iterable[Hashable]], seed: int, note: Note) -> list[list[int]]:
@@ -21,10 +21,10 @@ def distinct_indices(keys: Sequence[Iterable[Hashable]], seed: int, note: Note) 
     `keys` has a key for each example of each part, which is equal for copies. A random copy remains, so that the parts
     keep their shares. Raises PreparationError if a part becomes empty.
     """
-    places = [(key, part, index) for part, part_keys in enumerate(keys) for index, key in enumerate(part_keys)]
+    locations = [(key, part, index) for part, part_keys in enumerate(keys) for index, key in enumerate(part_keys)]
     kept = {}
-    for drawn in np.random.default_rng([seed, 1]).permutation(len(places)):
-        key, part, index = places[drawn]
+    for drawn in np.random.default_rng([seed, 1]).permutation(len(locations)):
+        key, part, index = locations[drawn]
         kept[key] = part, index
     indices: list[list[int]] = [[] for _ in keys]
     for part, index in kept.values():
@@ -33,5 +33,5 @@ def distinct_indices(keys: Sequence[Iterable[Hashable]], seed: int, note: Note) 
         part_indices.sort()
     if not all(indices):
         raise PreparationError(f"only {len(kept)} examples are distinct, too few to split", hint="add more examples")
-    note(f"left out {count_of(len(places) - len(kept), 'repeated example')}")
+    note(f"left out {number_of(len(locations) - len(kept), 'repeated examples')}")
     return indices

@@ -53,7 +53,7 @@ def fashion_vectors(source: Path = DEFAULT_SOURCE) -> Sample:
         parts = [split_examples(name, source) for name in ("train", "test")]
     else:
         bundled = [load_dataset(folder) for folder in (USERS, HELD_OUT)]
-        parts = [Examples(dataset.images, dataset.manifest.images, dataset.classes) for dataset in bundled]
+        parts = [Examples(dataset.images, dataset.manifest.entries, dataset.classes) for dataset in bundled]
     users, held_out = (
         replace(part, values=part.values.reshape(len(part), -1).astype(np.float32) / np.float32(255)) for part in parts
     )
@@ -88,7 +88,7 @@ def write_images(out: Path) -> list[Path]:
     folders = [out / "users", out / "held_out"]
     for folder, source in zip(folders, (USERS, HELD_OUT), strict=True):
         dataset = load_dataset(source)
-        for entry, image in zip(dataset.manifest.images, dataset.images, strict=True):
+        for entry, image in zip(dataset.manifest.entries, dataset.images, strict=True):
             class_folder = folder / str(entry.label)
             class_folder.mkdir(parents=True, exist_ok=True)
             Image.fromarray(image[:, :, 0]).save(class_folder / f"{entry.id}.png")

@@ -67,8 +67,8 @@ def _without_repeated_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     fields = dict(pairs)
     if len(fields) < len(pairs):
         ((key, _),) = Counter(key for key, _ in pairs).most_common(1)
-        owner = f"the entry of {quoted(fields['name'])}" if "name" in fields else "it"
-        raise ValueError(f"{owner} has the field {quoted(key)} twice")
+        subject = f"the entry of {quoted(fields['name'])}" if "name" in fields else "it"
+        raise ValueError(f"{subject} has the field {quoted(key)} twice")
     return fields
 
 
@@ -76,10 +76,10 @@ def _entry(fields: object, entries: Entries, role: str) -> BaseModel:
     """Return a column or the label. Raise ValueError with its name."""
     if not isinstance(fields, dict):
         raise ValueError(f'the {role} {quoted(fields)} must be an object such as {{"type": ..., "name": ...}}')
-    place = f"the {role} {quoted(fields['name'])}" if "name" in fields else f"a {role}"
+    location = f"the {role} {quoted(fields['name'])}" if "name" in fields else f"a {role}"
     model = entries.get(str(fields.get("type")))
     if model is None:
-        raise ValueError(f'{place} needs a "type", which is one of {", ".join(entries)}')
+        raise ValueError(f'{location} needs a "type", which is one of {", ".join(entries)}')
     try:
         _check_keys(fields, model)
         names = {key: _names(fields[key], key) for key in _LISTS_OF_NAMES if isinstance(fields.get(key), list)}
@@ -88,7 +88,7 @@ def _entry(fields: object, entries: Entries, role: str) -> BaseModel:
         return model.model_validate(fields | names)
     except ValueError as error:
         reason = describe_error(error) if isinstance(error, ValidationError) else error
-        raise ValueError(f"{place}: {reason}") from None
+        raise ValueError(f"{location}: {reason}") from None
 
 
 def _check_keys(fields: dict[str, Any], model: type[BaseModel]) -> None:

@@ -11,7 +11,7 @@ from itertools import takewhile
 from typing import NamedTuple
 
 from fedbus.data.class_names import FolderLookup
-from fedbus.data.dataset import DatasetManifest, ImageEntry
+from fedbus.data.dataset import DatasetManifest, ExampleEntry
 
 FEWEST_CLASSES = 2
 """A single match can always be chance, and a constant answer would be right on all of its photos."""
@@ -38,7 +38,7 @@ class FolderClasses(NamedTuple):
 def classes_of_folders(dataset: DatasetManifest) -> FolderClasses:
     """Give each photo the class of its deepest folder that names one, as in ``Fruit/Apple/Granny-Smith/1.jpg``."""
     lookup = FolderLookup(dataset.classes)
-    photos = dataset.images if dataset.image else ()
+    photos = dataset.entries if dataset.image else ()
     labels = {}
     matching = set()
     others = set()
@@ -58,10 +58,10 @@ def has_true_classes(dataset: DatasetManifest) -> bool:
     """Return whether the labels of all photos are the classes of their folders."""
     if dataset.labeller_score is not None:
         return True
-    return classes_of_folders(dataset).labels == {photo.id: photo.label for photo in dataset.images}
+    return classes_of_folders(dataset).labels == {photo.id: photo.label for photo in dataset.entries}
 
 
-def _telling_folders(photos: Sequence[ImageEntry]) -> list[list[str]]:
+def _telling_folders(photos: Sequence[ExampleEntry]) -> list[list[str]]:
     """Return the folders of each photo from the top, without those around all photos and without that of its owner."""
     paths = [photo.source.split("/")[:-1] for photo in photos]
     names_by_level = map(set, zip(*paths, strict=False))

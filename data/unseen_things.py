@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from fedbus.data.dataset import ImageEntry
+from fedbus.data.dataset import ExampleEntry
 from fedbus.data.formats.part_names import WHOLE, part_name
 
 
-def thing_of(photo: ImageEntry) -> str | None:
+def thing_of(photo: ExampleEntry) -> str | None:
     """Return the folders of a photo below its part, such as "owl" for ``test/owl/1.jpg``, or None without any."""
     folders = photo.source.split("/")[:-1]
     for depth, name in enumerate(folders, start=1):
@@ -22,7 +22,7 @@ def thing_of(photo: ImageEntry) -> str | None:
     return None
 
 
-def unseen_photos(of_users: Iterable[ImageEntry], held_out: Sequence[ImageEntry]) -> tuple[int, ...]:
+def unseen_photos(of_users: Iterable[ExampleEntry], held_out: Sequence[ExampleEntry]) -> tuple[int, ...]:
     """Return the indices of the held-out photos whose things are in no photo of the users.
 
     Return none if a photo's thing is unknown. Also return none if no thing is in both parts, because the folders may

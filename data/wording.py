@@ -67,9 +67,15 @@ def summarised(notes: Sequence[str], summary: str) -> list[str]:
     return [*notes] if len(notes) <= _FEW_NOTES else [f"{len(notes):,} {summary}; for example, {notes[0]}"]
 
 
-def count_of(number: int, thing: str) -> str:
-    """Return a number of things for a message, such as "1 row" or "3,000 rows"."""
-    return f"{number:,} {thing}{'' if number == 1 else 's'}"
+def number_of(count: int, things: str, *, commas: bool = True) -> str:
+    """Return a text such as "3,000 rows", "1 round" or "1 class". `things` has to be a plural that ends in s.
+
+    Do not change `commas` for a text in an event, because a replay has to give the recorded text.
+    """
+    if count == 1:
+        ending = "es" if things.endswith("sses") else "s"
+        things = things.removesuffix(ending)
+    return f"{count:,} {things}" if commas else f"{count} {things}"
 
 
 def listed(names: Iterable[str], shown: int = 5) -> str:

@@ -19,10 +19,10 @@ from typing import TYPE_CHECKING, Any, Literal, Unpack
 
 import numpy as np
 
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.strategies.registry import name_of
 from fedbus.bus.process.temporary_folders import temporary_folder
+from fedbus.data.wording import number_of
 from fedbus.results import RunFailedError
 from fedbus.run_settings import Settings, log_doubts, prepared_run, request_of, warn_of
 from fedbus.tools.analysis.result_table import ResultTable, as_frame

@@ -166,7 +166,7 @@ class Fedbus:
         successor = await successor_of(self._bus, earlier, from_round, changes)
         for note in successor.notes:
             log.warning("%s: %s", run, note)
-        return successor.file
+        return successor.prepared
 
     async def get_run(self, name: str) -> Run:
         """Return the run with this name, whether it is running or has ended.
@@ -333,10 +333,10 @@ class Run:
         """Fetch a fit's result for ``table``. Log why a linear fit has stopped, because ``wait`` would stay silent."""
         with contextlib.suppress(ObjectMissingError):
             await note_fit_result(self._bus, self.view)
-        have_all_answered = isinstance(stored.event.data, UserJoined) and all(
+        have_all_replied = isinstance(stored.event.data, UserJoined) and all(
             site.joined for site in self.view.real_users.values()
         )
-        if self._is_current and have_all_answered and (lines := refusal_of(self.view)):
+        if self._is_current and have_all_replied and (lines := refusal_of(self.view)):
             logging.getLogger(__name__).warning("%s", "\n".join(lines))
 
     async def _until_read(self, sequence: int) -> None:

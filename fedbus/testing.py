@@ -259,7 +259,7 @@ def _some_examples(folder: Path, most: int) -> Path:
     chosen = slice(None, None, step)
     copy = Path(tempfile.mkdtemp(prefix="fedbus-testing-"))
     atexit.register(shutil.rmtree, copy, ignore_errors=True)
-    write_dataset(copy, dataset.manifest, dataset.manifest.images[chosen], dataset.examples[chosen])
+    write_dataset(copy, dataset.manifest, dataset.manifest.entries[chosen], dataset.examples[chosen])
     return copy
 
 

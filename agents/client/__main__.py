@@ -19,7 +19,7 @@ from fedbus.agents.client.device_speed import measure_gflops
 from fedbus.agents.client.objects import ClientObjects, default_cache
 from fedbus.agents.client.runner import Client
 from fedbus.agents.client.settings import ClientSettings, DemandSettings, read_demands
-from fedbus.agents.client.trainer import EngineTrainer, SyntheticTrainer, Trainer
+from fedbus.agents.client.trainer import EngineTrainer, SyntheticTrainer, TaskTrainer
 from fedbus.agents.core.privacy.client_rules import ClientPolicy
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.crash_points import check_crash_points
@@ -47,14 +47,14 @@ async def _run(arguments: argparse.Namespace) -> None:
         demands.require_protection, demands.pins, demands.min_noise, demands.min_users, demands.max_epsilon
     )
 
-    async def work(trainer: Trainer) -> None:
+    async def work(trainer: TaskTrainer) -> None:
         speed = None if arguments.synthetic else await asyncio.to_thread(measure_gflops, arguments.threads)
         client = Client(gateway, arguments.name, trainer, speed=speed, needs_protection=not policy.accepts_plain_runs)
         await client.run()
 
     objects = ClientObjects(gateway, arguments.cache)
     try:
-        trainer: Trainer
+        trainer: TaskTrainer
         if arguments.synthetic:
             trainer = SyntheticTrainer(objects, policy=policy)
         else:

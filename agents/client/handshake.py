@@ -32,7 +32,7 @@ from fedbus.agents.runtime.proxy_rule import proxy_for
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.logs import without_login
 
-ANSWER_S = 30.0
+REPLY_S = 30.0
 """Seconds to wait for an answer of the gateway."""
 CLOSE_S = 2.0
 """Seconds to wait until the gateway confirms the end of a connection, so that a lost gateway cannot delay a client."""
@@ -124,31 +124,31 @@ async def send_hello(socket: Socket, hello: Hello, url: str, *, needs_protection
         GatewayRefusedError: the token is invalid or does not allow training, another client has the name, or the
             versions of client and gateway do not match. A retry does not help.
         ProtocolError: the gateway refuses the client for the moment, or the server is not a gateway.
-        TimeoutError: the gateway does not answer within ``ANSWER_S`` seconds.
+        TimeoutError: the gateway does not answer within ``REPLY_S`` seconds.
     """
     await socket.send(hello.model_dump_json())
-    async with asyncio.timeout(ANSWER_S):
+    async with asyncio.timeout(REPLY_S):
         frame = await socket.recv()
     if isinstance(frame, bytes):
         raise ProtocolError("bad_message", "the gateway answered with a binary frame")
-    answer = parse_server_message(frame)
-    if isinstance(answer, Welcome):
-        return answer
-    if not isinstance(answer, ErrorMessage):
-        raise ProtocolError("no_welcome", f"{answer.type} came before welcome")
-    if answer.code in _FATAL_CODES:
-        refusal = TokenRefusedError if answer.code in _TOKEN_CODES else GatewayRefusedError
+    reply = parse_server_message(frame)
+    if isinstance(reply, Welcome):
+        return reply
+    if not isinstance(reply, ErrorMessage):
+        raise ProtocolError("no_welcome", f"{reply.type} came before welcome")
+    if reply.code in _FATAL_CODES:
+        refusal = TokenRefusedError if reply.code in _TOKEN_CODES else GatewayRefusedError
         hint = "check --gateway, --token and the client's name, and that both have the same version"
-        raise refusal(answer.message, hint=hint)
-    if answer.code != "bad_message":
-        raise ProtocolError(answer.code, answer.message)
+        raise refusal(reply.message, hint=hint)
+    if reply.code != "bad_message":
+        raise ProtocolError(reply.code, reply.message)
 
     # Only an older gateway refuses this hello, because it does not know one of the fields. It has no runs that need
     # such an ability either, so the client tries again without it.
     ability = _ability_to_drop(hello, needs_protection=needs_protection)
     if ability is None:
         raise GatewayRefusedError(
-            f"the gateway at {without_login(url)} runs an older fedbus than this client: {answer.message}",
+            f"the gateway at {without_login(url)} runs an older fedbus than this client: {reply.message}",
             hint="upgrade the gateway",
         )
     older_hello = hello.model_copy(update={ability: False})

@@ -19,7 +19,7 @@ import httpx
 
 from fedbus.agents.runtime.address import Address, GatewayUnreachableError
 from fedbus.agents.runtime.connection_failures import why_unreachable
-from fedbus.agents.runtime.gateway_connection import ForeignAnswerError, RequestRefusedError, check_status
+from fedbus.agents.runtime.gateway_connection import ForeignResponseError, RequestRefusedError, check_status
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.agents.runtime.proxy_rule import proxy_for
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
@@ -176,18 +176,18 @@ class ClientObjects:
         """Request the bytes that ``part`` lacks, once."""
         offset = _size(part)
         headers = {"Range": f"bytes={offset}-"} if offset else {}
-        async with self._http.stream("GET", f"/objects/{ref.sha256}", headers=headers) as answer:
+        async with self._http.stream("GET", f"/objects/{ref.sha256}", headers=headers) as response:
             try:
-                await check_status(answer)
+                await check_status(response)
             except RequestRefusedError as error:
                 raise ObjectMissingError(f"the gateway refuses to send {ref.sha256} (status {error.status})") from None
-            if answer.headers.get("content-type", "").startswith("text/html"):
+            if response.headers.get("content-type", "").startswith("text/html"):
                 # The gateway never sends an object as HTML, so something else has answered, such as a proxy.
-                raise ForeignAnswerError(answer.status_code, "it is a web page")
-            is_resumed = answer.status_code == httpx.codes.PARTIAL_CONTENT
+                raise ForeignResponseError(response.status_code, "it is a web page")
+            is_resumed = response.status_code == httpx.codes.PARTIAL_CONTENT
             with part.open("ab" if is_resumed else "wb") as file:
                 # With a chunk size, httpx would collect data and lose an incomplete chunk with the connection.
-                async for block in answer.aiter_bytes():
+                async for block in response.aiter_bytes():
                     file.write(block)
                     self.downloaded_bytes += len(block)
                     if file.tell() > ref.size:

@@ -21,7 +21,7 @@ import websockets
 
 from fedbus.agents.client.handshake import CLOSE_S, Socket, UpgradeRefusedError, open_socket, send_hello
 from fedbus.agents.client.settings import REFUSED_RUN
-from fedbus.agents.client.trainer import TaskGivenUpError, Trainer
+from fedbus.agents.client.trainer import TaskGivenUpError, TaskTrainer
 from fedbus.agents.client.uploader import Uploader
 from fedbus.agents.core.client_protocol.frames import parse_server_messages
 from fedbus.agents.core.client_protocol.messages import (
@@ -124,7 +124,7 @@ class Client:
         self,
         gateway: Address,
         name: str,
-        trainer: Trainer,
+        trainer: TaskTrainer,
         *,
         speed: float | None = None,
         says_goodbye: bool = True,
@@ -457,13 +457,13 @@ class Client:
 
     async def _upload(self, socket: Socket, work: Work, finished: TaskUpload) -> None:
         lease = work.assignment.lease
-        answer = await self._uploader.upload(
+        reply = await self._uploader.upload(
             socket, lease, finished, chunk_bytes=self._chunk_bytes, is_revoked=lambda: work.revoked
         )
-        if isinstance(answer, UploadAccepted):
+        if isinstance(reply, UploadAccepted):
             self.accepted += 1
-        elif isinstance(answer, UploadRejected):
-            self._log_rejection(work.assignment.task, answer)
+        elif isinstance(reply, UploadRejected):
+            self._log_rejection(work.assignment.task, reply)
         self._drop(lease)
 
     def _log_rejection(self, task: TaskAssigned, rejection: UploadRejected) -> None:

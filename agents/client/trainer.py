@@ -69,7 +69,7 @@ class TaskGivenUpError(FedbusError):
     code = "task_given_up"
 
 
-class Trainer(Protocol):
+class TaskTrainer(Protocol):
     """Interface of a trainer, which trains one task at a time."""
 
     @property
@@ -105,7 +105,7 @@ class _BaseTrainer(ABC):
         self._objects.keep(data)
 
     async def run(self, task: TaskAssigned, progress: Progress) -> TaskUpload:
-        """Train a task, see ``Trainer.run``.
+        """Train a task, see ``TaskTrainer.run``.
 
         Counts and error messages could reveal the user's data. So in a protected run, ``public_progress`` keeps only
         the phase, and ``public_error`` returns a generic error. The true cause then goes only to the local log.

@@ -15,7 +15,7 @@ import hashlib
 import time
 from collections.abc import Callable
 
-from fedbus.agents.client.handshake import ANSWER_S, Socket
+from fedbus.agents.client.handshake import REPLY_S, Socket
 from fedbus.agents.core.client_protocol.frames import encode_chunk, encode_whole
 from fedbus.agents.core.client_protocol.messages import (
     ErrorMessage,
@@ -53,29 +53,29 @@ class Uploader:
 
     def __init__(self) -> None:
         self._number = 0
-        self._answers: dict[int, asyncio.Queue[ServerMessage]] = {}
+        self._replies: dict[int, asyncio.Queue[ServerMessage]] = {}
 
     def forget(self) -> None:
         """Forget all uploads in progress, because the answers to them are lost with the connection."""
-        self._answers.clear()
+        self._replies.clear()
 
     def receive(self, message: UploadOffset | UploadAccepted | UploadRejected) -> None:
         """Pass an answer of the gateway to its upload."""
-        if (answers := self._answers.get(message.upload)) is not None:
-            answers.put_nowait(message)
+        if (replies := self._replies.get(message.upload)) is not None:
+            replies.put_nowait(message)
 
     def receive_error(self, error: ErrorMessage) -> None:
         """Pass an error of the gateway to the upload that it ends, which would otherwise wait for its verdict."""
         if error.upload is None:
             # Earlier gateways do not name the upload if their disk is full ("spool") or they are busy. So all uploads
             # begin again, which does no harm to those that were not meant.
-            concerned = list(self._answers) if error.code in ("spool", "busy") else []
+            concerned = list(self._replies) if error.code in ("spool", "busy") else []
         else:
             # With "unknown_lease", the task no longer belongs to this client, so its upload ends without a verdict.
             concerned = [error.upload] if error.code in (*_BEGIN_AGAIN, "unknown_lease") else []
         for number in concerned:
-            if (answers := self._answers.get(number)) is not None:
-                answers.put_nowait(error)
+            if (replies := self._replies.get(number)) is not None:
+                replies.put_nowait(error)
 
     async def upload(
         self,
@@ -104,10 +104,10 @@ class Uploader:
         """
         pause_s = FIRST_PAUSE_S
         while True:
-            answer = await self._attempt(socket, lease, finished, chunk_bytes, is_revoked)
-            if isinstance(answer, UploadAccepted | UploadRejected):
-                return answer
-            if not (isinstance(answer, ErrorMessage) and answer.code in _BEGIN_AGAIN):
+            reply = await self._attempt(socket, lease, finished, chunk_bytes, is_revoked)
+            if isinstance(reply, UploadAccepted | UploadRejected):
+                return reply
+            if not (isinstance(reply, ErrorMessage) and reply.code in _BEGIN_AGAIN):
                 return None
             await asyncio.sleep(pause_s)
             if is_revoked():
@@ -121,9 +121,9 @@ class Uploader:
         self._number += 1
         number = self._number
         size = len(finished.data)
-        answers: asyncio.Queue[ServerMessage] = asyncio.Queue()
-        self._answers[number] = answers
-        wait_s = ANSWER_S + size / SLOWEST_STORE
+        replies: asyncio.Queue[ServerMessage] = asyncio.Queue()
+        self._replies[number] = replies
+        wait_s = REPLY_S + size / SLOWEST_STORE
 
         # 1. Send a small update whole, or announce a large one.
         if size <= chunk_bytes:
@@ -133,19 +133,19 @@ class Uploader:
             )
             await socket.send(encode_whole(whole, finished.data))
             crash_point("client.update_sent")
-            answer = await _next(answers, wait_s)
+            reply = await _next(replies, wait_s)
         else:
             digest = (await asyncio.to_thread(hashlib.sha256, finished.data)).hexdigest()
             await socket.send(UploadBegin(lease=lease, upload=number, size=size, sha256=digest).model_dump_json())
-            answer = await _next(answers, wait_s)
+            reply = await _next(replies, wait_s)
             crash_point("client.upload_begun")
 
         # 2. Only a large update gets offsets as answers. Keep a window of chunks ahead of them, and commit at the end.
-        sent = answer.offset if isinstance(answer, UploadOffset) else size
+        sent = reply.offset if isinstance(reply, UploadOffset) else size
         committed = False
         reported_at = time.monotonic()
-        while isinstance(answer, UploadOffset) and not is_revoked():
-            acknowledged = answer.offset
+        while isinstance(reply, UploadOffset) and not is_revoked():
+            acknowledged = reply.offset
             if not committed and time.monotonic() - reported_at >= REPORT_EVERY_S:
                 reported_at = time.monotonic()
                 await socket.send(_progress(lease, finished).model_dump_json())
@@ -158,14 +158,14 @@ class Uploader:
                 commit = UploadCommit(lease=lease, upload=number, metrics=finished.metrics, seals=finished.seals)
                 await socket.send(commit.model_dump_json())
                 crash_point("client.committed")
-            answer = await _next(answers, wait_s)
-        self._answers.pop(number, None)
-        return answer
+            reply = await _next(replies, wait_s)
+        self._replies.pop(number, None)
+        return reply
 
 
-async def _next(answers: asyncio.Queue[ServerMessage], wait_s: float) -> ServerMessage:
+async def _next(replies: asyncio.Queue[ServerMessage], wait_s: float) -> ServerMessage:
     async with asyncio.timeout(wait_s):
-        return await answers.get()
+        return await replies.get()
 
 
 def _progress(lease: str, finished: TaskUpload) -> ProgressMessage:

@@ -111,9 +111,9 @@ class Evaluator:
                 started = await self._start_of(published.run)
                 number = published.round
                 model = published.model
-            case UserEvaluated() as answer:
+            case UserEvaluated() as evaluation:
                 # A site has scored a model itself, so only the pooling is left to do.
-                await self._pool(await self._start_of(answer.run), answer.round, stored)
+                await self._pool(await self._start_of(evaluation.run), evaluation.round, stored)
                 return
             case _:
                 return
@@ -141,27 +141,27 @@ class Evaluator:
         """Publish the evaluation of a round if all sites have answered, also for the base model."""
         if await self._bus.find(filter_of(ModelEvaluated, run=started.run, round=str(number))):
             return
-        answers = await self._answers(started, number)
-        if not answers:
+        evaluations = await self._user_evaluations(started, number)
+        if not evaluations:
             return
-        of_base = await self._answers(started, 0)
+        of_base = await self._user_evaluations(started, 0)
         if not of_base:
             return
         classes = RunDataset.model_validate_json(await self._bus.objects.get(started.dataset)).classes
-        evaluated = await pooled_evaluation(self._bus.objects, started, classes, of_base, answers)
+        evaluated = await pooled_evaluation(self._bus.objects, started, classes, of_base, evaluations)
         crash_point("evaluator.details_put")
         await self._bus.publish(evaluated, cause=cause.event)
         crash_point("evaluator.published")
 
-    async def _answers(self, started: RunStarted, number: int) -> list[UserEvaluated]:
+    async def _user_evaluations(self, started: RunStarted, number: int) -> list[UserEvaluated]:
         """Return the answers of all sites for a round, or none if one is missing."""
-        answers = []
+        evaluations = []
         for user in started.config.sites:
             stored = await self._bus.find(filter_of(UserEvaluated, run=started.run, round=str(number), user=user))
             if stored is None or not isinstance(stored.event.data, UserEvaluated):
                 return []
-            answers.append(stored.event.data)
-        return answers
+            evaluations.append(stored.event.data)
+        return evaluations
 
     async def give_up(self, stored: Stored, reason: str) -> None:
         """Publish ``evaluation.failed`` after the last attempt, so that the run does not wait for this evaluation."""
@@ -177,9 +177,9 @@ class Evaluator:
                     model=published.model.sha256,
                     reason=reason[:MAX_SHORT_TEXT],
                 )
-            case UserEvaluated() as answer:
+            case UserEvaluated() as evaluation:
                 failed = EvaluationFailed(
-                    run=answer.run, round=answer.round, model=answer.model, reason=reason[:MAX_SHORT_TEXT]
+                    run=evaluation.run, round=evaluation.round, model=evaluation.model, reason=reason[:MAX_SHORT_TEXT]
                 )
             case _:
                 return

@@ -28,7 +28,7 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
 from fedbus.agents.core.privacy.seals import StatementError, from_text, public_key_of, to_text
 from fedbus.agents.core.privacy.signed_statements import sign, verified
-from fedbus.agents.core.rounds.helper_rules import AnsweredRound, NewAnswer, statement_for
+from fedbus.agents.core.rounds.helper_rules import NewSum, SummedRound, statement_for
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.protection import SignedStatement
 from fedbus.bus.errors import FedbusError
@@ -74,7 +74,7 @@ class _Key(Frozen):
 class JournalLine(Frozen):
     """An answer, with the SHA-256 of its sum."""
 
-    record: AnsweredRound
+    record: SummedRound
     sum: Sha256
 
 
@@ -90,7 +90,7 @@ class StoredRun:
 
     Attributes:
         signed, statement: the only statement that exists for ``key``.
-        answers: the lines of the journal, by round.
+        summed: the lines of the journal, by round.
 
     Raises:
         HelperFolderError: a file is missing or damaged.
@@ -112,7 +112,7 @@ class StoredRun:
             if self._digest.hexdigest() != head.sha256:
                 raise ValueError
             lines = map(JournalLine.model_validate_json, journal.splitlines())
-            self.answers = {line.record.round: line for line in lines}
+            self.summed = {line.record.round: line for line in lines}
         except (FileNotFoundError, ValueError, StatementError):
             # The error of the parser could quote the key.
             raise HelperFolderError(f"the key or the journal in {path} is missing or damaged") from None
@@ -120,12 +120,12 @@ class StoredRun:
         # The previous process may have ended between replacing a file and syncing the folder.
         sync_folder(path)
 
-    def write(self, answer: NewAnswer) -> None:
+    def write(self, new_sum: NewSum) -> None:
         """Store an answer, and sync it to the disk. It replaces the bytes of the previous sum.
 
         After an ``OSError``, do not send the answer, and do not use this object again.
         """
-        line = JournalLine(record=answer.record, sum=hashlib.sha256(answer.sum).hexdigest())
+        line = JournalLine(record=new_sum.record, sum=hashlib.sha256(new_sum.sum).hexdigest())
         text = _as_line(line)
         with (self._path / JOURNAL).open("r+b") as journal:
             journal.seek(self._size)
@@ -138,8 +138,8 @@ class StoredRun:
         self._size += len(text)
         self._digest.update(text)
         head = _Head(size=self._size, sha256=self._digest.hexdigest())
-        _write(self._path / LATEST_FILE, _as_line(head), answer.sum)
-        self.answers[answer.record.round] = line
+        _write(self._path / LATEST_FILE, _as_line(head), new_sum.sum)
+        self.summed[new_sum.record.round] = line
         crash_point("helper.synced")
 
     def sum_of(self, number: int) -> bytes:
@@ -149,7 +149,7 @@ class StoredRun:
             HelperFolderError: they are damaged, or a later answer has replaced them.
         """
         _, _, total = (self._path / LATEST_FILE).read_bytes().partition(b"\n")
-        if hashlib.sha256(total).hexdigest() != self.answers[number].sum:
+        if hashlib.sha256(total).hexdigest() != self.summed[number].sum:
             raise HelperFolderError(f"{self._path} no longer has the sum with which round {number} was answered")
         return total
 
@@ -209,23 +209,23 @@ class HelperFolder:
                 ) from None
             yield
 
-    def place_of(self, started: RunStarted, event_id: str) -> Path:
-        """Return a run's own folder, which the other methods take as ``place``. ``event_id`` is that of ``started``."""
+    def folder_of(self, started: RunStarted, event_id: str) -> Path:
+        """Return a run's own folder. ``event_id`` is that of ``started``."""
         identity = "\n".join((self.name, started.run, started.config_digest, event_id))
         digest = hashlib.sha256(identity.encode()).hexdigest()
         return self.path / RUNS / f"{to_file_name(started.run)}.{digest[:16]}"
 
-    def load(self, place: Path) -> StoredRun | None:
+    def load(self, run_folder: Path) -> StoredRun | None:
         """Return a run's key and answers, or None if it has no key."""
-        return StoredRun(place) if (place / KEY).exists() else None
+        return StoredRun(run_folder) if (run_folder / KEY).exists() else None
 
-    def create(self, place: Path, started: RunStarted) -> StoredRun:
+    def create(self, run_folder: Path, started: RunStarted) -> StoredRun:
         """Create the key of a run that has none, and sign its statement.
 
         Raises:
             HelperFolderError: the folder has ``MAX_STORED_RUNS`` runs.
         """
-        self.delete(place)
+        self.delete(run_folder)
         if len(stored_runs(self.path)) >= MAX_STORED_RUNS:
             raise HelperFolderError(
                 f"{self.path / RUNS} has the keys of {MAX_STORED_RUNS} runs, which is the maximum",
@@ -233,33 +233,33 @@ class HelperFolder:
             )
         key = X25519PrivateKey.generate()
         signed = sign(statement_for(started, self.name, public_key_of(key)), self._identity)
-        create_private_folder(place)
-        sync_folder(place.parent)
+        create_private_folder(run_folder)
+        sync_folder(run_folder.parent)
         # The key comes last, so that a key without a journal is always a sign of damage.
-        _write(place / JOURNAL)
+        _write(run_folder / JOURNAL)
         head = _Head(size=0, sha256=hashlib.sha256(public_key_of(key).encode()).hexdigest())
-        _write(place / LATEST_FILE, _as_line(head))
-        _write(place / KEY, _as_line(_Key(private=to_text(key.private_bytes_raw()), signed=signed)))
+        _write(run_folder / LATEST_FILE, _as_line(head))
+        _write(run_folder / KEY, _as_line(_Key(private=to_text(key.private_bytes_raw()), signed=signed)))
         crash_point("helper.key_stored")
-        return StoredRun(place)
+        return StoredRun(run_folder)
 
-    def delete(self, place: Path) -> bool:
+    def delete(self, run_folder: Path) -> bool:
         """Delete a run's folder, and return False if it has none.
 
         The key goes first, so that a crash cannot leave a key without the record of its answers.
         """
-        if not place.exists():
+        if not run_folder.exists():
             return False
-        when_free(lambda: (place / KEY).unlink(missing_ok=True))
-        sync_folder(place)
+        when_free(lambda: (run_folder / KEY).unlink(missing_ok=True))
+        sync_folder(run_folder)
         crash_point("helper.key_deleted")
-        when_free(lambda: shutil.rmtree(place))
+        when_free(lambda: shutil.rmtree(run_folder))
         return True
 
 
 def stored_runs(path: Path) -> dict[Path, str]:
     """Return the folders of the runs in a helper's folder, each with the name of its run."""
-    return {place: from_file_name(place.stem) for place in sorted((path / RUNS).glob("*.*"))}
+    return {run_folder: from_file_name(run_folder.stem) for run_folder in sorted((path / RUNS).glob("*.*"))}
 
 
 def _has_other_files(path: Path) -> bool:

@@ -25,14 +25,13 @@ from http import HTTPStatus
 from fedbus.agents.core.privacy.masks import RandomBytes
 from fedbus.agents.core.rounds.helper_rules import (
     HelperRun,
-    NewAnswer,
+    NewSum,
     ReadSpec,
     Refusal,
     SendAgain,
     has_helper,
     opened_with,
 )
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import (
     HelperJoined,
     MasksSummed,
@@ -52,6 +51,7 @@ from fedbus.agents.runtime.gateway_connection import FeedEvent, RequestRefusedEr
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.schemas.envelope import Stored
+from fedbus.data.wording import number_of
 
 MAX_HELD_BYTES = 1 << 30
 """Most bytes of events about the unfinished rounds of a run. A user's task and update have about 3,000."""
@@ -99,7 +99,7 @@ class _FollowedRun:
         self._folder = folder
         self._started = started
         self._noise_source = noise_source
-        self._run_folder = folder.place_of(started, event_id)
+        self._run_folder = folder.folder_of(started, event_id)
         self._stored: StoredRun | None = None
         """The run's key, signed promises and journal. None until they exist, and after the helper has given up."""
         self._rules: HelperRun | None = None
@@ -165,7 +165,7 @@ class _FollowedRun:
         """Set up the rules with the run's key and earlier answers, if the folder contains them."""
         if stored is not None:
             started = self._started
-            records = [line.record for line in stored.answers.values()]
+            records = [line.record for line in stored.summed.values()]
             noise = partial(self._noise_source, started, self._folder.name)
             self._rules = HelperRun(started, stored.statement, opened_with(stored.key, started), noise, records)
             self._stored = stored
@@ -186,8 +186,8 @@ class _FollowedRun:
                     hint="the folder was lost, or another helper has this name",
                 )
             self._has_joined = True
-        answered = stored.answers if stored else {}
-        if isinstance(data, MasksSummed) and data.helper == self._folder.name and data.round not in answered:
+        summed = stored.summed if stored else {}
+        if isinstance(data, MasksSummed) and data.helper == self._folder.name and data.round not in summed:
             raise HelperFolderError(
                 f"round {data.round} has an answer that is not in the journal in {self._run_folder}",
                 hint="the folder may be a copy or a backup",
@@ -233,7 +233,7 @@ class _FollowedRun:
                     elif action.bad:
                         users = f"{number_of(len(action.bad), 'users')}, such as {action.bad[0]}"
                         self._log(logging.WARNING, f"left out {users}: the seal does not open or count", action.round)
-                case NewAnswer(record):
+                case NewSum(record):
                     # The second step: send the sum of the masks. It must be in the journal first, so that a crash
                     # cannot lead to a second sum with other noise.
                     await asyncio.to_thread(stored.write, action)

@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator
 
 import httpx
 
-from fedbus.agents.core.rounds.helper_rules import AnsweredRound
+from fedbus.agents.core.rounds.helper_rules import SummedRound
 from fedbus.agents.core.schemas.events import HelperJoined, SealsChecked
 from fedbus.agents.core.schemas.protection import HelpedRuns
 from fedbus.agents.runtime.address import Address, GatewayUnreachableError
@@ -55,7 +55,7 @@ class Gateway(GatewayConnection):
         kind = "statements" if isinstance(event, HelperJoined) else "checks"
         await self.post(f"{self._path}/{kind}", event.model_dump_json().encode(), JSON_TYPE, {})
 
-    async def send_sum(self, run: str, record: AnsweredRound, total: bytes) -> None:
+    async def send_sum(self, run: str, record: SummedRound, total: bytes) -> None:
         """Let the gateway store a sum of masks and publish ``masks.summed``.
 
         ``record`` names the round, and its ``inputs`` is the digest of the updates whose masks are in the sum.

@@ -20,7 +20,7 @@ from fedbus.agents.runtime.connection_failures import certificate_problem
 from fedbus.agents.runtime.gateway_connection import (
     FIRST_PAUSE_S,
     MAX_RUNS,
-    ForeignAnswerError,
+    ForeignResponseError,
     RequestRefusedError,
     Retries,
 )
@@ -105,10 +105,10 @@ class Helper:
     def _is_refusal(self, error: RequestRefusedError | GatewayUnreachableError) -> bool:
         """Return whether an error means that the helper's token is refused.
 
-        A ``ForeignAnswerError`` comes from something other than the gateway, such as a proxy. If the address has worked
-        before, the gateway is probably only restarting, so that answer does not count.
+        A ``ForeignResponseError`` comes from something other than the gateway, such as a proxy. If the address has
+        worked before, the gateway is probably only restarting, so that answer does not count.
         """
-        if isinstance(error, ForeignAnswerError) and not self._was_connected:
+        if isinstance(error, ForeignResponseError) and not self._was_connected:
             return error.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
         return isinstance(error, RequestRefusedError) and error.concerns_token
 

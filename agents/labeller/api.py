@@ -103,7 +103,7 @@ class LabelApi:
         self._free = asyncio.Semaphore(concurrency)
         self._blocked_until = 0.0
         """The monotonic time until which a rate limit delays all requests."""
-        self._has_answered = False
+        self._has_replied = False
         """Whether any reply so far was readable, which proves that the address is right."""
         self._last_reply_at = self._longest_silence_s = 0.0
         """When the present silence began, and the longest one that ended with a reply. See ``watch_silence``."""
@@ -141,7 +141,7 @@ class LabelApi:
         server sends one. A rate limit also delays all other requests. If the server refuses a parameter, the request is
         sent again without it. If it refuses the images, the reply has no answers.
 
-        The reply's ``answers`` has a text for each image, which names its class. Without answers, ``failure`` is
+        The reply's ``raw_labels`` has a text for each image, which names its class. Without answers, ``failure`` is
         "refused", "failed" for an unreadable reply, or "too_many" if the caller should try fewer images.
 
         Raises:
@@ -156,7 +156,7 @@ class LabelApi:
             if ended is not None:
                 raise ended
             if self.form.most_images and len(images) > self.form.most_images:
-                return Reply(answers=None, failure="too_many")
+                return Reply(raw_labels=None, failure="too_many")
             while True:
                 parameters = self.form.parameters(self._prompt, len(images))
                 try:
@@ -284,7 +284,7 @@ class LabelApi:
             silence_s = time.monotonic() - self._last_reply_at
             self._last_reply_at = time.monotonic()
         reply = read_reply(raw.content, images, self._prompt)
-        self._has_answered = self._has_answered or not reply.problem
+        self._has_replied = self._has_replied or not reply.problem
         self._longest_silence_s = max(self._longest_silence_s, silence_s)
         return reply
 
@@ -301,7 +301,7 @@ class LabelApi:
             # The model has used up its tokens for reasoning, before it could answer. The flag makes later errors
             # advise less reasoning. ``has_raised_limit`` shows the caller that another try may succeed.
             self._messages.thinks_too_long = True
-            raised = self.form.allow_more_tokens(parameters, self._prompt.most_answer_tokens(images))
+            raised = self.form.allow_more_tokens(parameters, self._prompt.most_reply_tokens(images))
             return replace(reply, has_raised_limit=raised)
         return reply
 
@@ -320,7 +320,7 @@ class LabelApi:
         """
         kind = kind_of(error)
         if kind == "content":
-            return Reply(answers=None, failure="refused")
+            return Reply(raw_labels=None, failure="refused")
         if kind == "request" and self.form.avoid(error, parameters):
             return None
         if kind in ("size", "request") and len(images) > 1:
@@ -334,8 +334,8 @@ class LabelApi:
             else:
                 # The cause is unknown, so this limit is only a trial. It is undone below if another cause is found.
                 self.form.try_fewer_images(len(images) // 2)
-            return Reply(answers=None, failure="too_many")
-        if kind == "size" and self.form.allow_fewer_tokens(parameters, self._prompt.most_answer_tokens(len(images))):
+            return Reply(raw_labels=None, failure="too_many")
+        if kind == "size" and self.form.allow_fewer_tokens(parameters, self._prompt.most_reply_tokens(len(images))):
             return None
         # ``refused_own`` returns a parameter that the operator has set, if the error names one. That needs no probe.
         if kind == "request" and self.form.refused_own(error) is None:
@@ -390,7 +390,7 @@ class LabelApi:
         """Return whether to give up: after ``stop``, or after the allowed attempts (see ``_FIRST_ATTEMPTS``)."""
         error = state.outcome.exception() if state.outcome else None
         attempts = self._settings.attempts
-        if not self._has_answered and not isinstance(error, openai.APIStatusError):
+        if not self._has_replied and not isinstance(error, openai.APIStatusError):
             attempts = min(attempts, _FIRST_ATTEMPTS)
         return self._stopped_by is not None or state.attempt_number >= attempts
 

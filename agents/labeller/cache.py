@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from fedbus.agents.core.labels.errors import LabellingError
-from fedbus.agents.core.labels.labels import Answer
+from fedbus.agents.core.labels.labels import RawLabel
 from fedbus.agents.runtime.connection import DEFAULT_STORE
 
 _WAIT_S = 20.0
@@ -37,7 +37,7 @@ _COPIED = "CREATE TABLE IF NOT EXISTS copied (file TEXT PRIMARY KEY) WITHOUT ROW
 log = logging.getLogger(__name__)
 
 
-class AnswerCache:
+class RawLabelCache:
     """Answers by image digest, for one model and prompt version. Several processes can share the file.
 
     An image without an answer under ``prompt`` gets the one under ``earlier_prompt``, if there is one.
@@ -48,21 +48,21 @@ class AnswerCache:
         self._key = (model, prompt)
         self._earlier_key = (model, earlier_prompt)
 
-    def find(self, digests: Iterable[str]) -> dict[str, Answer]:
+    def find(self, digests: Iterable[str]) -> dict[str, RawLabel]:
         """Return the cached answers by image digest."""
-        answers = {}
+        raw_labels = {}
         for digest in set(digests):
             for key in (self._key, self._earlier_key):
                 if row := self._database.execute(_FIND, (digest, *key)).fetchone():
-                    answers[digest] = Answer(*row)
+                    raw_labels[digest] = RawLabel(*row)
                     break
-        return answers
+        return raw_labels
 
-    def keep(self, answers: Mapping[str, Answer]) -> None:
+    def keep(self, raw_labels: Mapping[str, RawLabel]) -> None:
         """Store answers in one transaction. Existing answers are not changed."""
         rows = [
-            (digest, *self._key, answer.text, answer.failure, answer.prompt_tokens, answer.completion_tokens)
-            for digest, answer in answers.items()
+            (digest, *self._key, label.text, label.failure, label.prompt_tokens, label.completion_tokens)
+            for digest, label in raw_labels.items()
         ]
         with self._database:
             self._database.executemany(_INSERT, rows)
@@ -71,7 +71,7 @@ class AnswerCache:
 @contextlib.contextmanager
 def open_cache(
     path: Path, *, model: str, prompt: str, earlier_prompt: str | None = None, store: Path = DEFAULT_STORE
-) -> Iterator[AnswerCache]:
+) -> Iterator[RawLabelCache]:
     """Open the cache in the SQLite file ``path``, which is created if it is missing.
 
     Answers that an older version left in ``store``, the folder of the broker's data, are copied into it.
@@ -89,10 +89,10 @@ def open_cache(
             # With a write-ahead log readers never wait for writers.
             database.execute("PRAGMA journal_mode=WAL")
             database.execute(_TABLE)
-            _adopt_answers(database, store / EARLIER_FILE)
+            _adopt_raw_labels(database, store / EARLIER_FILE)
         except sqlite3.Error as error:
             raise _unusable(path, error) from None
-        yield AnswerCache(database, model, prompt, earlier_prompt)
+        yield RawLabelCache(database, model, prompt, earlier_prompt)
 
 
 def adopt_store(store: Path, path: Path) -> None:
@@ -113,7 +113,7 @@ def _unusable(path: Path, error: Exception) -> LabellingError:
     return LabellingError(f"the label cache {path} cannot be used: {error}", hint="set FEDBUS_LABELLER_CACHE")
 
 
-def _adopt_answers(cache: sqlite3.Connection, earlier: Path) -> None:
+def _adopt_raw_labels(cache: sqlite3.Connection, earlier: Path) -> None:
     """Copy the answers in ``earlier`` that ``cache`` does not have, and log their number. ``earlier`` is not changed.
 
     A file is copied again only if it has changed. So answers that the operator deletes from the cache stay deleted.

@@ -12,7 +12,7 @@ import re
 from contextlib import AbstractContextManager
 from urllib.parse import urlsplit
 
-from fedbus.agents.labeller.cache import AnswerCache, open_cache
+from fedbus.agents.labeller.cache import RawLabelCache, open_cache
 from fedbus.agents.labeller.costs import read_models
 from fedbus.agents.labeller.prompt import Prompt
 from fedbus.agents.labeller.settings import LabellerSettings
@@ -29,13 +29,13 @@ _FIRST_INSTRUCTIONS = (
 _FIRST_MAX_ENUM = 200
 
 
-def open_answers(prompt: Prompt, model: str, settings: LabellerSettings) -> AbstractContextManager[AnswerCache]:
+def open_raw_labels(prompt: Prompt, model: str, settings: LabellerSettings) -> AbstractContextManager[RawLabelCache]:
     """Open the cache of this model's answers to the prompt's question. Raise as ``open_cache``."""
     suffix = _request_suffix(settings)
     question = [prompt.names, sorted(prompt.described.items())]
     key = f"classes-{prompt.detail}-{_digest(question)}{suffix}"
     # The first prompt had no descriptions.
-    takes_earlier = not prompt.described and _trusts_earlier_answers(model, settings)
+    takes_earlier = not prompt.described and _trusts_earlier_labels(model, settings)
     earlier_key = _first_key(prompt) + suffix if takes_earlier else None
     return open_cache(settings.cache, model=model, prompt=key, earlier_prompt=earlier_key)
 
@@ -45,7 +45,7 @@ def prompt_version(prompt: Prompt, settings: LabellerSettings) -> str:
     return prompt.version + _request_suffix(settings)
 
 
-def _trusts_earlier_answers(model: str, settings: LabellerSettings) -> bool:
+def _trusts_earlier_labels(model: str, settings: LabellerSettings) -> bool:
     """Return whether to use the answers of released versions, which sent several images to any server.
 
     A self-hosted server may have dropped some, and the cache does not show which. Asking it again is free. Paid APIs
@@ -59,15 +59,15 @@ def _trusts_earlier_answers(model: str, settings: LabellerSettings) -> bool:
 
 def _first_key(prompt: Prompt) -> str:
     """Return the key under which released versions cached their answers."""
-    answer: dict[str, object] = {"type": "string"}
+    raw_label: dict[str, object] = {"type": "string"}
     if len(prompt.names) <= _FIRST_MAX_ENUM:
-        answer["enum"] = list(dict.fromkeys((*prompt.names, _FIRST_UNKNOWN)))
+        raw_label["enum"] = list(dict.fromkeys((*prompt.names, _FIRST_UNKNOWN)))
     schema = {
         "type": "object",
         "properties": {"image_1": {"$ref": "#/$defs/class"}},
         "required": ["image_1"],
         "additionalProperties": False,
-        "$defs": {"class": answer},
+        "$defs": {"class": raw_label},
     }
     system = _FIRST_INSTRUCTIONS + "\n".join(prompt.names)
     return f"1-{prompt.detail}-{_digest([system, schema, prompt.detail])}"

@@ -9,7 +9,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.labels.errors import LabelModelError
-from fedbus.agents.core.labels.labels import Answer
+from fedbus.agents.core.labels.labels import RawLabel
 from fedbus.agents.labeller.image_classifier import ImageClassifier
 from fedbus.agents.labeller.known_models import traits_of
 from fedbus.agents.labeller.siglip import Siglip
@@ -30,7 +30,7 @@ class Classifier(Protocol):
     version: str
     notice: str
 
-    def classify(self, images: Sequence[NDArray[np.uint8]]) -> list[Answer]:
+    def classify(self, images: Sequence[NDArray[np.uint8]]) -> list[RawLabel]:
         """Return the most probable class of each image, uint8 [height, width, channels].
 
         If that class is not probable enough, the answer has the failure "unknown", so the image gets no label.

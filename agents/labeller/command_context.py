@@ -27,7 +27,7 @@ class CommandContext:
             command fails.
         on_delay: called with a sentence when the labelling starts to wait for the API, and with "" when the wait ends.
         on_silence: called with a sentence when requests in flight get no answer, and with "" when that ends.
-        on_answers: called with the number of images in a request when their answers are final.
+        on_labelled: called with the number of images in a request when their answers are final.
     """
 
     model: str = "--label-model"
@@ -41,7 +41,7 @@ class CommandContext:
     waits_for_hours: bool = True
     on_delay: Callable[[str], None] = lambda _: None
     on_silence: Callable[[str], None] = lambda _: None
-    on_answers: Callable[[int], None] = lambda _: None
+    on_labelled: Callable[[int], None] = lambda _: None
 
 
 FOR_RUNS = CommandContext()

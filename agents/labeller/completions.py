@@ -12,7 +12,7 @@ from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, BeforeValidator, ValidationError
 
-from fedbus.agents.labeller.plain_replies import plain_answer
+from fedbus.agents.labeller.plain_replies import label_in_text
 from fedbus.agents.labeller.prompt import MalformedReply, Prompt
 from fedbus.bus.schemas.problems import describe_error
 
@@ -36,7 +36,7 @@ class Reply:
         cached_tokens: those of the prompt tokens that the provider read from its cache.
     """
 
-    answers: tuple[str, ...] | None
+    raw_labels: tuple[str, ...] | None
     failure: Literal["", "refused", "failed", "too_many"]
     prompt_tokens: int = 0
     completion_tokens: int = 0
@@ -127,10 +127,10 @@ def read_reply(content: bytes, images: int, prompt: Prompt) -> Reply:
     except MalformedReply as error:
         is_cut = choice.finish_reason == "length"
         is_reasoning = is_cut and _is_reasoning(text, usage.completion_tokens_details.reasoning_tokens)
-        answer = plain_answer(text) if images == 1 and not is_reasoning else ""
+        raw_label = label_in_text(text) if images == 1 and not is_reasoning else ""
         # A text that was cut after "apple" might have gone on with "pie".
-        if answer and not (is_cut and prompt.is_class(answer)):
-            return Reply((answer,), "", *tokens, cached_tokens=cached, not_json=True)
+        if raw_label and not (is_cut and prompt.is_class(raw_label)):
+            return Reply((raw_label,), "", *tokens, cached_tokens=cached, not_json=True)
         # The error is ``incomplete`` if the reply has JSON, but not an answer for each image.
         reason = f"{error}{', cut off at its limit of tokens' if is_cut else ''}"
         return Reply(

@@ -59,5 +59,5 @@ class ContextCheck:
 
 def needed_context(prompt: Prompt, *, too_small: int = 0) -> int:
     """Return a context in tokens for the prompt, an image and the reply: a power of two above ``too_small``."""
-    tokens = math.ceil(len(prompt.system) / CHARACTERS_PER_TOKEN) + _IMAGE_TOKENS + prompt.most_answer_tokens(1)
+    tokens = math.ceil(len(prompt.system) / CHARACTERS_PER_TOKEN) + _IMAGE_TOKENS + prompt.most_reply_tokens(1)
     return 1 << max(tokens, too_small).bit_length()

@@ -252,6 +252,6 @@ def estimate(
     text_tokens = math.ceil(len(text) / CHARACTERS_PER_TOKEN) + 2 * _MESSAGE_TOKENS
     prompt_tokens = requests * text_tokens + images * per_image
     largest_prompt = text_tokens + min(images, images_per_request) * per_image
-    completion_tokens = images * prompt.answer_tokens + requests * _MESSAGE_TOKENS
+    completion_tokens = images * prompt.reply_tokens + requests * _MESSAGE_TOKENS
     cost = facts.cost(prompt_tokens, completion_tokens, per_request=largest_prompt)
     return Estimate(images, requests, prompt_tokens, completion_tokens, cost)

@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from scipy.special import softmax
 
 from fedbus.agents.core.labels.errors import LabelModelError
-from fedbus.agents.core.labels.labels import Answer
+from fedbus.agents.core.labels.labels import RawLabel
 from fedbus.agents.core.labels.matching import match_classes
 from fedbus.agents.core.schemas.run_config import CONVNEXT, SIGLIP
 from fedbus.agents.labeller.convnext import ConvNext
@@ -54,14 +54,14 @@ class ImageClassifier:
             )
             log.warning(self.notice)
         self._min_probability = min_probability
-        place = {name: index for index, name in enumerate(self._names)}
+        position = {name: index for index, name in enumerate(self._names)}
         # These are the model's outputs that match a class, and the place of each one's class in `_names`.
         self._outputs = list(class_by_output)
-        self._places = [place[classes[index]] for index in class_by_output.values()]
+        self._positions = [position[classes[index]] for index in class_by_output.values()]
         self._is_one_to_one = len(self._names) == len(names)
         self.version = self._digest()
 
-    def classify(self, images: Sequence[NDArray[np.uint8]]) -> list[Answer]:
+    def classify(self, images: Sequence[NDArray[np.uint8]]) -> list[RawLabel]:
         """Return the most probable class of each image."""
         pictures = [as_picture(image) for image in images]
         logits = self._model.logits(pictures).astype(np.float64)
@@ -70,20 +70,20 @@ class ImageClassifier:
         shared = softmax(logits, axis=1)[:, self._outputs]
         # Several classes of the model can match the same class, which gets the sum of their probabilities.
         summed = np.zeros((len(images), len(self._names)))
-        np.add.at(summed.T, self._places, shared.T)
-        return [self._answer(probabilities) for probabilities in summed]
+        np.add.at(summed.T, self._positions, shared.T)
+        return [self._raw_label(probabilities) for probabilities in summed]
 
-    def _answer(self, probabilities: NDArray[np.float64]) -> Answer:
+    def _raw_label(self, probabilities: NDArray[np.float64]) -> RawLabel:
         best = int(probabilities.argmax())
         is_sure = probabilities[best] >= self._min_probability
-        return Answer(self._names[best], "" if is_sure else "unknown")
+        return RawLabel(self._names[best], "" if is_sure else "unknown")
 
     def _digest(self) -> str:
         settings = [self._model.preprocessing, self._outputs, self._names, self._min_probability]
         if not self._is_one_to_one:
             # Earlier versions took the softmax over the shared classes only. Their cached answers are still right if
             # each output of the model has its own class. Otherwise this entry changes the digest, which discards them.
-            settings.append(self._places)
+            settings.append(self._positions)
         digest = hashlib.sha256(json.dumps(settings).encode())
         for tensor in self._model.weights():
             digest.update(tensor.data)

@@ -42,14 +42,14 @@ def json_values(text: str) -> Iterator[Any]:
             yield value
 
 
-def answers_in(values: Sequence[Any], keys: Sequence[str]) -> list[str] | None:
+def labels_in_json(values: Sequence[Any], keys: Sequence[str]) -> list[str] | None:
     """Return the answers in JSON values, by key or as a list in the order of the keys. None if one is missing."""
     by_key: dict[str, str] = {}
     level = list(values)
     for _ in range(_MAX_DEPTH):
         for value in level:
-            for key, answer in _named(value, keys):
-                if (text := _text(answer)) is not None:
+            for key, raw_label in _named(value, keys):
+                if (text := _text(raw_label)) is not None:
                     by_key.setdefault(key, text)
         level = [inner for value in level for inner in _inside(value)]
     if by_key.keys() == set(keys):
@@ -61,10 +61,10 @@ def answers_in(values: Sequence[Any], keys: Sequence[str]) -> list[str] | None:
     if len(keys) == 1 and isinstance(value, dict) and value.keys() & _CLASS_KEYS and (text := _text(value)):
         # An answer about the only image need not name it: ``{"class": "cat"}``.
         return [text]
-    return _listed_answers(value, len(keys))
+    return _listed_labels(value, len(keys))
 
 
-def _listed_answers(value: Any, count: int) -> list[str] | None:
+def _listed_labels(value: Any, count: int) -> list[str] | None:
     """Return the answers in a list of this length, which may be wrapped as in ``{"labels": [...]}``."""
     while isinstance(value, dict) and len(value) == 1:
         (value,) = value.values()
@@ -82,7 +82,7 @@ def _named(value: Any, keys: Sequence[str]) -> Iterator[tuple[str, Any]]:
         if (key := _as_key(name)) in keys:
             yield key, content
         elif (key := _as_key(content)) in keys:
-            rest = {other: answer for other, answer in value.items() if other != name}
+            rest = {other: raw_label for other, raw_label in value.items() if other != name}
             yield key, rest
 
 

@@ -79,7 +79,7 @@ def write_label_file(file: LabelFile, path: Path) -> None:
     write_atomically(path, (file.model_dump_json(indent=2) + "\n").encode())
 
 
-def read_answers(path: Path) -> dict[str, str | None]:
+def read_raw_labels(path: Path) -> dict[str, str | None]:
     """Return the answers by image id from a JSON file. Raise LabelsFileError if it has another format."""
     try:
         return TypeAdapter(dict[str, str | None]).validate_json(_read(path))

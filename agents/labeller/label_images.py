@@ -16,8 +16,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.labels.errors import LabelsFileError, NothingLabelledError, own_labeller_needed
-from fedbus.agents.core.labels.label_file import LabelFile, SetAside, match_answers
-from fedbus.agents.core.labels.labels import Answer
+from fedbus.agents.core.labels.label_file import LabelFile, SetAside, match_raw_labels
+from fedbus.agents.core.labels.labels import RawLabel
 from fedbus.agents.core.labels.scoring import score_labeller
 from fedbus.agents.core.labels.sources import Images, image_digest
 from fedbus.agents.core.schemas.run_config import OWN_LABELLER, LabellingSpec
@@ -35,12 +35,12 @@ async def label_images(
     spec: LabellingSpec,
     settings: LabellerSettings,
     *,
-    on_answers: Callable[[int], None] = lambda _: None,
+    on_labelled: Callable[[int], None] = lambda _: None,
     descriptions: Mapping[str, str] | None = None,
 ) -> LabelFile:
     """Get the labels of images, given by id, from the provider, and match them to the classes.
 
-    Images without a usable answer are in ``LabelFile.rejected``. ``on_answers`` is called with the number of images
+    Images without a usable answer are in ``LabelFile.rejected``. ``on_labelled`` is called with the number of images
     in a request or batch when their answers are final. ``descriptions`` explains some of the classes, by name.
 
     Raises:
@@ -48,36 +48,36 @@ async def label_images(
             limit.
         ApiUnavailableError: the API does not answer. The cache keeps all answers so far.
     """
-    answers_in_order = await _answers(list(images.values()), classes, spec, settings, on_answers, descriptions or {})
-    answers = dict(zip(images, answers_in_order, strict=True))
-    texts = {id_: answer.text for id_, answer in answers.items() if not answer.failure}
-    file = match_answers(texts, classes, threshold=settings.match_threshold)
-    for id_, answer in answers.items():
-        if answer.failure:
-            file.rejected[id_] = SetAside(answer=None, reason=answer.failure, candidates=[])
+    in_order = await _raw_labels(list(images.values()), classes, spec, settings, on_labelled, descriptions or {})
+    raw_labels = dict(zip(images, in_order, strict=True))
+    texts = {id_: raw_label.text for id_, raw_label in raw_labels.items() if not raw_label.failure}
+    file = match_raw_labels(texts, classes, threshold=settings.match_threshold)
+    for id_, raw_label in raw_labels.items():
+        if raw_label.failure:
+            file.rejected[id_] = SetAside(answer=None, reason=raw_label.failure, candidates=[])
     file.images = {id_: image_digest(image) for id_, image in images.items()}
     return file
 
 
-async def _answers(
+async def _raw_labels(
     images: Images,
     classes: Sequence[str],
     spec: LabellingSpec,
     settings: LabellerSettings,
-    on_answers: Callable[[int], None],
+    on_labelled: Callable[[int], None],
     descriptions: Mapping[str, str],
-) -> list[Answer]:
+) -> list[RawLabel]:
     """Return the provider's answer for each image, in the order of the images."""
     if spec.provider == OWN_LABELLER:
         raise own_labeller_needed()
     if spec.provider == "recorded":
         return read_recorded(settings.labels_file).about(images, f"the {len(images)} images")
     if spec.provider == "model":
-        async with model_labeller(classes, spec, settings, on_answers, descriptions=descriptions) as classifier:
-            return await classifier.answers(images)
-    command = replace(FOR_DATA_LABELS, on_answers=on_answers)
+        async with model_labeller(classes, spec, settings, on_labelled, descriptions=descriptions) as classifier:
+            return await classifier.raw_labels(images)
+    command = replace(FOR_DATA_LABELS, on_labelled=on_labelled)
     async with batch_labeller(classes, spec, settings, command, descriptions=descriptions) as labeller:
-        return await labeller.answers(images)
+        return await labeller.raw_labels(images)
 
 
 async def label_dataset(
@@ -109,14 +109,14 @@ async def label_dataset(
     dataset = load_dataset(folder)
     if not dataset.classes:
         raise LabelsFileError(f"{folder} has no classes", hint="prepare it with --artifacts, which have class names")
-    entries = dataset.manifest.images
+    entries = dataset.manifest.entries
     with _counting(len(entries), spec, progress) as advance:
         if spec.provider == "truth":
             labels = {entry.id: entry.label for entry in entries if entry.label is not None}
         else:
             images = {entry.id: image for entry, image in zip(entries, dataset.images, strict=True)}
             file = await label_images(
-                images, dataset.classes, spec, settings, on_answers=advance, descriptions=descriptions
+                images, dataset.classes, spec, settings, on_labelled=advance, descriptions=descriptions
             )
             labels = file.matched
     if not labels:
@@ -139,15 +139,17 @@ async def measure_labeller(
     Images without a true class are removed, and the labeller does not see them. Raise as ``label_dataset``.
     """
     dataset = load_dataset(folder)
-    photos = zip(dataset.manifest.images, dataset.images, strict=True)
+    photos = zip(dataset.manifest.entries, dataset.images, strict=True)
     images = {entry.id: image for entry, image in photos if entry.id in truth}
     with _counting(len(images), spec, progress) as advance:
-        in_order = await _answers(list(images.values()), dataset.classes, spec, settings, advance, descriptions or {})
-    answers = dict(zip(images, in_order, strict=True))
+        in_order = await _raw_labels(
+            list(images.values()), dataset.classes, spec, settings, advance, descriptions or {}
+        )
+    raw_labels = dict(zip(images, in_order, strict=True))
     # An unsure classifier fails with "unknown", but still names its best guess.
-    texts = {id_: answer.text for id_, answer in answers.items() if answer.failure in ("", "unknown")}
-    guesses = match_answers(texts, dataset.classes, threshold=settings.match_threshold).matched
-    labels = {id_: guess for id_, guess in guesses.items() if not answers[id_].failure}
+    texts = {id_: raw_label.text for id_, raw_label in raw_labels.items() if raw_label.failure in ("", "unknown")}
+    guesses = match_raw_labels(texts, dataset.classes, threshold=settings.match_threshold).matched
+    labels = {id_: guess for id_, guess in guesses.items() if not raw_labels[id_].failure}
     if not labels:
         raise NothingLabelledError(f"no image of {folder} got a label", hint=why_unlabelled(spec, settings))
     score = score_labeller(spec, truth, guesses=guesses, labels=labels)
@@ -160,9 +162,9 @@ def _counting(total: int, spec: LabellingSpec, progress: Callable[[int, int], No
     """Yield a function that adds a number of answers to the progress."""
     done = 0
 
-    def advance(answered: int) -> None:
+    def advance(labelled: int) -> None:
         nonlocal done
-        done += answered
+        done += labelled
         progress(done, total)
 
     if spec.provider == "openai":

@@ -19,15 +19,15 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.labels.errors import CostLimitError, UnreadableRepliesError
-from fedbus.agents.core.labels.labels import Answer
+from fedbus.agents.core.labels.labels import RawLabel
 from fedbus.agents.core.labels.matching import LabelMatcher
 from fedbus.agents.core.labels.sources import Images, image_digest
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.schemas.run_dataset import UserShard
 from fedbus.agents.labeller.api import LabelApi, label_api
 from fedbus.agents.labeller.api_messages import THINK_LESS
-from fedbus.agents.labeller.cache import AnswerCache
-from fedbus.agents.labeller.cache_keys import open_answers, prompt_version
+from fedbus.agents.labeller.cache import RawLabelCache
+from fedbus.agents.labeller.cache_keys import open_raw_labels, prompt_version
 from fedbus.agents.labeller.command_context import FOR_DATA_LABELS, FOR_RUNS, CommandContext
 from fedbus.agents.labeller.completions import Reply
 from fedbus.agents.labeller.costs import NO_COST, Estimate, dollars, estimate, read_models
@@ -71,7 +71,7 @@ class BatchLabeller:
     def __init__(
         self,
         api: LabelApi,
-        cache: AnswerCache,
+        cache: RawLabelCache,
         prompt: Prompt,
         spec: LabellingSpec,
         settings: LabellerSettings,
@@ -84,7 +84,7 @@ class BatchLabeller:
         self._spec = spec
         self._settings = settings
         self._command = command
-        self._answers: dict[str, asyncio.Future[Answer]] = {}
+        self._raw_labels: dict[str, asyncio.Future[RawLabel]] = {}
         """The answer about each image by digest, finished or not. Callers with equal images wait for the same one."""
         self._running: set[asyncio.Task[None]] = set()
         self._readable = False
@@ -100,7 +100,7 @@ class BatchLabeller:
         """Estimate the cost of the images that are neither cached nor in ``seen``, and add them to ``seen``."""
         return estimate_new(images, seen, self._cache, self._prompt, self._spec, self._settings)
 
-    async def answers(self, images: Images) -> list[Answer]:
+    async def raw_labels(self, images: Images) -> list[RawLabel]:
         """Return the model's answer about each image. Equal images cost only once.
 
         Args:
@@ -111,14 +111,14 @@ class BatchLabeller:
             ApiUnavailableError: the API does not answer.
         """
         digests = [image_digest(image) for image in images]
-        new = {digest: image for digest, image in zip(digests, images, strict=True) if digest not in self._answers}
+        new = {digest: image for digest, image in zip(digests, images, strict=True) if digest not in self._raw_labels}
         cached = self._cache.find(new)
         if len(cached) < len(new):
             _check_price(self._spec.model, self._settings)
         for digest in new:
-            self._answers[digest] = asyncio.get_running_loop().create_future()
+            self._raw_labels[digest] = asyncio.get_running_loop().create_future()
             if digest in cached:
-                self._answers[digest].set_result(cached[digest])
+                self._raw_labels[digest].set_result(cached[digest])
         missing = iter((digest, image) for digest, image in new.items() if digest not in cached)
         batch_size = self._settings.images_per_request(self._spec.images_per_request)
         # Take batches from ``missing`` until one is empty.
@@ -128,9 +128,9 @@ class BatchLabeller:
         except BaseException:
             # Other callers may wait for the same answers. They belong to the same labelling, which ends now.
             for digest in new:
-                self._answers[digest].cancel()
+                self._raw_labels[digest].cancel()
             raise
-        return [await asyncio.shield(self._answers[digest]) for digest in digests]
+        return [await asyncio.shield(self._raw_labels[digest]) for digest in digests]
 
     async def close(self, *, finish: bool) -> None:
         """Cancel all requests. With ``finish``, first wait for the replies to those in flight, which are paid for."""
@@ -169,7 +169,7 @@ class BatchLabeller:
             return
         self._check_readable(reply, batch.keys())
         self._check_follows_prompt(reply)
-        if reply.answers is None and len(batch) > 1:
+        if reply.raw_labels is None and len(batch) > 1:
             # Split into parts of the size that the API accepts, or into halves if that is unknown.
             most = self._api.form.most_images or len(batch)
             part_size = most if most < len(batch) else len(batch) // 2
@@ -181,27 +181,27 @@ class BatchLabeller:
         elif reply.failure == "failed" and attempt < self._settings.attempts:
             await self._ask(batch, attempt=attempt + 1, spent=spent)
         else:
-            texts = reply.answers or [None] * len(batch)
-            self._deliver(batch, [Answer(text, _failure(reply)) for text in texts], spent)
+            texts = reply.raw_labels or [None] * len(batch)
+            self._deliver(batch, [RawLabel(text, _failure(reply)) for text in texts], spent)
 
-    def _deliver(self, batch: Iterable[str], answers: Sequence[Answer], spent: Tokens) -> None:
+    def _deliver(self, batch: Iterable[str], raw_labels: Sequence[RawLabel], spent: Tokens) -> None:
         """Cache the answers and give them to the callers. The tokens are split so that their sum is exact."""
-        count = len(answers)
+        count = len(raw_labels)
         by_digest = {
             digest: replace(
-                answer,
+                raw_label,
                 prompt_tokens=(spent.prompt + index) // count,
                 completion_tokens=(spent.completion + index) // count,
             )
-            for index, (digest, answer) in enumerate(zip(batch, answers, strict=True))
+            for index, (digest, raw_label) in enumerate(zip(batch, raw_labels, strict=True))
         }
         # A later run may get a readable reply, so only answers and refusals are cached.
-        self._cache.keep({digest: answer for digest, answer in by_digest.items() if answer.failure != "failed"})
-        self._command.on_answers(len(by_digest))
-        for digest, answer in by_digest.items():
+        self._cache.keep({digest: label for digest, label in by_digest.items() if label.failure != "failed"})
+        self._command.on_labelled(len(by_digest))
+        for digest, raw_label in by_digest.items():
             # The future is cancelled if another batch has ended the labelling.
-            if not self._answers[digest].done():
-                self._answers[digest].set_result(answer)
+            if not self._raw_labels[digest].done():
+                self._raw_labels[digest].set_result(raw_label)
 
     def _check_readable(self, reply: Reply, images: Collection[str]) -> None:
         """Raise an error if no reply was readable so far, and neither an image nor the batch size explains it.
@@ -209,7 +209,7 @@ class BatchLabeller:
         Raises:
             UnreadableRepliesError: the model is unsuitable.
         """
-        self._readable = self._readable or reply.answers is not None
+        self._readable = self._readable or reply.raw_labels is not None
         # ``problem`` says why a reply is unreadable. It does not count against the model if a smaller batch may work.
         if self._readable or not reply.problem or len(images) > 1:
             return
@@ -223,16 +223,16 @@ class BatchLabeller:
 
     def _check_follows_prompt(self, reply: Reply) -> None:
         """Raise UnreadableRepliesError if the first ``MAX_STRAY_REPLIES`` are all plain texts that name no class."""
-        if self._follows_prompt or reply.answers is None:
+        if self._follows_prompt or reply.raw_labels is None:
             return
-        answer = reply.answers[0]
-        if not reply.not_json or answer.startswith(UNKNOWN) or self._prompt.is_class(answer):
+        text = reply.raw_labels[0]
+        if not reply.not_json or text.startswith(UNKNOWN) or self._prompt.is_class(text):
             self._follows_prompt = True
             return
         self._stray_replies += 1
         if self._stray_replies >= MAX_STRAY_REPLIES:
             raise UnreadableRepliesError(
-                f"the first {MAX_STRAY_REPLIES} replies of {self._spec.model} name no class: {self._api.quote(answer)}",
+                f"the first {MAX_STRAY_REPLIES} replies of {self._spec.model} name no class: {self._api.quote(text)}",
                 hint=self._other_model,
             )
 
@@ -248,14 +248,19 @@ def estimate_images(images: Images, prompt: Prompt, spec: LabellingSpec, setting
         CostLimitError: the estimate is above ``settings.max_cost``, or there is such a limit but the price is unknown.
         LabellingError: the cache or the price file cannot be used.
     """
-    with open_answers(prompt, spec.model, settings) as cache:
+    with open_raw_labels(prompt, spec.model, settings) as cache:
         total = estimate_new(images, set(), cache, prompt, spec, settings)
     check_limit(total, spec.model, settings, FOR_DATA_LABELS)
     return total
 
 
 def estimate_new(
-    images: Images, seen: set[str], cache: AnswerCache, prompt: Prompt, spec: LabellingSpec, settings: LabellerSettings
+    images: Images,
+    seen: set[str],
+    cache: RawLabelCache,
+    prompt: Prompt,
+    spec: LabellingSpec,
+    settings: LabellerSettings,
 ) -> Estimate:
     """Estimate the cost of images that are neither in the cache nor in ``seen``, and add them to ``seen``.
 
@@ -295,10 +300,10 @@ def _check_price(model: str, settings: LabellerSettings) -> None:
     """Raise CostLimitError if there is a limit, which cannot be kept without the model's price."""
     if settings.max_cost is None or read_models(settings.prices).facts(model).cost(0, 0) is not None:
         return
-    place = settings.prices or "prices.toml and set FEDBUS_LABELLER_PRICES=prices.toml"
+    where = settings.prices or "prices.toml and set FEDBUS_LABELLER_PRICES=prices.toml"
     raise CostLimitError(
         f"the price of {model} is unknown",
-        hint=f'add the three lines [models."{model}"], input = 2.50 and output = 10.00 to {place}; take the two '
+        hint=f'add the three lines [models."{model}"], input = 2.50 and output = 10.00 to {where}; take the two '
         "numbers from the provider's price list, in US dollars per million tokens",
     )
 
@@ -321,7 +326,7 @@ async def batch_labeller(
     async with label_api(
         settings, model=spec.model, prompt=prompt, concurrency=spec.concurrency, command=command
     ) as api:
-        with open_answers(prompt, spec.model, settings) as cache:
+        with open_raw_labels(prompt, spec.model, settings) as cache:
             labeller = BatchLabeller(api, cache, prompt, spec, settings, command)
             finish = True
             try:
@@ -360,5 +365,5 @@ async def openai_provider(
                     total += labeller.estimate(await load(user.examples), seen)
                 check_limit(total, spec.model, settings, FOR_RUNS)
 
-        label = labels_from(labeller.answers, load, LabelMatcher(classes, threshold=settings.match_threshold))
+        label = labels_from(labeller.raw_labels, load, LabelMatcher(classes, threshold=settings.match_threshold))
         yield Provider(label, spec.concurrency, labeller.prompt_version, check_cost)

@@ -16,10 +16,10 @@ _UNFINISHED = re.compile(r'\{|\[\s*"|<think>')
 """The start of JSON that could not be read, or of reasoning without an end."""
 
 
-def plain_answer(text: str) -> str:
+def label_in_text(text: str) -> str:
     """Return the answer in a reply, or an empty text if it has none."""
-    _, _, answer = text.rpartition("</think>")
-    if _UNFINISHED.search(answer):
+    _, _, raw_label = text.rpartition("</think>")
+    if _UNFINISHED.search(raw_label):
         return ""
-    answer = _KEY.sub("", answer).strip()
-    return _INTRODUCTION.sub("", answer).strip()
+    raw_label = _KEY.sub("", raw_label).strip()
+    return _INTRODUCTION.sub("", raw_label).strip()

@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 from PIL import Image
 
 from fedbus.agents.core.labels.matching import LabelMatcher, Matched
-from fedbus.agents.labeller.json_replies import answers_in, json_values
+from fedbus.agents.labeller.json_replies import json_values, labels_in_json
 from fedbus.data.class_names import as_given, synonyms_of
 
 MAX_ENUM = 200
@@ -90,9 +90,9 @@ class Prompt:
     def _matcher(self) -> LabelMatcher:
         return LabelMatcher(self.classes)
 
-    def is_class(self, answer: str) -> bool:
+    def is_class(self, raw_label: str) -> bool:
         """Return whether an answer names exactly one class."""
-        return isinstance(self._matcher.match(answer), Matched)
+        return isinstance(self._matcher.match(raw_label), Matched)
 
     @cached_property
     def names(self) -> tuple[str, ...]:
@@ -110,23 +110,23 @@ class Prompt:
         return f"2-{self.detail}-{hashlib.sha256(content.encode()).hexdigest()[:16]}"
 
     @property
-    def answer_tokens(self) -> int:
+    def reply_tokens(self) -> int:
         """Upper estimate of the tokens in the answer about one image."""
         # Allow 12 tokens for the key and the punctuation, and one for every 3 characters of the longest answer.
         return 12 + math.ceil(max(len(name) for name in (*self.names, UNKNOWN)) / 3)
 
     def schema(self, images: int) -> dict[str, Any]:
         """Return the JSON schema of the answer: an object with one class for each image."""
-        answer: dict[str, Any] = {"type": "string"}
+        raw_label: dict[str, Any] = {"type": "string"}
         if not self._is_long:
-            answer["enum"] = list(dict.fromkeys((*self.names, UNKNOWN)))
+            raw_label["enum"] = list(dict.fromkeys((*self.names, UNKNOWN)))
         names = [_key(index) for index in range(images)]
         return {
             "type": "object",
             "properties": {name: {"$ref": "#/$defs/class"} for name in names},
             "required": names,
             "additionalProperties": False,
-            "$defs": {"class": answer},
+            "$defs": {"class": raw_label},
         }
 
     def schema_text(self, images: int) -> str:
@@ -155,10 +155,10 @@ class Prompt:
             system += f"\n\nAnswer with a JSON object and nothing else: {{{example}}}"
         return [{"role": "system", "content": system}, {"role": "user", "content": content}]
 
-    def most_answer_tokens(self, images: int) -> int:
+    def most_reply_tokens(self, images: int) -> int:
         """Return the token limit of a reply: twice the estimate, to bound the price of a reply that does not end."""
         # The 16 tokens are for what surrounds the answers, such as the braces.
-        return 2 * (16 + images * self.answer_tokens)
+        return 2 * (16 + images * self.reply_tokens)
 
     def read(self, text: str, images: int) -> list[str]:
         """Return the answer about each image.
@@ -174,9 +174,9 @@ class Prompt:
         if values:
             single_values = [[value] for value in values]
             for candidates in (*single_values, values):
-                answers = answers_in(candidates, keys)
-                if answers is not None:
-                    return answers
+                raw_labels = labels_in_json(candidates, keys)
+                if raw_labels is not None:
+                    return raw_labels
         problem = f"its JSON lacks a text for one of {keys[0]} to {keys[-1]}" if values else "it is not JSON"
         raise MalformedReply(problem, incomplete=bool(values))
 

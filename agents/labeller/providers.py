@@ -22,13 +22,13 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.labels.errors import LabelModelError, LabelsFileError
-from fedbus.agents.core.labels.labels import Answer, UserLabels, settle
+from fedbus.agents.core.labels.labels import RawLabel, UserLabels, settle
 from fedbus.agents.core.labels.matching import LabelMatcher
 from fedbus.agents.core.labels.simulated import SimulatedLabeller
-from fedbus.agents.core.labels.sources import Images, RecordedAnswers, image_digest
+from fedbus.agents.core.labels.sources import Images, RecordedLabels, image_digest
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.schemas.run_dataset import UserShard
-from fedbus.agents.labeller.cache import AnswerCache, open_cache
+from fedbus.agents.labeller.cache import RawLabelCache, open_cache
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.artifacts.errors import ExportError
@@ -122,32 +122,32 @@ def truth_provider(labeller: SimulatedLabeller) -> Provider:
 
 def recorded_provider(path: Path | None, load: LoadImages, matcher: LabelMatcher) -> Provider:
     """Return the provider of the answers in a file."""
-    answers = read_recorded(path)
+    raw_labels = read_recorded(path)
 
     async def label(user: UserShard) -> UserLabels:
-        return answers.label(user.user, await load(user.examples), matcher)
+        return raw_labels.label(user.user, await load(user.examples), matcher)
 
     # The images of these users are in memory together.
     return Provider(label, users_at_once=64)
 
 
 def labels_from(
-    answers: Callable[[Images], Awaitable[list[Answer]]], load: LoadImages, matcher: LabelMatcher
+    raw_labels: Callable[[Images], Awaitable[list[RawLabel]]], load: LoadImages, matcher: LabelMatcher
 ) -> LabelUser:
     """Return a function that gets a model's answers about a user's images, and matches them to the classes."""
 
     async def label(user: UserShard) -> UserLabels:
-        return settle(await answers(await load(user.examples)), matcher)
+        return settle(await raw_labels(await load(user.examples)), matcher)
 
     return label
 
 
-def read_recorded(path: Path | None) -> RecordedAnswers:
+def read_recorded(path: Path | None) -> RecordedLabels:
     """Return the answers in ``FEDBUS_LABELS_FILE``. Raise LabelsFileError if it is not set or malformed."""
     if path is None:
         raise LabelsFileError("no file of recorded labels is given", hint="set FEDBUS_LABELS_FILE to its path")
     try:
-        return RecordedAnswers(read_text(path).encode(), str(path))
+        return RecordedLabels(read_text(path).encode(), str(path))
     except UnicodeError:
         raise LabelsFileError(f"{path} is not JSON") from None
     except OSError as error:
@@ -161,20 +161,20 @@ if TYPE_CHECKING:
 class ModelLabeller:
     """Ask an image classifier about images, and cache its answers."""
 
-    def __init__(self, classifier: Classifier, cache: AnswerCache, on_answers: Callable[[int], None]) -> None:
+    def __init__(self, classifier: Classifier, cache: RawLabelCache, on_labelled: Callable[[int], None]) -> None:
         self._classifier = classifier
         self._cache = cache
-        self._on_answers = on_answers
+        self._on_labelled = on_labelled
         self.notice = classifier.notice
 
-    async def answers(self, images: Images) -> list[Answer]:
+    async def raw_labels(self, images: Images) -> list[RawLabel]:
         """Return the class of each image, uint8 [height, width, channels]. Equal images are classified once."""
         digests = [image_digest(image) for image in images]
         by_digest = dict(zip(digests, images, strict=True))
-        answers = self._cache.find(by_digest)
-        if answers:
-            self._on_answers(len(answers))
-        new = [digest for digest in by_digest if digest not in answers]
+        raw_labels = self._cache.find(by_digest)
+        if raw_labels:
+            self._on_labelled(len(raw_labels))
+        new = [digest for digest in by_digest if digest not in raw_labels]
         batches = _batches(new)
 
         async def work() -> None:
@@ -183,11 +183,11 @@ class ModelLabeller:
                 found = await asyncio.to_thread(self._classifier.classify, [by_digest[digest] for digest in batch])
                 classified = dict(zip(batch, found, strict=True))
                 self._cache.keep(classified)
-                self._on_answers(len(classified))
-                answers.update(classified)
+                self._on_labelled(len(classified))
+                raw_labels.update(classified)
 
         await gather_or_cancel(work() for _ in range(available_cores()))
-        return [answers[digest] for digest in digests]
+        return [raw_labels[digest] for digest in digests]
 
 
 def _batches(digests: Sequence[str]) -> Iterator[Sequence[str]]:
@@ -205,14 +205,14 @@ async def model_labeller(
     classes: Sequence[str],
     spec: LabellingSpec,
     settings: LabellerSettings,
-    on_answers: Callable[[int], None] = lambda _: None,
+    on_labelled: Callable[[int], None] = lambda _: None,
     *,
     descriptions: Mapping[str, str] | None = None,
 ) -> AsyncIterator[ModelLabeller]:
     """Load the model, and yield a labeller for these classes.
 
     Args:
-        on_answers: called with the number of images in a batch when they are classified, and with that of all images
+        on_labelled: called with the number of images in a batch when they are classified, and with that of all images
             that the cache knows.
         descriptions: what some classes look like, by name. Only a model that reads texts uses them.
 
@@ -230,4 +230,4 @@ async def model_labeller(
     # Loading takes long. In a thread, it does not block the agent's heartbeats.
     classifier = await asyncio.to_thread(load)
     with open_cache(settings.cache, model=spec.model, prompt=classifier.version) as cache:
-        yield ModelLabeller(classifier, cache, on_answers)
+        yield ModelLabeller(classifier, cache, on_labelled)

@@ -35,7 +35,7 @@ log = logging.getLogger(__name__)
 class RequestForm:
     """Parameters that all requests of one labelling share. Refusals change them.
 
-    In its methods, ``sent`` has the parameters of one request. ``answer_tokens`` is the part of its token limit that is
+    In its methods, ``sent`` has the parameters of one request. ``reply_tokens`` is the part of its token limit that is
     not for reasoning.
 
     Args:
@@ -77,7 +77,7 @@ class RequestForm:
         elif self._format == "json_object":
             parameters["response_format"] = {"type": "json_object"}
         if self._limit_name is not None:
-            parameters[self._limit_name] = prompt.most_answer_tokens(images) + self._reserve
+            parameters[self._limit_name] = prompt.most_reply_tokens(images) + self._reserve
         return {name: value for name, value in (parameters | dict(self._overrides)).items() if value is not None}
 
     @property
@@ -139,18 +139,18 @@ class RequestForm:
             log.warning("the label API does not accept this %s; later requests leave it out", name)
         return True
 
-    def allow_more_tokens(self, sent: Mapping[str, Any], answer_tokens: int) -> bool:
+    def allow_more_tokens(self, sent: Mapping[str, Any], reply_tokens: int) -> bool:
         """Raise the token limit after reasoning used it up. Return False at the maximum, or if the operator set it."""
-        reserve = self._sent_reserve(sent, answer_tokens)
+        reserve = self._sent_reserve(sent, reply_tokens)
         if reserve is None or reserve >= self._most_reserve:
             return False
         # Grow from what this request had, so that parallel requests that fail alike raise the reserve only once.
         self._reserve = max(self._reserve, min(self._most_reserve, max(FIRST_RESERVE, reserve * _RESERVE_GROWTH)))
         return True
 
-    def allow_fewer_tokens(self, sent: Mapping[str, Any], answer_tokens: int) -> bool:
+    def allow_fewer_tokens(self, sent: Mapping[str, Any], reply_tokens: int) -> bool:
         """Halve the tokens for reasoning, because the context is too small. Return False if there are none to halve."""
-        reserve = self._sent_reserve(sent, answer_tokens)
+        reserve = self._sent_reserve(sent, reply_tokens)
         if not reserve:
             return False
         self._reserve = self._most_reserve = min(self._most_reserve, reserve // 2)
@@ -168,12 +168,12 @@ class RequestForm:
         """
         return name not in self._overrides and not self._reserve
 
-    def _sent_reserve(self, sent: Mapping[str, Any], answer_tokens: int) -> int | None:
+    def _sent_reserve(self, sent: Mapping[str, Any], reply_tokens: int) -> int | None:
         """Return the tokens for reasoning in a request's limit, or None if it has no limit or the operator set it."""
         for name in _LIMITS:
             if name in sent and name not in self._overrides:
                 limit: int = sent[name]
-                return limit - answer_tokens
+                return limit - reply_tokens
         return None
 
     def refused_own(self, error: openai.APIStatusError) -> str | None:

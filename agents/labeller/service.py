@@ -55,7 +55,7 @@ from fedbus.bus.process.tasks import background, gather_or_cancel, run_until
 from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.subjects import events_of_type
-from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, MAX_SHORT_TEXT, Ref
+from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER, MAX_SHORT_TEXT, Ref
 from fedbus.bus.workers.worker import work
 from fedbus.data.errors import UserDatasetError
 from fedbus.data.user_dataset import decode_examples
@@ -253,7 +253,7 @@ class Labeller:
             async with model_labeller(dataset.classes, spec, self._settings, descriptions=descriptions) as labeller:
                 # Users share the cores, so labelling several at once is not faster.
                 yield Provider(
-                    labels_from(labeller.answers, self._images, matcher), users_at_once=1, notice=labeller.notice
+                    labels_from(labeller.raw_labels, self._images, matcher), users_at_once=1, notice=labeller.notice
                 )
         else:
             # The remaining provider is OpenAI's paid API.
@@ -295,9 +295,9 @@ class Labeller:
 
     async def _images(self, shard: Ref) -> NDArray[np.uint8]:
         images, _ = decode_examples(await self._location.examples(self._bus, shard))
-        if len(images) > MAX_IMAGES_PER_USER:
+        if len(images) > MAX_EXAMPLES_PER_USER:
             raise LabellingError(
-                f"a user has {len(images)} images, more than {MAX_IMAGES_PER_USER} (object {shard.sha256})"
+                f"a user has {len(images)} images, more than {MAX_EXAMPLES_PER_USER} (object {shard.sha256})"
             )
         return images
 

@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 from PIL import Image
 from scipy.special import softmax
 
-from fedbus.agents.core.labels.labels import Answer
+from fedbus.agents.core.labels.labels import RawLabel
 from fedbus.agents.labeller.siglip import Siglip
 from fedbus.agents.labeller.siglip_graph import Floats
 from fedbus.agents.labeller.vision_model import as_picture
@@ -54,18 +54,18 @@ class ZeroShotClassifier:
         settings = (model.version, list(classes), captions, min_probability, glance, NONE_LOGITS, CLEAR_MARGIN)
         self.version = hashlib.sha256(repr(settings).encode()).hexdigest()
 
-    def classify(self, images: Sequence[NDArray[np.uint8]]) -> list[Answer]:
+    def classify(self, images: Sequence[NDArray[np.uint8]]) -> list[RawLabel]:
         """Return the class whose caption fits each image best."""
-        return [self.answer(self._logits(as_picture(image))) for image in images]
+        return [self.raw_label(self._logits(as_picture(image))) for image in images]
 
-    def answer(self, logits: Floats) -> Answer:
+    def raw_label(self, logits: Floats) -> RawLabel:
         """Return the answer for the logits of the captions."""
-        probabilities = softmax(self._of_answers(logits))
+        probabilities = softmax(self._of_choices(logits))
         best = int(probabilities[:-1].argmax())
         is_sure = probabilities[best] >= self._min_probability
-        return Answer(self._classes[best], "" if is_sure else "unknown")
+        return RawLabel(self._classes[best], "" if is_sure else "unknown")
 
-    def _of_answers(self, logits: Floats) -> Floats:
+    def _of_choices(self, logits: Floats) -> Floats:
         """Return the logits of the classes, and then that of "none of them"."""
         of_classes, of_broad_names = np.split(logits, [len(self._classes)])
         return np.append(of_classes, np.clip(of_broad_names.max(), *NONE_LOGITS))
@@ -73,7 +73,7 @@ class ZeroShotClassifier:
     def _logits(self, picture: Image.Image) -> Floats:
         if self._glance:
             logits = self._model.logits(self._model.embed_image(picture, self._glance), self._captions)
-            second, best = np.sort(self._of_answers(logits))[-2:]
+            second, best = np.sort(self._of_choices(logits))[-2:]
             if best - second >= CLEAR_MARGIN:
                 return logits
         return self._model.logits(self._model.embed_image(picture), self._captions)

@@ -39,7 +39,7 @@ def _outputs_and_labels(
     quantity = manifest.model.quantity
     if quantity is None:
         return logits_of(predictors).T.astype(np.float32), rows.labels.astype(np.int64)
-    label = rows.study.label
+    label = rows.formula.label
     levels = standardised_levels(manifest.model.classes, quantity)
     # The fit and the network standardise the label differently, so convert through the label's own unit.
     estimates = (label.centre + label.spread * predictors[0] - quantity.mean) / quantity.deviation

@@ -27,7 +27,6 @@ from fedbus.agents.core.rounds.impossible_events import (
 from fedbus.agents.core.rounds.removal_round import allows_removals
 from fedbus.agents.core.rounds.run_sentences import unknown_run_sentence
 from fedbus.agents.core.schemas import events
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.views.contents import contents_of
@@ -39,6 +38,7 @@ from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.subjects import filter_of
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.user_dataset import HEADER_BYTES, count_examples
+from fedbus.data.wording import number_of
 
 RUNS_KEPT = 8
 """Runs whose facts stay in memory. A dataset can list 100,000 users."""
@@ -150,7 +150,9 @@ class _Check:
         first = 0 if isinstance(data, _ABOUT_A_MODEL) else 1
         last = self._config.rounds
         if not first <= data.round <= last:
-            raise _ImpossibleError(f"run {data.run} has {number_of(last, 'rounds')}, there is no round {data.round}")
+            raise _ImpossibleError(
+                f"run {data.run} has {number_of(last, 'rounds', commas=False)}, there is no round {data.round}"
+            )
         if isinstance(data, _ABOUT_A_MODEL):
             await self._check_digest(data.round, data.model)
         match data:

@@ -99,7 +99,7 @@ class SiteTakenError(FedbusError):
     code = "site_taken"
 
 
-class ForeignAnswerError(GatewayUnreachableError):
+class ForeignResponseError(GatewayUnreachableError):
     """Something else than a gateway has answered. At a first connection, the address is probably wrong.
 
     Attributes:
@@ -202,14 +202,14 @@ class GatewayConnection:
         async with self._request("GET", path, query) as response:
             body = await _beginning(response, MAX_DOCUMENT_BYTES + 1)
         if len(body) > MAX_DOCUMENT_BYTES:
-            raise ForeignAnswerError(response.status_code, f"it has more than {MAX_DOCUMENT_BYTES} bytes")
+            raise ForeignResponseError(response.status_code, f"it has more than {MAX_DOCUMENT_BYTES} bytes")
         return body
 
     async def post(self, path: str, body: bytes, media_type: str, query: Mapping[str, str]) -> None:
         """Send a message, and raise an error unless the gateway confirms it."""
         async with self._request("POST", path, query, content=body, headers={"Content-Type": media_type}) as response:
             if await _beginning(response, MAX_REFUSAL_BYTES) not in _RECEIPTS:
-                raise ForeignAnswerError(response.status_code, "it does not confirm the message")
+                raise ForeignResponseError(response.status_code, "it does not confirm the message")
 
     @contextlib.asynccontextmanager
     async def _request(
@@ -232,7 +232,7 @@ async def check_status(response: httpx.Response) -> None:
     Raises:
         RequestRefusedError: the gateway itself refuses the request.
         SiteTakenError: another process uses the token of this site.
-        ForeignAnswerError: something else refuses or redirects it.
+        ForeignResponseError: something else refuses or redirects it.
         GatewayUnreachableError: the gateway or its proxy is busy or has a fault.
     """
     if response.is_success:
@@ -250,8 +250,8 @@ async def check_status(response: httpx.Response) -> None:
     if response.is_server_error or status in (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS):
         raise GatewayUnreachableError(f"the answer has the status {status}: {shown}")
     if status == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED:
-        raise ForeignAnswerError(status, PROXY_LOGIN)
-    raise ForeignAnswerError(status, shown)
+        raise ForeignResponseError(status, PROXY_LOGIN)
+    raise ForeignResponseError(status, shown)
 
 
 def http_client(address: Address) -> httpx.AsyncClient:
@@ -278,7 +278,7 @@ def _parse_list(kind: type[M], body: bytes) -> M:
     try:
         return kind.model_validate_json(own_vocabulary().reduce_json(name_of(kind), body) or "")
     except ValueError:
-        raise ForeignAnswerError(HTTPStatus.OK, "it is not a list of runs") from None
+        raise ForeignResponseError(HTTPStatus.OK, "it is not a list of runs") from None
 
 
 def _parse_event(body: bytes) -> Event:

@@ -24,7 +24,7 @@ from fedbus.agents.runtime.storage import storage_problem
 from fedbus.agents.runtime.web import listening, serving
 from fedbus.bus.client import Bus
 from fedbus.bus.process.installation import installed_version
-from fedbus.bus.workers.measuring import Measured
+from fedbus.bus.workers.measuring import BusFigures
 
 SHOWN_UNREADABLE_EVENTS = 20
 """Maximum number of unreadable events that ``/readyz`` lists, so that its answer stays short."""
@@ -48,7 +48,7 @@ class Telemetry:
         self._sources = sources
         self.bus = bus
         self._measuring = asyncio.Lock()
-        self._cached: tuple[float, Measured] | None = None
+        self._cached: tuple[float, BusFigures] | None = None
         """The monotonic time of the latest request for the broker's metrics, and its result."""
 
     def is_ready(self) -> bool:
@@ -116,7 +116,7 @@ class Telemetry:
             values += source.figures()
         return values + _bus_metrics(bus) + _broker_metrics(measured)
 
-    async def _measured(self, bus: Bus) -> Measured:
+    async def _measured(self, bus: Bus) -> BusFigures:
         """Return the broker's metrics, from the cache if they are fresh."""
         async with self._measuring:
             if self._cached is None or time.monotonic() - self._cached[0] > FRESH_S:
@@ -151,7 +151,7 @@ def _bus_metrics(bus: Bus) -> list[MetricValue]:
     return values
 
 
-def _broker_metrics(measured: Measured) -> list[MetricValue]:
+def _broker_metrics(measured: BusFigures) -> list[MetricValue]:
     """Return what the broker reports: the backlog of each consumer, and the number of dead letters."""
     values = []
     for name, backlog in measured.backlogs.items():

@@ -43,29 +43,29 @@ async def pooled_evaluation(
     started: RunStarted,
     classes: tuple[str, ...],
     of_base: Sequence[UserEvaluated],
-    answers: Sequence[UserEvaluated],
+    evaluations: Sequence[UserEvaluated],
 ) -> ModelEvaluated | EvaluationFailed:
     """Return the evaluation of a round, and store its details. The order of the answers does not matter.
 
     Args:
         classes: those of the run's dataset.
-        of_base, answers: the answer of each site of the run, for the base model and for this round's model.
+        of_base, evaluations: the answer of each site of the run, for the base model and for this round's model.
 
     Raises:
         ObjectMissingError, ObjectCorruptError: a user's sums are lost.
     """
     run = started.run
     config = started.config
-    number = answers[0].round
-    model = answers[0].model
-    updated = await _pool(objects, scored_classes(config.kind, classes), answers)
+    number = evaluations[0].round
+    model = evaluations[0].model
+    updated = await _pool(objects, scored_classes(config.kind, classes), evaluations)
     if not updated.examples:
-        return _failure(answers[0], "no scores", answers)
+        return _failure(evaluations[0], "no scores", evaluations)
     base = await _pool(objects, scored_classes(config.kind, classes), of_base)
     if not base.examples and not _has_only_later_scores(of_base):
-        return _failure(answers[0], "no scores of the base model", of_base)
+        return _failure(evaluations[0], "no scores of the base model", of_base)
 
-    users = tuple(sorted(event.user for event in answers if event.sums))
+    users = tuple(sorted(event.user for event in evaluations if event.sums))
     # The details compare both models by class. If either has only means, the whole evaluation uses means.
     base_by_class = base.scores()
     updated_by_class = updated.scores() if base_by_class else None
@@ -94,11 +94,11 @@ async def _pool(objects: Objects, classes: int, events: Sequence[UserEvaluated])
     return pool
 
 
-def _failure(answer: UserEvaluated, lack: str, events: Sequence[UserEvaluated]) -> EvaluationFailed:
-    """Return the failure of the evaluation that ``answer`` belongs to, with the problem of each of these events."""
+def _failure(evaluation: UserEvaluated, lack: str, events: Sequence[UserEvaluated]) -> EvaluationFailed:
+    """Return the failure of the evaluation that ``evaluation`` belongs to, with the problem of each of these events."""
     why = "; ".join(f"{event.user}: {PROBLEMS[event.problem]}" for event in _by_user(events) if event.problem)
     return EvaluationFailed(
-        run=answer.run, round=answer.round, model=answer.model, reason=f"{lack}: {why}"[:MAX_SHORT_TEXT]
+        run=evaluation.run, round=evaluation.round, model=evaluation.model, reason=f"{lack}: {why}"[:MAX_SHORT_TEXT]
     )
 
 

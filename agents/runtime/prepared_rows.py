@@ -12,7 +12,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.fits.formula import Rows, study_of
+from fedbus.agents.core.fits.formula import Rows, formula_of
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.data.tables.encode import positions_of
 from fedbus.data.tables.filled_gaps import GAP_TOLERANCE, encoded_gaps
@@ -26,7 +26,7 @@ class PreparedRows:
         assert dataset.table is not None
         self._label = dataset.table.label
         self._scaling = dataset.scaling
-        self._study = study_of(dataset.table, dataset.scaling)
+        self._formula = formula_of(dataset.table, dataset.scaling)
         self._gaps = _recognisable(encoded_gaps(dataset.table, dataset.scaling), dataset.table)
         """The fill value that marks a gap, by position in an encoded row."""
         self._fills = encoded_gaps(dataset.table, dataset.scaling)
@@ -45,7 +45,7 @@ class PreparedRows:
         if self._scaling is not None:
             values = values * self._scaling.deviation + self._scaling.mean
         outcomes = np.array(self._label.levels)[labels] if isinstance(self._label, QuantityLabel) else labels
-        return Rows.of_encoded(self._study, values, outcomes)
+        return Rows.of_encoded(self._formula, values, outcomes)
 
 
 def _is_at(values: NDArray[Any], fill: float) -> NDArray[np.bool]:

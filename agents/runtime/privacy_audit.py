@@ -24,14 +24,13 @@ from numpy.typing import NDArray
 from fedbus.agents.core.learning.encodings import REPORT_LENGTH, clipped_parts, encoded_size
 from fedbus.agents.core.learning.limits import FRACTION_BITS
 from fedbus.agents.core.privacy.accounting import noise_share
-from fedbus.agents.core.privacy.audit import Audit, Evidence, Source, audit_of
+from fedbus.agents.core.privacy.audit import Audit, AuditTarget, Evidence, audit_of
 from fedbus.agents.core.privacy.masks import deviation, key_stream, to_integers
 from fedbus.agents.core.privacy.noise import discrete_gaussian
 from fedbus.agents.core.privacy.reconstruction import first_layer
 from fedbus.agents.core.rounds.protection_notices import WARNED_NOISE_SHARE
 from fedbus.agents.core.rounds.state import RoundState
 from fedbus.agents.core.rounds.unmasking import MaskedSum
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import ModelPublished, RoundPlanned, RunStarted, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.protection import (
     DEFAULT_CLIP_NORM,
@@ -55,6 +54,7 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of, filter_of
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.user_dataset import decode_examples
+from fedbus.data.wording import number_of
 
 MAX_EVENTS = 50_000
 """Most events that an audit reads."""
@@ -205,8 +205,8 @@ async def _published_round(bus: EventBus, started: RunStarted, user: str | None,
 class _Sums(NamedTuple):
     """The round's sum without and with noise, the run's protection in words, and notes for the reader."""
 
-    total: Source
-    noisy: Source
+    total: AuditTarget
+    noisy: AuditTarget
     protection: str
     notes: list[str]
 
@@ -251,10 +251,10 @@ class _Reader:
         is_protected = started.config.protection is not None
         # A source has a title, a text on where its values come from, and the values, if there are any.
         if is_protected:
-            single = Source("From the masked upload", "recorded", upload)
+            single = AuditTarget("From the masked upload", "recorded", upload)
             total, noisy, protection, notes = await self._recorded_sums()
         else:
-            single = Source("From the plain update", "recorded", upload)
+            single = AuditTarget("From the plain update", "recorded", upload)
             total, noisy, protection, notes = await self._computed_sums(noise)
         if noisy.values is not None and self._noise_share(noise) > WARNED_NOISE_SHARE:
             notes.append("With so few users, this noise also hinders the model's learning. More users would help.")
@@ -266,8 +266,9 @@ class _Reader:
         # The attack infers labels from raised biases. ``summed_rates`` bounds how far label smoothing can raise one.
         summed_rates = spec.learning_rate * steps
         batches = f"batches of {spec.batch_size}" if spec.batch_size else f"{spec.augmentations} augmented copies"
+        image_count = number_of(len(labels), "images", commas=False)
         training = (
-            f"{number_of(len(labels), 'images')}{'' if spec.select == 'all' else ' (trains on misclassified ones)'}, "
+            f"{image_count}{'' if spec.select == 'all' else ' (trains on misclassified ones)'}, "
             f"{number_of(task.epochs or spec.epochs, 'epochs')}, {batches}, "
             f"{self.manifest.optimizer.kind} at the rate {spec.learning_rate:.3g}"
         )
@@ -313,20 +314,22 @@ class _Reader:
         if others := len(self.state.counted) - len(self.simulated):
             notes.append(f"The sums leave out {number_of(others, 'updates')} from edge sites or own examples.")
         sums = (
-            Source(_SUM_TITLE, f"computed: {updates}, no noise", total / 2.0**FRACTION_BITS),
-            Source(_NOISY_SUM_TITLE, f"computed: {updates}, noise {noise:g}", (total + drawn) / 2.0**FRACTION_BITS),
+            AuditTarget(_SUM_TITLE, f"computed: {updates}, no noise", total / 2.0**FRACTION_BITS),
+            AuditTarget(
+                _NOISY_SUM_TITLE, f"computed: {updates}, noise {noise:g}", (total + drawn) / 2.0**FRACTION_BITS
+            ),
         )
         return _Sums(*sums, "off", notes)
 
     async def _recorded_sums(self) -> _Sums:
-        """Unmask the round's sum as the aggregator did, with the helpers' sums of masks in ``state.answers``."""
+        """Unmask the round's sum as the aggregator did, with the helpers' sums of masks in ``state.helper_replies``."""
         state = self.state
         assert state.plan is not None
-        assert state.answers is not None
+        assert state.helper_replies is not None
         assert state.published is not None
         assert state.published.privacy is not None
         privacy = state.published.privacy
-        helpers = state.answers.spec.helpers
+        helpers = state.helper_replies.spec.helpers
         protection = f"on: masks, noise {privacy.noise:.3g}, norm {privacy.clip_norm:.3g}, helper {', '.join(helpers)}"
         notes = []
         if self.started.simulated is not None:
@@ -339,7 +342,7 @@ class _Reader:
         masked = MaskedSum(self.started, state.plan)
         for update in updates:
             await asyncio.to_thread(masked.add, await self._object(update.update))
-        masks = [await self._object(answer.sum) for answer in state.answers.sums.values()]
+        masks = [await self._object(reply.sum) for reply in state.helper_replies.sums.values()]
         total = await asyncio.to_thread(masked.unmask, masks) / 2.0**FRACTION_BITS
         # A masked update does not say whether its client used own examples. Only the native clients of fedbus are
         # known not to take any.
@@ -348,12 +351,12 @@ class _Reader:
             notes.append("Pictures from the sum are withheld, because it may contain updates from own examples.")
         origin = f"recorded: {number_of(len(updates), 'updates')}, "
         if privacy.noise:
-            absent = Source(_SUM_TITLE, "the server never gets it without noise")
-            sums = absent, Source(_NOISY_SUM_TITLE, f"{origin}noise {privacy.noise:.3g}", total, is_withheld)
+            absent = AuditTarget(_SUM_TITLE, "the server never gets it without noise")
+            sums = absent, AuditTarget(_NOISY_SUM_TITLE, f"{origin}noise {privacy.noise:.3g}", total, is_withheld)
         else:
             sums = (
-                Source(_SUM_TITLE, f"{origin}no noise", total, is_withheld),
-                Source(_NOISY_SUM_TITLE, "this run adds no noise"),
+                AuditTarget(_SUM_TITLE, f"{origin}no noise", total, is_withheld),
+                AuditTarget(_NOISY_SUM_TITLE, "this run adds no noise"),
             )
         return _Sums(*sums, protection, notes)
 
@@ -366,7 +369,7 @@ class _Reader:
         protection = config.protection or ProtectionSpec(enabled=True).model_copy(update={"noise": noise})
         return noise_share(config.model_copy(update={"protection": protection}), self.manifest.trainable_count)
 
-    def _skipped_sums(self) -> tuple[Source, Source] | None:
+    def _skipped_sums(self) -> tuple[AuditTarget, AuditTarget] | None:
         """Return placeholders for both sums if they are not attacked, or else None.
 
         The attack needs a trained linear layer that takes the image, and updates within ``MAX_SUM_BYTES``.
@@ -375,7 +378,7 @@ class _Reader:
         if first_layer(self.manifest) is not None and size <= MAX_SUM_BYTES:
             return None
         reason = f"not attacked: the audit adds at most {MAX_SUM_BYTES >> 20} MiB of updates"
-        return Source(_SUM_TITLE, reason), Source(_NOISY_SUM_TITLE, reason)
+        return AuditTarget(_SUM_TITLE, reason), AuditTarget(_NOISY_SUM_TITLE, reason)
 
     def _decoded(self, update: UpdateSubmitted, data: bytes) -> NDArray[np.float32]:
         """Return an upload as float32 [parameters]. A masked one is read as if it had no masks."""

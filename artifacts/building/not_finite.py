@@ -37,14 +37,14 @@ _STEEP_AT_ZERO = ("sqrt", "rsqrt", "log", "pow", "div")
 """Operators whose gradient can be infinite at 0."""
 
 
-class Origin(NamedTuple):
+class NotFiniteOrigin(NamedTuple):
     """The cause of a result that is not finite, with its place in the user's code, and how to avoid it."""
 
     cause: str
     hint: str
 
 
-def find_origin(compute: Callable[[], Sequence[Tensor]]) -> Origin | None:
+def find_origin(compute: Callable[[], Sequence[Tensor]]) -> NotFiniteOrigin | None:
     """Return why a result of `compute` is not finite, or None if all results are finite.
 
     `compute` may also calculate gradients. Infinities that do not reach a result, such as those in the mask of an
@@ -66,7 +66,7 @@ class _Recorder(TorchDispatchMode):
     def __init__(self) -> None:
         super().__init__()  # type: ignore[no-untyped-call]
         # Origins are stored by the address of a tensor's memory, so that its views have the same one.
-        self._origins: dict[int, Origin] = {}
+        self._origins: dict[int, NotFiniteOrigin] = {}
         self._kept: list[Tensor] = []
 
     def __torch_dispatch__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
@@ -85,7 +85,7 @@ class _Recorder(TorchDispatchMode):
             self._kept += new
         return results
 
-    def origin_of(self, values: Iterable[Tensor]) -> Origin | None:
+    def origin_of(self, values: Iterable[Tensor]) -> NotFiniteOrigin | None:
         """Return the recorded origin of the first of these tensors that has one."""
         origins = (self._origins.get(value.untyped_storage().data_ptr()) for value in values)
         return next((origin for origin in origins if origin), None)
@@ -95,7 +95,7 @@ def _is_finite(value: Tensor) -> bool:
     return not value.is_floating_point() or bool(value.isfinite().all())
 
 
-def _current_origin(operator: Any) -> Origin:
+def _current_origin(operator: Any) -> NotFiniteOrigin:
     """Describe the operator that is running, or the one whose gradient is being computed."""
     # There is a node only during the backward pass. The stack then does not show the model's code, so the frames come
     # from the traceback that torch stored during the forward pass.
@@ -113,4 +113,4 @@ def _current_origin(operator: Any) -> Origin:
             cause = f"the gradient of {name}"
             if name in _STEEP_AT_ZERO:
                 cause += " at 0"
-    return Origin(cause + innermost_user_location(frames), _ADVICE.get(name, _CLAMP_HINT))
+    return NotFiniteOrigin(cause + innermost_user_location(frames), _ADVICE.get(name, _CLAMP_HINT))

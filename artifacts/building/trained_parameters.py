@@ -88,7 +88,7 @@ def head_parameters(model: torch.nn.Module, used: Sequence[str] = ()) -> list[st
         return list(used[_start_of_last_layer(model, used) :])
     if not head:
         names = [name for name, _ in model.named_parameters(remove_duplicate=False)]
-        head = [name for name in names if _owner(name) == _owner(names[-1])]
+        head = [name for name in names if _module_of(name) == _module_of(names[-1])]
     first_names = {id(parameter): name for name, parameter in model.named_parameters()}
     return [first_names[id(model.get_parameter(name))] for name in head]
 
@@ -124,7 +124,7 @@ def _start_of_last_layer(model: torch.nn.Module, used: Sequence[str]) -> int:
     """
     weights = [position for position, name in enumerate(used) if model.get_parameter(name).ndim > 1]
     start = weights[-1] if weights else len(used) - 1
-    while start and _owner(used[start - 1]) == _owner(used[start]):
+    while start and _module_of(used[start - 1]) == _module_of(used[start]):
         start -= 1
     return start
 
@@ -160,7 +160,7 @@ def _block_prefixes(model: torch.nn.Module) -> list[str]:
     return [f"{prefix}{key}." for key, _ in containers[largest].named_children()]
 
 
-def _owner(name: str) -> str:
+def _module_of(name: str) -> str:
     """Return the name of the module that defines a parameter."""
     return name.rpartition(".")[0]
 

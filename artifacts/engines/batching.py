@@ -108,7 +108,7 @@ def batch_users(graph: StaticGraph, user_inputs: Collection[str], outputs: Colle
     for node in graph.nodes:
         inputs = tuple(map(value_of, node.input))
         shapes = tuple(graph.shapes.get(name, ()) for name in node.output)
-        call = Call(builder, node, inputs, shapes, users)
+        call = OperatorCall(builder, node, inputs, shapes, users)
         is_per_user = any(value.is_per_user for value in call.operands)
         rule = RULES.get(node.kind, _user_by_user) if is_per_user else _unchanged
         names = rule(call)
@@ -139,7 +139,7 @@ class Value:
 
 
 @dataclass(frozen=True)
-class Call:
+class OperatorCall:
     """An operator that depends on a value of a user.
 
     Attributes:
@@ -202,34 +202,34 @@ class Call:
         return self.builder.reshape(name, (-1, *shape))
 
 
-Rule = Callable[[Call], list[str]]
+Rule = Callable[[OperatorCall], list[str]]
 """Adds the nodes that compute an operator for all users, and returns the names of their results.
 
 The users' axis moves all others by one. So rules compute `axis % rank + 1`, which also resolves a negative axis.
 Numbers such as that in `call.constant(1)` are the positions of inputs in ONNX's definition of the operator."""
 
 
-def _unchanged(call: Call) -> list[str]:
+def _unchanged(call: OperatorCall) -> list[str]:
     return call.emit([value.name if value else "" for value in call.inputs])
 
 
-def _user_by_user(call: Call) -> list[str]:
+def _user_by_user(call: OperatorCall) -> list[str]:
     """Run the operator in a loop over the users, inside the graph."""
     per_user = list(dict.fromkeys(value.name for value in call.operands if value.is_per_user))
     inputs = [value.name if value else "" for value in call.inputs]
     return list(call.builder.add_loop(replace(call.node, input=tuple(inputs)), per_user))
 
 
-def _elementwise(call: Call) -> list[str]:
+def _elementwise(call: OperatorCall) -> list[str]:
     return call.emit([call.aligned(value, len(call.shapes[0])) for value in call.operands])
 
 
-def _reshape(call: Call) -> list[str]:
+def _reshape(call: OperatorCall) -> list[str]:
     """Replace any operator that only changes a shape by a Reshape, since the shape of its result is known."""
     return [call.reshaped(call.operands[0].name, call.shapes[0])]
 
 
-def _transpose(call: Call) -> list[str]:
+def _transpose(call: OperatorCall) -> list[str]:
     rank = len(call.operands[0].shape)
     order = call.attribute("perm", range(rank)[::-1])
     return call.emit([call.operands[0].name], perm=[0, *(axis + 1 for axis in order)])
@@ -238,27 +238,27 @@ def _transpose(call: Call) -> list[str]:
 def _along_axis(default: int) -> Rule:
     """Return the rule for operators with an attribute `axis` and one data input."""
 
-    def rule(call: Call) -> list[str]:
+    def rule(call: OperatorCall) -> list[str]:
         axis = call.attribute("axis", default) % len(call.operands[0].shape)
         return call.emit([call.operands[0].name, *(value.name for value in call.operands[1:])], axis=axis + 1)
 
     return rule
 
 
-def _concat(call: Call) -> list[str]:
+def _concat(call: OperatorCall) -> list[str]:
     """Concatenate. This operator does not broadcast, so each user needs a copy of the shared inputs."""
     axis = call.attribute("axis") % len(call.shapes[0])
     return call.emit([call.with_user_axis(value) for value in call.operands], axis=axis + 1)
 
 
-def _expand(call: Call) -> list[str]:
+def _expand(call: OperatorCall) -> list[str]:
     """Broadcast to the result's shape. The leading 1 leaves the users' axis as it is."""
     value = call.operands[0]
     shape = call.shapes[0]
     return [call.builder.add("Expand", [call.aligned(value, len(shape)), _integers(call, (1, *shape))])]
 
 
-def _slice(call: Call) -> list[str]:
+def _slice(call: OperatorCall) -> list[str]:
     rank = len(call.operands[0].shape)
     starts = call.constant(1) or []
     ends = call.constant(2) or []
@@ -269,7 +269,7 @@ def _slice(call: Call) -> list[str]:
     return call.emit([call.operands[0].name, *bounds, shifted, _integers(call, steps)])
 
 
-def _pad(call: Call) -> list[str]:
+def _pad(call: OperatorCall) -> list[str]:
     rank = len(call.operands[0].shape)
     pads = call.constant(1) or []
     axes = call.constant(3) or list(range(rank))
@@ -284,7 +284,7 @@ def _pad(call: Call) -> list[str]:
     return call.emit([call.operands[0].name, _integers(call, widths), *fill])
 
 
-def _reduce(call: Call) -> list[str]:
+def _reduce(call: OperatorCall) -> list[str]:
     """Reduce each user's values. ONNX's default of all axes would mix the users, so the axes are always listed."""
     rank = len(call.operands[0].shape)
     axes = call.constant(1)
@@ -295,7 +295,7 @@ def _reduce(call: Call) -> list[str]:
     return call.emit([call.operands[0].name, _integers(call, sorted(axis % rank + 1 for axis in axes))])
 
 
-def _gather(call: Call) -> list[str]:
+def _gather(call: OperatorCall) -> list[str]:
     """Look up entries, whether the data, the indices or both belong to the users."""
     data, indices = call.operands
     axis = call.attribute("axis", 0) % len(data.shape)
@@ -311,7 +311,7 @@ def _gather(call: Call) -> list[str]:
     return [call.builder.add("GatherND", [data.name, index_tuples], {"batch_dims": 1})]
 
 
-def _layer_norm(call: Call) -> list[str]:
+def _layer_norm(call: OperatorCall) -> list[str]:
     data, scale, *bias = call.operands
     # An axis that is counted from the end stays the same when the users' axis is added.
     axis = call.attribute("axis", -1) % len(data.shape) - len(data.shape)
@@ -326,7 +326,7 @@ def _layer_norm(call: Call) -> list[str]:
     return [result, *others]
 
 
-def _matmul(call: Call) -> list[str]:
+def _matmul(call: OperatorCall) -> list[str]:
     left, right = call.operands
     # With the users' axis, a vector would look like a matrix. So it becomes a row or a column.
     left_shape = (1, *left.shape) if len(left.shape) == 1 else left.shape
@@ -344,7 +344,7 @@ def _matmul(call: Call) -> list[str]:
     return [call.reshaped(product, call.shapes[0]) if has_vector else product]
 
 
-def _gemm(call: Call) -> list[str]:
+def _gemm(call: OperatorCall) -> list[str]:
     """Compute alpha * A @ B + beta * C. The operator itself takes only matrices, without an axis for the users."""
     left, right, *added = call.operands
     same_for_all_rows = not added or len(added[0].shape) < 2 or added[0].shape[0] == 1
@@ -372,7 +372,7 @@ def _gemm(call: Call) -> list[str]:
     return [result]
 
 
-def _of_images(call: Call) -> list[str]:
+def _of_images(call: OperatorCall) -> list[str]:
     """Treat the images of all users as one batch."""
     images, *shared = call.operands
     # The further inputs are the kernels and the bias of a convolution. One batch needs the same ones for all users.
@@ -384,7 +384,7 @@ def _of_images(call: Call) -> list[str]:
     return [call.reshaped(name, shape) for name, shape in zip(results, call.shapes, strict=True)]
 
 
-def _integers(call: Call, values: Sequence[int]) -> str:
+def _integers(call: OperatorCall, values: Sequence[int]) -> str:
     return call.builder.constant(np.array(values, np.int64))
 
 

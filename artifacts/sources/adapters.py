@@ -66,8 +66,8 @@ def _base_of(source: str, named: str) -> str:
     hint = f"write the folder or the name of that model as base_model_name_or_path into {ADAPTER_CONFIG}"
     if not named:
         raise ExportError(f"the adapter {source} does not name its base model", hint=hint)
-    places = [Path(named), *(parent / named for parent in Path(source).resolve().parents)]
-    base = next((str(place) for place in places if (place / CONFIG).is_file()), named)
+    candidates = [Path(named), *(parent / named for parent in Path(source).resolve().parents)]
+    base = next((str(candidate) for candidate in candidates if (candidate / CONFIG).is_file()), named)
     try:
         check_exists(base)
     except ExportError as error:

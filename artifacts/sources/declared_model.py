@@ -34,7 +34,7 @@ from fedbus.data.class_names import check_name_lengths, make_unique
 from fedbus.data.dataset import MAX_VALUES, ExampleFormat
 from fedbus.data.image_format import MAX_SIDE, as_size, sides
 from fedbus.data.tokens import TOKENIZER_NAME
-from fedbus.data.wording import count_of
+from fedbus.data.wording import number_of
 
 if TYPE_CHECKING:
     from torch import Tensor
@@ -220,8 +220,9 @@ def _for_channels(name: str, value: float | Sequence[float], channels: int) -> t
     """Return one number for each channel. A single one is that of all channels."""
     numbers = (value,) if isinstance(value, int | float) else tuple(value)
     if len(numbers) not in (1, channels):
+        value_count = number_of(len(numbers), "values")
         raise ExportError(
-            f"the {name} of fedbus.Images has {count_of(len(numbers), 'value')} for {count_of(channels, 'channel')}",
+            f"the {name} of fedbus.Images has {value_count} for {number_of(channels, 'channels')}",
             hint="pass one number, or one for each channel",
         )
     return numbers * channels if len(numbers) == 1 else numbers

@@ -123,6 +123,6 @@ def _forget_latest() -> None:
 
 def _is_own(module: ModuleType) -> bool:
     """Return whether a module comes from the folders of the latest program."""
-    places = [getattr(module, "__file__", None), *getattr(module, "__path__", ())]
-    paths = [place for place in places if isinstance(place, str)]
+    locations = [getattr(module, "__file__", None), *getattr(module, "__path__", ())]
+    paths = [location for location in locations if isinstance(location, str)]
     return any(Path(path).is_relative_to(folder) for path in filter(is_user_code, paths) for folder in _latest.folders)

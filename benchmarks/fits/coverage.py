@@ -13,7 +13,7 @@ from typing import NamedTuple
 import numpy as np
 
 from benchmarks.common import write
-from fedbus.agents.core.fits.formula import Rows, Study, Variable
+from fedbus.agents.core.fits.formula import Formula, Rows, Variable
 from fedbus.agents.core.fits.interface import UNIT, Floats
 from fedbus.agents.core.fits.noisy.fit import NoisyFit
 from fedbus.agents.core.fits.noisy.forecast import widening
@@ -55,9 +55,9 @@ class Case(NamedTuple):
     epsilon: float
 
     @property
-    def study(self) -> Study:
+    def formula(self) -> Formula:
         """Its variables."""
-        return Study(inputs=INPUTS, label=Variable(name="outcome", levels=tuple(LABELS[self.label]), spread=1.0))
+        return Formula(inputs=INPUTS, label=Variable(name="outcome", levels=tuple(LABELS[self.label]), spread=1.0))
 
     @property
     def fit(self) -> NoisyFit:
@@ -77,7 +77,7 @@ def drawn_rows(case: Case, random: np.random.Generator) -> Rows:
         labels = (logits + random.gumbel(size=logits.shape)).argmax(axis=0)
     else:
         labels = risks + random.normal(0, 1.5, count)
-    return Rows(case.study, np.vstack([numbers, wards, labels]))
+    return Rows(case.formula, np.vstack([numbers, wards, labels]))
 
 
 def truth_of(effect: Effect) -> float:
@@ -94,7 +94,7 @@ def truth_of(effect: Effect) -> float:
 def noisy_effects(case: Case, rows: Rows, random: np.random.Generator) -> list[Effect]:
     """Return the effects that have a truth. One draw of noise stands for the sum of those of all sites."""
     fit = case.fit
-    solved = fit.start(case.study)
+    solved = fit.start(case.formula)
     for stage in fit.stages:
         total = with_noise(fit.sums(rows, solved.model), cost_of(case.epsilon) * stage.share / SITES, random.bytes)
         solved = fit.solve(total / UNIT, solved.model, ())
@@ -110,10 +110,10 @@ def _has_truth(effect: Effect) -> bool:
 def exact_errors(rows: Rows) -> Floats:
     """Return the standard errors of the linear model without noise."""
     fit = fit_named("linear")
-    owner = fit.owner_of(rows)
-    solved = fit.start(rows.study)
+    contributor = fit.contributor_of(rows)
+    solved = fit.start(rows.formula)
     while solved.result is None:
-        solved = fit.solve(fit.sums(owner, solved.model), solved.model, ())
+        solved = fit.solve(fit.sums(contributor, solved.model), solved.model, ())
     return np.array([effect.standard_error for effect in solved.result.effects if _has_truth(effect)])
 
 
@@ -135,7 +135,7 @@ def measure(case: Case, studies: int) -> dict[str, float]:
         figures["with exact intervals"] = (np.abs(errors) < 1.96).mean()
         figures["width"] = np.median(widths)
         figures["error"] = np.median(np.sqrt(np.square(errors).mean(axis=0)))
-        figures["forecast"] = widening(case.fit, case.study, case.rows)
+        figures["forecast"] = widening(case.fit, case.formula, case.rows)
     return {name: round(float(figure), 3) for name, figure in figures.items()}
 
 

@@ -20,7 +20,7 @@ import numpy as np
 from benchmarks import tables
 from benchmarks.common import write
 from fedbus.agents.core.fits.families import log_probabilities
-from fedbus.agents.core.fits.formula import Rows, study_of
+from fedbus.agents.core.fits.formula import Rows, formula_of
 from fedbus.agents.core.fits.interface import UNIT
 from fedbus.agents.core.fits.model import TableModel, read_model
 from fedbus.agents.core.fits.noisy.fit import NoisyFit
@@ -32,7 +32,7 @@ from fedbus.data.sites.reading import open_source
 from fedbus.data.sites.schema_files import read_schema
 from fedbus.data.sites.single_cells import cells_of, values_of
 from fedbus.data.sites.split_rule import Split
-from fedbus.tools.sites.budget import Budget
+from fedbus.tools.sites.budget import RowBudget
 from fedbus.tools.sites.common_schema import merged_schema
 from fedbus.tools.sites.learner import SiteSetup
 from fedbus.tools.sites.private.summary import pay_for_summary, private_summary
@@ -47,7 +47,7 @@ def noisy_schema(
     summaries = {}
     with tempfile.TemporaryDirectory() as work:
         for site, file in files.items():
-            budget = Budget(Path(work, site), epsilon, random_bytes=random_bytes)
+            budget = RowBudget(Path(work, site), epsilon, random_bytes=random_bytes)
             summaries[site] = private_summary(SiteSetup(file), budget)
             pay_for_summary(summaries[site], budget)
         schema = Path(work, "schema.json")
@@ -65,14 +65,14 @@ def divided_rows(file: Path, dataset: DatasetManifest) -> list[Rows]:
         values = [
             values_of(column, cells_of(table, column.name), notation) for column in (*schema.columns, schema.label)
         ]
-        rows = Rows(study_of(schema, dataset.scaling), np.array(values))
+        rows = Rows(formula_of(schema, dataset.scaling), np.array(values))
         parts = [rows[indices] for indices in source.divided(Split()).rows()]
     return [part[~np.isnan(part.labels)] for part in parts]
 
 
 def fitted(fit: NoisyFit, sites: Sequence[Rows], random_bytes: RandomBytes) -> TableModel:
     """Return the result of a fit. Masks would not change the totals."""
-    solved = fit.start(sites[0].study)
+    solved = fit.start(sites[0].formula)
     for stage in fit.stages:
         cost = cost_of(fit.epsilon) * stage.share * fit.sharing
         answers = [with_noise(fit.sums(rows, solved.model), cost, random_bytes) for rows in sites]
@@ -82,9 +82,9 @@ def fitted(fit: NoisyFit, sites: Sequence[Rows], random_bytes: RandomBytes) -> T
 
 def score_of(model: TableModel, parts: Sequence[Rows]) -> float:
     """Return the AUC, or R² for a quantity."""
-    rows = Rows(model.study, np.hstack([part.columns for part in parts]))
+    rows = Rows(model.formula, np.hstack([part.columns for part in parts]))
     predictors = model.predictors(rows)
-    label = model.study.label
+    label = model.formula.label
     if label.levels:
         return tables.score(np.exp(log_probabilities(predictors)).T, rows.labels.astype(np.int64))
     return tables.score(label.centre + label.spread * predictors[0], rows.labels)

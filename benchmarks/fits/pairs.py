@@ -22,7 +22,7 @@ from benchmarks.fits.studies import sites_in
 from benchmarks.tables import LABELS, Array, Rows, boosting, read_site, score, write_schema
 from fedbus.agents.core.fits.families import log_probabilities
 from fedbus.agents.core.fits.formula import Rows as FitRows
-from fedbus.agents.core.fits.formula import Variable, study_of
+from fedbus.agents.core.fits.formula import Variable, formula_of
 from fedbus.agents.core.fits.local import fitted_alone
 from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.schemas.site_limits import MIN_COUNT
@@ -39,7 +39,7 @@ SHRINKAGE = 5.0
 def parts_of(rows: FitRows, training: FitRows) -> Array:
     """Return the category or the quarter of each input, [inputs, n]. The quarters are those of the training rows."""
     parts = []
-    for variable, values, known in zip(rows.study.inputs, rows.columns, training.columns, strict=False):
+    for variable, values, known in zip(rows.formula.inputs, rows.columns, training.columns, strict=False):
         part = values if variable.levels else np.searchsorted(np.nanquantile(known, QUARTILES), values)
         parts.append(np.where(np.isnan(values), 0, part + 1))
     return np.array(parts, np.int64)
@@ -69,13 +69,13 @@ def with_pairs(rows: FitRows, training: FitRows, pairs: list[tuple[int, int]]) -
         cells = cells_of(parts_of(rows, training), pair)
         variables.append(Variable(name=str(pair), levels=(*map(str, known), "other")))
         columns.append(np.where(np.isin(cells, known), known.searchsorted(cells), len(known)))
-    study = rows.study.model_copy(update={"inputs": (*variables, *rows.study.inputs)})
-    return FitRows(study, np.vstack([*columns, rows.columns]))
+    formula = rows.formula.model_copy(update={"inputs": (*variables, *rows.formula.inputs)})
+    return FitRows(formula, np.vstack([*columns, rows.columns]))
 
 
 def probabilities_from(training: FitRows, *others: FitRows) -> list[Array]:
     """Fit the additive model, and return its probabilities [n, classes] for some sets of rows."""
-    model = fitted_alone(TableModel(fit="additive", study=training.study), training)
+    model = fitted_alone(TableModel(fit="additive", formula=training.formula), training)
     return [np.exp(log_probabilities(model.predictors(rows))).T for rows in others]
 
 
@@ -84,11 +84,11 @@ def try_pairs(folder: Path, label: str, schema: Path) -> dict[str, float]:
     files = write_schema(sites_in(folder), label, schema)
     dataset, _ = read_schema(schema)
     assert dataset.table is not None
-    study = study_of(dataset.table, dataset.scaling)
+    formula = formula_of(dataset.table, dataset.scaling)
     trainings, held_outs = zip(*(read_site(file, dataset) for file in files.values()), strict=True)
     encoded = [Rows.joined(trainings), Rows.joined(held_outs), *trainings]
     training, held_out, *sites = (
-        FitRows.of_encoded(study, split_rows.in_own_units(dataset), split_rows.labels) for split_rows in encoded
+        FitRows.of_encoded(formula, split_rows.in_own_units(dataset), split_rows.labels) for split_rows in encoded
     )
 
     of_training, plain = probabilities_from(training, training, held_out)

@@ -14,7 +14,7 @@ from benchmarks.peers.models import MODELS
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.declared_model import Images, Model
-from fedbus.data.dataset import MANIFEST_NAME, DatasetManifest, ImageEntry, write_dataset
+from fedbus.data.dataset import MANIFEST_NAME, DatasetManifest, ExampleEntry, write_dataset
 from fedbus.data.fashion_mnist import CLASSES, load_split
 from fedbus.data.image_format import ImageFormat
 
@@ -63,7 +63,7 @@ def _write(folder: Path, split: str, count: int | None, image: ImageFormat) -> N
     if image.channels == 3:
         images = coloured(images, image.height)
     entries = [
-        ImageEntry(id=f"{split}-{index:05d}", source=f"{split} image {index}", label=CLASSES[label])
+        ExampleEntry(id=f"{split}-{index:05d}", source=f"{split} image {index}", label=CLASSES[label])
         for index, label in enumerate(labels.tolist())
     ]
     notice = "Fashion-MNIST, Copyright (c) 2017 Zalando SE; MIT License"

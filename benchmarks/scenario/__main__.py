@@ -123,7 +123,7 @@ def pooled_regression(prepared: PreparedRun) -> float:
 
 
 def _classes_in(dataset: Dataset) -> Classes:
-    return np.array([dataset.classes.index(entry.label) for entry in dataset.manifest.images])
+    return np.array([dataset.classes.index(entry.label) for entry in dataset.manifest.entries])
 
 
 def measure(

@@ -19,7 +19,7 @@ from transformers import AutoModel, AutoProcessor
 
 from benchmarks.common import report
 from benchmarks.scenario import shop
-from fedbus.agents.core.labels.labels import Answer
+from fedbus.agents.core.labels.labels import RawLabel
 from fedbus.agents.core.schemas.run_config import SIGLIP
 from fedbus.agents.labeller.known_models import traits_of
 from fedbus.agents.labeller.settings import LabellerSettings
@@ -60,15 +60,15 @@ def race(model: Siglip, classes: list[str], pictures: list[Image.Image], truth: 
     classifier = classifier_for(model, classes)
     reference = InTorch(classes)
     torch.set_num_threads(1)
-    ours: list[Answer] = []
-    theirs: list[Answer] = []
+    ours: list[RawLabel] = []
+    theirs: list[RawLabel] = []
     our_s = their_s = 0.0
     for start in range(0, len(pictures), BATCH):
         batch = pictures[start : start + BATCH]
         began = time.thread_time()
         ours += classifier.classify([np.asarray(picture) for picture in batch])
         changed = time.thread_time()
-        theirs += map(classifier.answer, reference.logits(batch))
+        theirs += map(classifier.raw_label, reference.logits(batch))
         our_s += changed - began
         their_s += time.thread_time() - changed
     is_same = [our == their for our, their in zip(ours, theirs, strict=True) if not their.failure]
@@ -85,7 +85,7 @@ def race(model: Siglip, classes: list[str], pictures: list[Image.Image], truth: 
     )
 
 
-def _accuracy(answers: list[Answer], truth: list[str]) -> float:
+def _accuracy(answers: list[RawLabel], truth: list[str]) -> float:
     return float(np.mean([answer.text == name for answer, name in zip(answers, truth, strict=True)]))
 
 

@@ -124,7 +124,7 @@ async def find_labelled(folder: Path, photos: list[Path]) -> NDArray[np.bool_]:
     images = np.stack([np.asarray(Image.open(path).convert("RGB").resize(size)) for path in photos])
     labelling = LabellingSpec(provider="model", model=CONVNEXT)
     async with model_labeller(manifest.model.classes, labelling, LabellerSettings()) as labeller:
-        return np.array([not answer.failure for answer in await labeller.answers(images)])
+        return np.array([not answer.failure for answer in await labeller.raw_labels(images)])
 
 
 def sample_photos(folder: Path, count: int) -> list[Path]:

@@ -74,7 +74,7 @@ class Connector:
             BrokerUnavailableError: the broker did not answer in time, a file in the settings cannot be used, or the
                 broker refuses the login or the TLS configuration.
         """
-        address = self._settings.place
+        address = self._settings.shown_address
         tls = self._load_login_files()
         connecting = asyncio.create_task(self._connect(name, tls, callbacks))
         try:
@@ -167,11 +167,12 @@ class Connector:
         """Raise BrokerUnavailableError if the last attempt has failed for a reason that waiting does not solve."""
         if isinstance(self._last_error, TlsMissingError):
             raise BrokerUnavailableError(
-                f"cannot connect to {self._settings.place}: {self._last_error}", hint=refusal_hint(self._last_error)
+                f"cannot connect to {self._settings.shown_address}: {self._last_error}",
+                hint=refusal_hint(self._last_error),
             )
         if hint := refusal_hint(self._last_error):
             raise BrokerUnavailableError(
-                f"the broker at {self._settings.place} refuses the connection: {error_text(self._last_error)}",
+                f"the broker at {self._settings.shown_address} refuses the connection: {error_text(self._last_error)}",
                 hint=unknown_role_hint(self._settings) + hint,
             )
 
@@ -219,7 +220,7 @@ class BrokerLocator:
         hint = refusal_hint(error)
         refusing = "but" if isinstance(error, TlsMissingError) else "which refuses:"
         refused = f", {refusing} {error_text(error)}; {hint}" if hint else ""
-        self._waiting_log.waits(f"lost the broker; reconnecting to {self.settings.place}{refused}")
+        self._waiting_log.waits(f"lost the broker; reconnecting to {self.settings.shown_address}{refused}")
 
     def reconnected(self) -> None:
         """Reset the log, so that the next lost connection is reported immediately."""

@@ -245,7 +245,7 @@ class BrokerConnection:
         """Return the error for a subject that the broker does not allow this login to publish on."""
         if should_allow(self.user, subject):
             # This version grants the permission, so the broker's config must come from an earlier one.
-            return outdated_error(self.settings.place)
+            return outdated_error(self.settings.shown_address)
         hint = "log in to the broker as a role with this permission"
         if self.settings.user:
             hint = f"NATS_USER is {self.settings.user}; {hint}, which fedbus env prints"
@@ -341,15 +341,15 @@ class BrokerConnection:
 
         async def ask() -> dict[str, Any]:
             reply = await self.nc.request(f"$JS.API.STREAM.INFO.{stream}", json.dumps(options).encode(), timeout=5)
-            answer: dict[str, Any] = json.loads(reply.data)
-            if "error" in answer:
-                raise nats.js.errors.APIError.from_error(answer["error"])
-            cluster = answer.get("cluster", {})
+            response: dict[str, Any] = json.loads(reply.data)
+            if "error" in response:
+                raise nats.js.errors.APIError.from_error(response["error"])
+            cluster = response.get("cluster", {})
             replicas = len(cluster.get("replicas", ()))
             # The list omits the leader. So the leader has lost its majority if more than half of the list is silent.
             if replicas and (not cluster.get("leader") or 2 * _count_out_of_touch(cluster) > replicas):
                 raise nats.js.errors.ServiceUnavailableError(description=f"the stream {stream} has no leader")
-            return answer
+            return response
 
         return await self.persist(ask, resuming=resuming)
 
@@ -409,7 +409,7 @@ class BrokerConnection:
             if denied[1].lower() == "subscription":
                 if is_own_inbox(self.user, subject):
                     # Replies could never arrive.
-                    self._fail(outdated_error(self.settings.place))
+                    self._fail(outdated_error(self.settings.shown_address))
                 return
             for attempt in self._attempts:
                 attempt.denied = next((name for name in attempt.subjects if name.lower() == subject), attempt.denied)
@@ -444,7 +444,7 @@ class BrokerConnection:
             return
         self._fail(
             BrokerReplacedError(
-                f"the broker at {self._locator.settings.place} does not have the events that were read before",
+                f"the broker at {self._locator.settings.shown_address} does not have the events that were read before",
                 hint="restart this process, so that it reads the events of this broker from the beginning",
             )
         )
@@ -489,7 +489,7 @@ async def open_connection(
     link = BrokerConnection(load_settings)
     await link.open(name=name, wait_s=wait_s, on_waiting=on_waiting)
     try:
-        if warning := check_server_version(link.server_version, link.settings.place):
+        if warning := check_server_version(link.server_version, link.settings.shown_address):
             log.warning("%s; %s", warning, UPGRADE_HINT)
         yield link
     finally:

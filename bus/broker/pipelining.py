@@ -164,11 +164,11 @@ class Pipeline:
         if message.headers and message.headers.get("Status") == _NO_RESPONDERS:
             future.set_exception(nats.js.errors.NoStreamResponseError())
             return
-        answer = json.loads(message.data)
-        if "error" in answer:
-            future.set_exception(_api_error(answer["error"]))
+        response = json.loads(message.data)
+        if "error" in response:
+            future.set_exception(_api_error(response["error"]))
         else:
-            future.set_result(PublishAck(answer["seq"], answer.get("duplicate", False)))
+            future.set_result(PublishAck(response["seq"], response.get("duplicate", False)))
 
 
 def _batch_headers(batch: str, number: int) -> dict[str, str]:

@@ -44,13 +44,13 @@ async def claim_reader_consumer(connection: BrokerConnection, config: ConsumerCo
         return config
 
     async def try_to_claim() -> ConsumerConfig | None:
-        owners = {consumer: await _owner_of(connection, consumer) for consumer in consumers}
-        for consumer, owner in owners.items():
-            if owner == name:
+        creators = {consumer: await _creator_of(connection, consumer) for consumer in consumers}
+        for consumer, creator in creators.items():
+            if creator == name:
                 return replace(config, durable_name=consumer, description=name)
-        free = [consumer for consumer, owner in owners.items() if owner is None]
+        free = [consumer for consumer, creator in creators.items() if creator is None]
         if not free:
-            taken = ", ".join(f"{consumer} ({owner or 'no name'})" for consumer, owner in owners.items())
+            taken = ", ".join(f"{consumer} ({creator or 'no name'})" for consumer, creator in creators.items())
             raise TooManyReadersError(
                 f"no consumer is free for {name}: {taken}",
                 hint='reuse one of these names, or delete a consumer: see "Consumers" in docs/security.md',
@@ -64,7 +64,7 @@ async def claim_reader_consumer(connection: BrokerConnection, config: ConsumerCo
             return claimed
 
 
-async def _owner_of(connection: BrokerConnection, consumer: str) -> str | None:
+async def _creator_of(connection: BrokerConnection, consumer: str) -> str | None:
     """Return the name in a consumer's description, which may be empty, or None if the consumer does not exist."""
     try:
         info = await connection.js.consumer_info(EVENT_STREAM, consumer)

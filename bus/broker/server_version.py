@@ -14,11 +14,11 @@ batched direct get. Earlier releases of 2.12 can stall if objects or consumers a
 UPGRADE_HINT = f"upgrade it to {'.'.join(map(str, RELIABLE_VERSION))} or later, or use the bundled one: `fedbus broker`"
 
 
-def check_server_version(text: str, place: str) -> str:
+def check_server_version(text: str, address: str) -> str:
     """Check the version in a server's greeting or in ``nats-server --version``. Return a warning, or an empty text.
 
     Args:
-        place: address or path of the server, for the message.
+        address: address or path of the server, for the message.
 
     Raises:
         ServerTooOldError: the version is older than ``OLDEST_VERSION``. A text without a version is accepted.
@@ -31,7 +31,7 @@ def check_server_version(text: str, place: str) -> str:
         return ""
     if version < OLDEST_VERSION:
         raise ServerTooOldError(
-            f"nats-server {found[0]} at {place} is too old, fedbus needs {OLDEST_VERSION[0]}.{OLDEST_VERSION[1]}",
+            f"nats-server {found[0]} at {address} is too old, fedbus needs {OLDEST_VERSION[0]}.{OLDEST_VERSION[1]}",
             hint=UPGRADE_HINT,
         )
-    return f"nats-server {found[0]} at {place} completes runs, but agents can stall with it after a fault"
+    return f"nats-server {found[0]} at {address} completes runs, but agents can stall with it after a fault"

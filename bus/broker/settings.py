@@ -102,7 +102,7 @@ class BusSettings(BaseSettings):
         return _addresses(self.url)
 
     @property
-    def place(self) -> str:
+    def shown_address(self) -> str:
         """The address without login, for logs and messages."""
         return without_login(self.url)
 

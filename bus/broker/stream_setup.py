@@ -4,7 +4,7 @@
 agents, which are fedbus's server processes, then wait until that has happened.
 
 A ``link`` is the open connection. Its ``persist`` repeats a call until the broker replies, and ``outage`` is the error
-that has prevented a reply. ``settings.place`` is the broker's address for messages.
+that has prevented a reply. ``settings.shown_address`` is the broker's address for messages.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from fedbus.bus.process.throttled_log import ThrottledLog
 from fedbus.bus.schemas.payload import EDGE
 from fedbus.bus.schemas.subjects import EVENT_STREAM
 
-ANSWER_S = 30.0
+REPLY_S = 30.0
 """Seconds for the broker to reply to requests about streams. A cluster that has just started elects its leaders first,
 which takes more than ten seconds if one of its servers has a damaged store."""
 PAUSE_S = 2.0
@@ -40,7 +40,7 @@ async def prepare_streams(link: BrokerConnection, *, create: bool, limited: bool
     A login that may not create streams waits without limit until the operator has created them, and logs that.
 
     Args:
-        limited: fail if the broker does not reply for ``ANSWER_S`` seconds.
+        limited: fail if the broker does not reply for ``REPLY_S`` seconds.
 
     Raises:
         JetStreamMissingError: the broker or this account has no JetStream.
@@ -74,7 +74,7 @@ async def update_streams(settings: BusSettings, *, wait_s: float) -> int:
 
 async def _prepare_once(link: BrokerConnection, *, create: bool, limited: bool) -> None:
     """Set up or check the streams. Retry while the broker is unavailable, but not if it denies the request."""
-    address = link.settings.place
+    address = link.settings.shown_address
     if create:
         # Agents work without the stream of the audit trail, so they must not wait for it after an upgrade.
         with_audit = not is_agent(link.user)
@@ -84,7 +84,7 @@ async def _prepare_once(link: BrokerConnection, *, create: bool, limited: bool) 
     else:
         attempt = partial(check_topology, link.js, address=address)
     try:
-        async with asyncio.timeout(ANSWER_S if limited else None):
+        async with asyncio.timeout(REPLY_S if limited else None):
             await link.persist(partial(_try_setup, link, attempt))
     except TimeoutError:
         raise BrokerUnavailableError(
@@ -106,13 +106,13 @@ async def _try_setup(link: BrokerConnection, attempt: Callable[[], Awaitable[Non
     except ServiceUnavailableError as error:
         if error.err_code in NO_JETSTREAM_CODES:
             raise JetStreamMissingError(
-                f"this account has no JetStream on the broker at {link.settings.place}",
+                f"this account has no JetStream on the broker at {link.settings.shown_address}",
                 hint="enable it for the account in the server's config: jetstream: enabled",
             ) from None
         # Without an error code, nothing has answered the request: JetStream is either disabled or not ready yet.
         if error.err_code is None and not _may_get_jetstream(link):
             raise JetStreamMissingError(
-                f"the broker at {link.settings.place} has no JetStream",
+                f"the broker at {link.settings.shown_address} has no JetStream",
                 hint="start nats-server with -js, or use `fedbus broker`",
             ) from None
         raise

@@ -48,5 +48,5 @@ def with_server_note(advice: str) -> str:
     """Return advice that names a command of the whole fedbus. If that cannot run here, add where it can."""
     if has_server_features():
         return advice
-    place = "in WSL 2" if IS_WINDOWS else "in another environment"
-    return f"{advice}; install the whole fedbus {place} for that command"
+    location = "in WSL 2" if IS_WINDOWS else "in another environment"
+    return f"{advice}; install the whole fedbus {location} for that command"

@@ -25,7 +25,7 @@ from fedbus.bus.schemas.subjects import event_subject
 CONTENT_TYPE = "application/cloudevents+json"
 TYPE_PREFIX = "fedbus."
 MAX_EVENT_BYTES = 320 * 1024
-"""Largest message in the event stream: the labels of a user with `MAX_IMAGES_PER_USER` examples take 250,000 bytes.
+"""Largest message in the event stream: the labels of a user with `MAX_EXAMPLES_PER_USER` examples take 250,000 bytes.
 Larger data belongs in the object store."""
 _HEADER_BYTES = 1024
 """Bytes of a message that are reserved for its headers, which count against the stream's limit as well."""

@@ -15,7 +15,7 @@ MAX_USERS = 100_000
 """Largest number of users in a live run. Broker and agents keep several events for each of them."""
 MAX_SIMULATED_USERS = 10_000_000
 """Largest number of users in a simulation. Their names alone take 700 MB."""
-MAX_IMAGES_PER_USER = 50_000
+MAX_EXAMPLES_PER_USER = 50_000
 """Largest number of examples of a user, enough for a hospital. Events have a label or prediction for each, which takes
 up to 5 bytes."""
 MAX_CLASSES = 10_000

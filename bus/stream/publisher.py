@@ -30,7 +30,7 @@ WINDOW = 256
 MIN_BATCH = 16
 """Smallest number of events that are sent as an atomic batch. A batch costs the broker as much as about this many
 single events."""
-ANSWER_S = 10.0
+REPLY_S = 10.0
 """Seconds to wait for an acknowledgement before the event is sent again."""
 
 
@@ -115,9 +115,9 @@ class Publisher:
         )
 
     async def _acknowledgements(self, futures: Sequence[asyncio.Future[PublishAck]]) -> list[PublishAck | None]:
-        """Wait up to ``ANSWER_S`` seconds, and return each acknowledgement, or ``None`` if it failed or is missing."""
+        """Wait up to ``REPLY_S`` seconds, and return each acknowledgement, or ``None`` if it failed or is missing."""
         try:
-            await asyncio.wait(futures, timeout=ANSWER_S)
+            await asyncio.wait(futures, timeout=REPLY_S)
         finally:
             # This cancels the futures that are still pending.
             self._pipeline.forget(futures)
@@ -165,7 +165,7 @@ class Publisher:
             count_as_failing()
             future = await self._pipeline.send(item.subject, item.body, _conditions(item.event, expected))
             try:
-                await asyncio.wait([future], timeout=ANSWER_S)
+                await asyncio.wait([future], timeout=REPLY_S)
             finally:
                 self._pipeline.forget([future])
             if future.cancelled():

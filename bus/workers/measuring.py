@@ -26,7 +26,7 @@ T = TypeVar("T")
 
 
 @dataclass(frozen=True)
-class Measured:
+class BusFigures:
     """The values that the broker reported in time.
 
     Attributes:
@@ -38,31 +38,31 @@ class Measured:
     dead_letters: int | None
 
 
-async def measure(connection: BrokerConnection, consumers: Collection[PullConsumer], *, within_s: float) -> Measured:
+async def measure(connection: BrokerConnection, consumers: Collection[PullConsumer], *, within_s: float) -> BusFigures:
     """Request all values at once, and return those that arrive within ``within_s`` seconds.
 
     Nothing is requested while the connection is down.
     """
     if not connection.is_up:
-        return Measured({}, None)
+        return BusFigures({}, None)
     backlogs = {consumer.name: asyncio.create_task(consumer.backlog()) for consumer in consumers}
     dead_letters = asyncio.create_task(_count_dead_letters(connection))
     await _wait_or_cancel({*backlogs.values(), dead_letters}, within_s)
     replies = {name: _result(task) for name, task in backlogs.items()}
-    answered = {name: backlog for name, backlog in replies.items() if backlog is not None}
-    return Measured(answered, _result(dead_letters))
+    reported = {name: backlog for name, backlog in replies.items() if backlog is not None}
+    return BusFigures(reported, _result(dead_letters))
 
 
-async def measure_all(connection: BrokerConnection, *, within_s: float) -> Measured:
+async def measure_all(connection: BrokerConnection, *, within_s: float) -> BusFigures:
     """Measure all durable consumers of the event stream, as ``measure`` does. Only the operator has the permission."""
     if not connection.is_up:
-        return Measured({}, None)
+        return BusFigures({}, None)
     consumers = asyncio.create_task(list_consumers(connection, EVENT_STREAM))
     dead_letters = asyncio.create_task(_count_dead_letters(connection))
     await _wait_or_cancel({consumers, dead_letters}, within_s)
     infos = _result(consumers) or []
     durable = [info for info in infos if info.config.durable_name]
-    return Measured({info.name: backlog_in(info) for info in durable}, _result(dead_letters))
+    return BusFigures({info.name: backlog_in(info) for info in durable}, _result(dead_letters))
 
 
 async def _wait_or_cancel(running: Collection[asyncio.Task[Any]], within_s: float) -> None:

@@ -23,7 +23,7 @@ from fedbus.data.checks.survey import (
 from fedbus.data.findings import CODES, Finding
 from fedbus.data.tables.schema import NumberColumn, QuantityLabel
 from fedbus.data.tables.table import as_text
-from fedbus.data.wording import count_of, listed
+from fedbus.data.wording import listed, number_of
 
 _MAX_ADJACENT_CODES = 3
 """Most codes at one end of a column, such as 97 for "refused", 98 for "unknown" and 99 for "no answer"."""
@@ -140,7 +140,7 @@ def _in_all_rows(column: Column) -> Numbers:
 def _code_in_schema(entry: NumberColumn | QuantityLabel, column: Column, codes: Sequence[float]) -> Finding:
     rows = int(np.count_nonzero(np.isin(_in_all_rows(column), codes)))
     texts = [*map(_text, codes)]
-    evidence = f"{column.name} is {' or '.join(texts)} in {count_of(rows, 'row')}, far from its other values"
+    evidence = f"{column.name} is {' or '.join(texts)} in {number_of(rows, 'rows')}, far from its other values"
     is_label = isinstance(entry, QuantityLabel)
     if is_label:
         way = "empty these cells"

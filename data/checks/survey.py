@@ -90,14 +90,14 @@ def typical_distance(distances: Numbers) -> float:
     return float(distances[len(distances) // 2]) if len(distances) > 1 else 1
 
 
-class Tally(NamedTuple):
+class ValueCounts(NamedTuple):
     """Distinct values in ascending order, with the count of each."""
 
     values: Numbers
     counts: Indices
 
 
-class _Place(NamedTuple):
+class _Location(NamedTuple):
     """Where a value is in the source: its column, and its position if the cells of that column are arrays."""
 
     column: str
@@ -148,10 +148,10 @@ class Column:
         return Neighbours(all=equal if self.content.kind == "words" else pairs, equal=equal, unequal=unequal)
 
     @cached_property
-    def tally(self) -> Tally:
+    def tally(self) -> ValueCounts:
         """The distinct values in the sample, without gaps."""
         values = self.values[self.survey.sample]
-        return Tally(*np.unique(values[np.isfinite(values)], return_counts=True))
+        return ValueCounts(*np.unique(values[np.isfinite(values)], return_counts=True))
 
     @property
     def distinct(self) -> int:
@@ -354,17 +354,17 @@ class Survey:
         contents = self.origin.contents
         reasons = self._reasons_to_leave_out(self.origin)
         left_out = [name for name, reason in reasons.items() if reason]
-        other_places = [_Place(name) for name in left_out if _is_worth_reading(contents.table, name)]
+        other_locations = [_Location(name) for name in left_out if _is_worth_reading(contents.table, name)]
         columns = []
-        for place in (*self._checked_inputs(), *other_places[:_MAX_LEFT_OUT]):
-            values = self._values(place)
+        for location in (*self._checked_inputs(), *other_locations[:_MAX_LEFT_OUT]):
+            values = self._values(location)
             if len(values):
-                columns.append(Column(self, place.name, contents[place.column], values, reasons[place.column]))
+                columns.append(Column(self, location.name, contents[location.column], values, reasons[location.column]))
         return columns
 
     def column(self, name: str) -> Column | None:
         """Return any column of the source's table, such as the label, or None if a part lacks it."""
-        values = self._values(_Place(name))
+        values = self._values(_Location(name))
         if self.origin is None or not len(values):
             return None
         return Column(self, name, self.origin.contents[name], values, left_out="")
@@ -385,26 +385,26 @@ class Survey:
             reasons |= {column.name: "" for column in self.schema.columns}
         return reasons
 
-    def _checked_inputs(self) -> Iterator[_Place]:
+    def _checked_inputs(self) -> Iterator[_Location]:
         """Yield the inputs, categories first. If there are too many numbers, yield those that follow the label best."""
         if self.schema is None:
             return
-        numbers: list[_Place] = []
+        numbers: list[_Location] = []
         for column in self.schema.columns:
             if column.type == "category":
-                yield _Place(column.name)
+                yield _Location(column.name)
             elif column.type == "number" and column.width > 1:
-                numbers += [_Place(column.name, position) for position in range(column.width)]
+                numbers += [_Location(column.name, position) for position in range(column.width)]
             else:
-                numbers.append(_Place(column.name))
-        places = {place.name: place for place in numbers}
+                numbers.append(_Location(column.name))
+        locations = {location.name: location for location in numbers}
         # A series is a group of inputs with numbered names, such as pixels.
-        series = {name for group in series_of(places).values() for name in group}
-        names = list(places)
+        series = {name for group in series_of(locations).values() for name in group}
+        names = list(locations)
         if series or len(names) > _MAX_COLUMNS:
             names.sort(key=self._noise_by_input().__getitem__)
-        yield from [places[name] for name in names if name not in series][:_MAX_COLUMNS]
-        yield from [places[name] for name in names if name in series][:_MAX_SERIES]
+        yield from [locations[name] for name in names if name not in series][:_MAX_COLUMNS]
+        yield from [locations[name] for name in names if name in series][:_MAX_SERIES]
 
     def _noise_by_input(self) -> dict[str, float]:
         """Return how much each input varies between examples with similar labels, relative to its whole variance."""
@@ -414,25 +414,25 @@ class Survey:
         noise = (between_neighbours + 1e-9) / (values.var(axis=0) + 1e-12)
         return dict(zip(self.parts[0].columns, noise.tolist(), strict=True))
 
-    def _values(self, place: _Place) -> Numbers:
+    def _values(self, location: _Location) -> Numbers:
         """Return `Column.values` for all parts, or an empty array if a part lacks the column."""
         earlier_words: Sequence[Any] = ()
         by_part = []
         contents = None
         for part in self.parts:
             origin = part.origin
-            if origin is None or place.column not in origin.contents.table.columns:
+            if origin is None or location.column not in origin.contents.table.columns:
                 return np.empty(0)
             # Parts from one table share the same `contents` object. `numbers`, which has a value for each row of the
             # table, is then still valid from the previous part.
             if origin.contents is not contents:
                 contents = origin.contents
-                content = contents[place.column]
+                content = contents[location.column]
                 if content.kind == "words" and content.cells:
                     numbers = _word_indices(content.cells, earlier_words)
                     earlier_words = content.cells.values
                 else:
-                    numbers = content.numbers.reshape(content.rows, -1)[:, place.position or 0]
+                    numbers = content.numbers.reshape(content.rows, -1)[:, location.position or 0]
             by_part.append(numbers[origin.rows])
         values = np.concatenate(by_part, dtype=float)
         values[np.isnan(values)] = np.inf

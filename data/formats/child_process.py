@@ -263,16 +263,16 @@ def serve(connection: socket.socket) -> None:
                 import_module(package)
             send("started", _Started(process.pid, process.memory_info().rss))
             systems.set_cpu_timer(request.cpu_seconds)
-            answer = ("result", read(request.path))
+            reply = ("result", read(request.path))
         except (FedbusError, ImportError) as error:
-            answer = ("error", error)
+            reply = ("error", error)
         except MemoryError:
-            answer = ("error", ChildProcessError("it declares more data than fit into memory"))
+            reply = ("error", ChildProcessError("it declares more data than fit into memory"))
         except Exception as error:
             # For damaged files, libraries raise nearly any exception.
             cause = getattr(error, "strerror", None) or str(error) or type(error).__name__
-            answer = ("error", ChildProcessError(short(cause, 300)))
-        send(*answer)
+            reply = ("error", ChildProcessError(short(cause, 300)))
+        send(*reply)
         # The next file's limit counts from the memory at its start, so the arrays must not stay.
-        del answer
+        del reply
         systems.set_cpu_timer(0)

@@ -19,7 +19,7 @@ from numpy.typing import NDArray
 from fedbus.data.errors import incomplete_table_error
 from fedbus.data.formats.layout import TableLayout
 from fedbus.data.tables.table import Table
-from fedbus.data.wording import count_of, quoted
+from fedbus.data.wording import number_of, quoted
 
 _TOTAL = re.compile(
     r"(grand |sub)?totals?|sum|summe|(gesamt|end)summe|gesamt|insgesamt|totale|total général|somme|suma", re.I
@@ -44,7 +44,7 @@ def tidy_table(source: str, columns: Sequence[NDArray[Any]], layout: TableLayout
     kept[empty] = False
     if repeated := _repeated_headers(columns, layout):
         kept[repeated] = False
-        notes.append(f"skipped {count_of(len(repeated), 'repeated header')}")
+        notes.append(f"skipped {number_of(len(repeated), 'repeated headers')}")
     if not kept.any():
         raise incomplete_table_error(source, "rows below its header")
     # `numbers` are the rows' numbers in the file, and `numbered` means that the columns have no header.

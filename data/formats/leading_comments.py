@@ -17,7 +17,7 @@ from fedbus.data.formats.dialects import (
     usual_width,
 )
 from fedbus.data.tables.marks import is_value
-from fedbus.data.wording import count_of, quoted
+from fedbus.data.wording import number_of, quoted
 
 _COMMENT = re.compile(r"#|%|//|\||```")
 
@@ -58,5 +58,5 @@ def without_comments(text: str) -> tuple[str, tuple[str, ...]]:
             kept = header
             lines.pop()
     comments = [line.strip() for line in lines if line.strip()]
-    notes = (f"skipped {count_of(len(comments), 'comment line')}: {quoted(comments[0])}",) if comments else ()
+    notes = (f"skipped {number_of(len(comments), 'comment lines')}: {quoted(comments[0])}",) if comments else ()
     return "\n" * len(lines) + kept + below, notes

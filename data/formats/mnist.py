@@ -11,7 +11,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.compression import READ_ERRORS, read_unpacked
-from fedbus.data.dataset import ImageEntry
+from fedbus.data.dataset import ExampleEntry
 from fedbus.data.errors import IdxError, reading
 from fedbus.data.examples import Examples
 from fedbus.data.formats.part_names import TEST, TRAIN
@@ -85,7 +85,7 @@ def read_mnist(images: Path) -> Examples:
         raise IdxError(f"{images} has {len(pixels)} images, and {labels.name} has {len(classes)} labels")
     start = name["start"] or "image-"
     entries = [
-        ImageEntry(id=f"{start}{index:05d}", source=f"{images.name} {index}", label=str(label))
+        ExampleEntry(id=f"{start}{index:05d}", source=f"{images.name} {index}", label=str(label))
         for index, label in enumerate(classes)
     ]
     return Examples(pixels[..., None], entries)

@@ -15,7 +15,7 @@ from itertools import pairwise
 from pathlib import Path
 
 from fedbus.data.errors import TextError
-from fedbus.data.wording import Note, count_of, some_of
+from fedbus.data.wording import Note, number_of, some_of
 
 Speech = tuple[str, str]
 """The name of a person, and what this person says. Text without a known person has the name ""."""
@@ -49,7 +49,7 @@ def play_speeches(texts: Mapping[Path, str], speaker: re.Pattern[str], note: Not
         false_names = set()
     if false_names:
         note(
-            f"--user-pattern also matches {count_of(len(false_names), 'line')} inside paragraphs, such as "
+            f"--user-pattern also matches {number_of(len(false_names), 'lines')} inside paragraphs, such as "
             f"{min(false_names)[:_SHOWN_LENGTH]!r}; such a line stays speech, unless you put an empty line above it"
         )
     speeches = {file: _speeches_in(text, find_name, false_names) for file, text in texts.items()}
@@ -77,7 +77,7 @@ def _note_lost_speech(matches: Sequence[re.Match[str]], note: Note) -> None:
                 lost += 1
     if 2 * lost > len(matches):
         note(
-            f"--user-pattern also matches what is said behind the name on {count_of(lost, 'line')}, which is left "
+            f"--user-pattern also matches what is said behind the name on {number_of(lost, 'lines')}, which is left "
             "out; to keep it, end the pattern behind the name"
         )
 
@@ -88,7 +88,7 @@ def _note_sentences(turns: Counter[str], note: Note) -> None:
     sentences = [name[:_SHOWN_LENGTH] for name in speaking_once if len(name.split()) > _NAME_WORDS]
     if len(sentences) > _SENTENCE_SHARE * len(turns):
         note(
-            f"the names of {len(sentences):,} of {count_of(len(turns), 'user')} look like sentences and occur once: "
+            f"the names of {len(sentences):,} of {number_of(len(turns), 'users')} look like sentences and occur once: "
             f"{some_of(sentences, 2)}; for names in capitals, use a narrower --user-pattern, such as '([A-Z ]+):'"
         )
 

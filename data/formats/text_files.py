@@ -15,7 +15,7 @@ from fedbus.data.errors import TextError, reading
 from fedbus.data.file_access import files_below
 from fedbus.data.formats.chats import chat_speeches
 from fedbus.data.formats.plays import Speech, play_speeches
-from fedbus.data.wording import Note, count_of, printable
+from fedbus.data.wording import Note, number_of, printable
 
 Texts = Mapping[str, str]
 """Text by user. Text without a known user has the key ""."""
@@ -83,7 +83,7 @@ def _chats_among(contents: Mapping[Path, str], note: Note) -> dict[Path, list[Sp
     persons = {name for messages in chats.values() for name, _ in messages}
     if persons:
         note(
-            f"found {count_of(len(chats), 'chat')} of {len(persons)} persons, who are the users; dates and "
+            f"found {number_of(len(chats), 'chats')} of {len(persons)} persons, who are the users; dates and "
             "placeholders of media are left out; to keep the text as it is, add --user-pattern ''"
         )
     return chats

@@ -47,18 +47,18 @@ _NO_MEASUREMENT = 1e30
 """Larger values mark pixels without a measurement, such as -3.4e38 in images of the earth."""
 
 
-class Levels(NamedTuple):
+class GreyLevels(NamedTuple):
     """The lowest and the highest value of one or several images, and whether all their values are whole numbers."""
 
     lowest: float
     highest: float
     whole: bool
 
-    def merge(self, other: Levels) -> Levels:
+    def merge(self, other: GreyLevels) -> GreyLevels:
         """Return the levels of the images of both."""
         lowest = min(self.lowest, other.lowest)
         highest = max(self.highest, other.highest)
-        return Levels(lowest, highest, self.whole and other.whole)
+        return GreyLevels(lowest, highest, self.whole and other.whole)
 
     def range(self) -> GreyRange:
         """Return the range for images with these levels.
@@ -110,7 +110,7 @@ def open_upright(source: Path | IO[bytes]) -> tuple[Image.Image, tuple[int, int]
         return _with_channels(_eight_bits(upright, grey_range=None), channels=3), (width, height)
 
 
-def read_levels(source: Path | IO[bytes]) -> Levels | None:
+def read_levels(source: Path | IO[bytes]) -> GreyLevels | None:
     """Return the lowest and highest value of an image with more than 8 bits per pixel.
 
     Return `None` for other images, without reading their pixels. Raises ImageFileError in the same cases as
@@ -278,15 +278,15 @@ def _has_transparency(image: Image.Image) -> bool:
     return image.mode in _ALPHA_MODES or "transparency" in image.info
 
 
-def _levels_of(image: Image.Image) -> Levels:
+def _levels_of(image: Image.Image) -> GreyLevels:
     """Return the lowest and highest value of an image. Missing measurements do not count."""
     pixels = np.asarray(image)
     if pixels.dtype.kind != "f":
-        return Levels(int(pixels.min()), int(pixels.max()), whole=True)
+        return GreyLevels(int(pixels.min()), int(pixels.max()), whole=True)
     measured = pixels[np.abs(pixels) < _NO_MEASUREMENT]
     if not measured.size:
-        return Levels(0, 0, whole=False)
-    return Levels(float(measured.min()), float(measured.max()), whole=False)
+        return GreyLevels(0, 0, whole=False)
+    return GreyLevels(float(measured.min()), float(measured.max()), whole=False)
 
 
 def _scaled_to_eight_bits(image: Image.Image, grey_range: GreyRange) -> Image.Image:

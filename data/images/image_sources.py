@@ -39,7 +39,7 @@ def origin_of(sources: Sequence[ImageSource], written: DatasetManifest | None = 
     """
     if written is not None:
         by_name = {source.name: source for source in sources}
-        sources = [by_name[entry.source] for entry in written.images]
+        sources = [by_name[entry.source] for entry in written.entries]
     if not sources or sources[0].origin is None:
         return None
     return sources[0].origin.at([source.row for source in sources])

@@ -40,7 +40,7 @@ def export_dataset(dataset: Dataset, directory: Path) -> tuple[Path, Path]:
     for name, pattern in _OWN_FILES.items():
         check_output(directory / name, pattern)
     directory.mkdir(parents=True, exist_ok=True)
-    entries = dataset.manifest.images
+    entries = dataset.manifest.entries
     labels = {entry.id: entry.label for entry in entries if entry.label is not None}
     urls = {entry.id: _data_url(image) for entry, image in zip(entries, dataset.images, strict=True)}
     paths = directory / LABELS_NAME, directory / IMAGES_NAME

@@ -28,7 +28,7 @@ from fedbus.data.dataset import (
     MAX_SOURCE,
     DatasetManifest,
     DatasetPart,
-    ImageEntry,
+    ExampleEntry,
     SkippedEntry,
     read_manifest,
     write_manifest,
@@ -36,7 +36,7 @@ from fedbus.data.dataset import (
 )
 from fedbus.data.errors import ImageFileError, PreparationError
 from fedbus.data.image_format import GreyRange, ImageFormat, Resizing
-from fedbus.data.images.decoding import Levels, read_image, read_levels
+from fedbus.data.images.decoding import GreyLevels, read_image, read_levels
 from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.images.reading_ahead import reading_ahead
 from fedbus.data.wording import OTHER_DATA, Progress, some_of
@@ -106,7 +106,7 @@ def prepare(
         raise
     writer.flush()
     manifest = writer.manifest()
-    if not manifest.images:
+    if not manifest.entries:
         raise _no_images_error(len(sources), manifest.skipped)
     write_manifest(directory / MANIFEST_NAME, manifest)
     for path in old_files.difference(part.path for part in manifest.parts):
@@ -147,7 +147,7 @@ def _check_replaceable(
 ) -> None:
     """Raise PreparationError if the folder has a different dataset that cannot be prepared again from these sources."""
     # The same name and a common image show that the user prepares the same data again, perhaps in another format.
-    if earlier.name == target.name and any(entry.source in sources for entry in earlier.images):
+    if earlier.name == target.name and any(entry.source in sources for entry in earlier.entries):
         return
     if differences := _describe_differences(earlier, target):
         raise PreparationError(
@@ -173,14 +173,14 @@ def _can_continue(earlier: DatasetManifest, target: Target, sources: Mapping[str
     """Return whether the images of an earlier dataset can be kept, so that only new ones have to be added."""
     if (earlier.image, earlier.resizing) != (target.image, target.resizing):
         return False
-    if any(entry.source not in sources for entry in earlier.images):
+    if any(entry.source not in sources for entry in earlier.entries):
         return False
-    if earlier.grey_range is not None or not earlier.images:
+    if earlier.grey_range is not None or not earlier.entries:
         return target.grey_range in (None, earlier.grey_range)
     # The earlier dataset has no grey range. Either its images have 8 bits, or each was scaled by its own range, which
     # must not be mixed with a common one. Test the first image: `read_levels` returns None for 8 bits.
     with suppress(ImageFileError):
-        return read_levels(sources[earlier.images[0].source].open()) is None
+        return read_levels(sources[earlier.entries[0].source].open()) is None
     return True
 
 
@@ -227,7 +227,7 @@ class _DatasetWriter:
     progress: Progress
     used_files: set[str]
     grey_range: GreyRange | None = None
-    entries: list[ImageEntry] = field(default_factory=list)
+    entries: list[ExampleEntry] = field(default_factory=list)
     names: set[str] = field(default_factory=set)
     parts: list[DatasetPart] = field(default_factory=list)
     skipped: list[SkippedEntry] = field(default_factory=list)
@@ -243,7 +243,7 @@ class _DatasetWriter:
 
     def continue_from(self, earlier: DatasetManifest, sources: Mapping[str, ImageSource]) -> None:
         """Keep the images of an earlier dataset, with the labels and users that the sources have."""
-        for entry in earlier.images:
+        for entry in earlier.entries:
             source = sources[entry.source]
             if (entry.label, entry.user) != (source.label, source.user):
                 entry = entry.model_copy(update={"label": source.label, "user": source.user})
@@ -279,7 +279,7 @@ class _DatasetWriter:
         except ImageFileError as error:
             self.skipped.append(SkippedEntry(source=source.name[:MAX_SOURCE], reason=error.message))
             return
-        self.entries.append(ImageEntry(id=source.name, source=source.name, label=source.label, user=source.user))
+        self.entries.append(ExampleEntry(id=source.name, source=source.name, label=source.label, user=source.user))
         self.names.add(source.name)
         self.pending.append(image)
         if len(self.pending) * self.target.image.bytes >= FLUSH_BYTES:
@@ -291,7 +291,7 @@ class _DatasetWriter:
         `read_image` calls this only when it meets such an image. Unless the range is known, all sources are read then.
         """
         if self.grey_range is None:
-            common: Levels | None = None
+            common: GreyLevels | None = None
             for done, source in enumerate(self.sources, 1):
                 with suppress(ImageFileError):
                     levels = read_levels(source.open())
@@ -329,7 +329,7 @@ class _DatasetWriter:
             resizing=self.target.resizing,
             grey_range=self.grey_range,
             classes=labels_in(self.entries) if self.target.classes is None else self.target.classes,
-            images=tuple(self.entries),
+            entries=tuple(self.entries),
             skipped=tuple(self.skipped),
             parts=tuple(self.parts),
         )

@@ -25,7 +25,7 @@ from fedbus.data.splits import Splitter
 from fedbus.data.tables.schema import QuantityLabel
 from fedbus.data.tables.table import Table
 from fedbus.data.tokens import open_tokenizer
-from fedbus.data.wording import Note, count_of, some_of
+from fedbus.data.wording import Note, number_of, some_of
 
 
 def examples_of(
@@ -132,7 +132,7 @@ def _in_classes(examples: Examples, classes: Sequence[str], note: Note | None) -
     ]
     kept = [index for index, entry in enumerate(entries) if entry.label not in unknown]
     if unknown and note is not None:
-        note(f"skipped {count_of(len(entries) - len(kept), 'example')} of other classes: {some_of(unknown)}")
+        note(f"skipped {number_of(len(entries) - len(kept), 'examples')} of other classes: {some_of(unknown)}")
     # `divided` returns one part for each list of indices. Unlike a plain selection, it keeps the list of skipped rows.
     (remaining,) = replace(examples, entries=entries).divided([kept])
     return remaining

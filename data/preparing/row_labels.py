@@ -1,6 +1,6 @@
 """Read the class and the user of each row of a table, and record them as entries of a dataset's manifest.
 
-A *user* is the owner of some rows, and a *gap* is a missing value. An `ImageEntry` describes an example of any form.
+A *user* is the owner of some rows, and a *gap* is a missing value.
 
 `table.texts` returns a column's cells as texts, and takes the option to name in its errors. `table.row` names a row.
 
@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from fedbus.data.dataset import MAX_ID, ImageEntry
+from fedbus.data.dataset import MAX_ID, ExampleEntry
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.tables.label_spellings import merged_labels
 from fedbus.data.tables.table import Table
@@ -28,10 +28,10 @@ def users_of(table: Table, user: str | None) -> list[str | None]:
 
 def row_entries(
     table: Table, rows: Sequence[int], labels: Sequence[str | None], users: Sequence[str | None]
-) -> list[ImageEntry]:
+) -> list[ExampleEntry]:
     """Return the manifest entries of some rows. `labels` and `users` have one item for each row of the table."""
     names = zip(rows, map(table.row, rows), strict=True)
-    return [ImageEntry(id=name, source=name, label=labels[row], user=users[row]) for row, name in names]
+    return [ExampleEntry(id=name, source=name, label=labels[row], user=users[row]) for row, name in names]
 
 
 def labels_of(

@@ -134,12 +134,12 @@ def table_of(images: Iterable[str], folder: Path) -> Path | None:
     """Return a table in `folder` or beside it that names some of the images, if there is one."""
     names = {*map(_file_name, images)}
     names |= {os.path.splitext(name)[0] for name in names}
-    for place in (folder, folder.absolute().parent):
-        with suppress(OSError), os.scandir(place) as entries:
+    for candidate in (folder, folder.absolute().parent):
+        with suppress(OSError), os.scandir(candidate) as entries:
             tables = sorted(entry.path for entry in entries if os.path.splitext(entry.name.lower())[1] in TABLE_ENDINGS)
             for path in tables[:_MAX_TABLES]:
                 with suppress(FedbusError):
-                    if not names.isdisjoint(_first_named_files(Path(path), place)):
+                    if not names.isdisjoint(_first_named_files(Path(path), candidate)):
                         return Path(path)
     return None
 

@@ -41,7 +41,7 @@ from fedbus.data.tables.recoding import GapCodes, parse_codes, without_codes
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, QuantityLabel, TableSchema
 from fedbus.data.tables.table import Table
 from fedbus.data.tables.useless_columns import may_be_id
-from fedbus.data.wording import OTHER_DATA, Note, count_of, quoted, some_of, summarised
+from fedbus.data.wording import OTHER_DATA, Note, number_of, quoted, some_of, summarised
 
 _WARNING_SHARE = 0.1
 """Share of skipped rows above which a note becomes a warning, because the others may not be typical."""
@@ -208,9 +208,8 @@ def vectors_like(
                     f"{shell_word(table.source)} --like users -o held_out"
                 )
                 raise unknown_classes_error(table.source, unknown, label.classes, how)
-            note(
-                f"skipped {count_of(len(unknown_rows), 'row')} whose class the schema does not have: {some_of(unknown)}"
-            )
+            row_count = number_of(len(unknown_rows), "rows")
+            note(f"skipped {row_count} whose class the schema does not have: {some_of(unknown)}")
             rows.skip({row: f"the schema has no class {quoted(text)}" for row, text in unknown_rows.items()})
     # The schema has already decided which gaps are filled, so this table's --gaps does not apply.
     rows.read_values(schema.columns, schema.user, fill=False, known=False)
@@ -287,7 +286,7 @@ class _Rows:
         if len(rows) == len(self.labels):
             raise TableError(f"{self.table.source}: no row has a label in the column {label}", hint="see --label")
         if rows:
-            self.note(f"skipped {count_of(len(rows), 'row')} without a label, such as {self.table.row(rows[0])}")
+            self.note(f"skipped {number_of(len(rows), 'rows')} without a label, such as {self.table.row(rows[0])}")
         self.skip(dict.fromkeys(rows, f"no label in column {label}"))
 
     def read_values(self, columns: Sequence[Column], user: str | None, *, fill: bool, known: bool) -> None:
@@ -336,7 +335,7 @@ class _Rows:
 
     def _describe_skipped(self, rows: Collection[int], user: str | None) -> str:
         """Say how many rows have a gap. This is a warning if they are many, or more than half of one class."""
-        sentence = f"skipped {count_of(len(rows), 'row')} with a gap"
+        sentence = f"skipped {number_of(len(rows), 'rows')} with a gap"
         of_class = ""
         # Class names are stored as objects, and quantities as floats.
         has_classes = self.labels.dtype == object

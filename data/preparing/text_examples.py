@@ -1,7 +1,7 @@
 """Prepare separate texts, such as messages: take them from a table's column, and tokenise them for a classifier.
 
 If a language model is wanted instead, `without_labels` joins them. A text's *user* is the person to whom it belongs.
-Each example gets an `ImageEntry` in the dataset's manifest. Despite its name, this class describes any kind of example.
+Each example gets an `ExampleEntry` in the dataset's manifest.
 An `Origin` links examples to the rows of their table, and its `at` keeps the links of only some examples.
 """
 
@@ -11,7 +11,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from fedbus.data.dataset import MAX_ID, ImageEntry, SkippedEntry
+from fedbus.data.dataset import MAX_ID, ExampleEntry, SkippedEntry
 from fedbus.data.errors import TableError, TextError
 from fedbus.data.examples import Examples
 from fedbus.data.formats.text_files import Texts, join_texts
@@ -19,7 +19,7 @@ from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.tables.origin import Origin
 from fedbus.data.tables.table import Table
 from fedbus.data.tokens import PADDING, Tokenizer, open_tokenizer, usual_length
-from fedbus.data.wording import Note, count_of
+from fedbus.data.wording import Note, number_of
 
 
 @dataclass(frozen=True)
@@ -61,7 +61,7 @@ def texts_to_classify(source: LabelledTexts, tokenizer: Tokenizer, *, tokens: in
     for index in kept:
         user = source.users[index]
         owner = user[:MAX_ID] if user else None
-        entries.append(ImageEntry(id=rows[index], source=rows[index], label=source.labels[index], user=owner))
+        entries.append(ExampleEntry(id=rows[index], source=rows[index], label=source.labels[index], user=owner))
     skipped = tuple(SkippedEntry(source=rows[index], reason="the text is empty") for index in empty)
     origin = source.origin and source.origin.at(kept)
     # The classes of a tokenizer are its tokens.
@@ -85,7 +85,7 @@ def texts_of(
     if not rows:
         raise TableError(f"{table.source} has no text with a label", hint="see --label and --text")
     if len(rows) < len(texts):
-        note(f"skipped {count_of(len(texts) - len(rows), 'row')} without a text or a label")
+        note(f"skipped {number_of(len(texts) - len(rows), 'rows')} without a text or a label")
     return LabelledTexts(
         [texts[row] or "" for row in rows],
         [labels[row] or "" for row in rows],
@@ -113,5 +113,5 @@ def classified_parts(sources: Sequence[LabelledTexts], options: SourceOptions, n
     unpadded = sum(int((part.values[:, -1] != PADDING).sum()) for part in parts)
     if unpadded:
         remedy = f"to keep more, add --tokens with a number above {tokens}"
-        note(f"a text has at most {tokens} tokens; {count_of(unpadded, 'text')} may be cut; {remedy}")
+        note(f"a text has at most {tokens} tokens; {number_of(unpadded, 'texts')} may be cut; {remedy}")
     return parts

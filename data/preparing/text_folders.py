@@ -25,7 +25,7 @@ from fedbus.data.formats.table_files import verdict_on
 from fedbus.data.preparing.folder_layout import FolderLayout, Folders, find_folder_layout, find_parts, look_like_users
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.text_examples import LabelledTexts
-from fedbus.data.wording import Note, count_of, printable, some_of
+from fedbus.data.wording import Note, number_of, printable, some_of
 
 _UNLABELLED_NAME = re.compile(r"unsup(ervised)?|unlabell?ed", re.IGNORECASE)
 _USUAL_CLASS = re.compile(r"pos(itive)?|neg(ative)?|(.*_)?(spam|ham)", re.IGNORECASE)
@@ -160,9 +160,9 @@ def _read_files(
         row = _Row(decoded.text.strip(), printable(label), user and printable(user), name)
         rows_by_part.setdefault(parts.get(folders, WHOLE), []).append(row)
     if skipped:
-        note(f"skipped {count_of(len(skipped), 'file')} without a class or a text: {some_of(skipped, 3)}")
+        note(f"skipped {number_of(len(skipped), 'files')} without a class or a text: {some_of(skipped, 3)}")
     if guesses:
-        note(f"the encoding of {count_of(len(guesses), 'file')} is a guess: {guesses[0]}")
+        note(f"the encoding of {number_of(len(guesses), 'files')} is a guess: {guesses[0]}")
     # `zip` turns the rows into the four columns that `LabelledTexts` takes.
     return {part: LabelledTexts(*zip(*rows, strict=True)) for part, rows in rows_by_part.items()}
 

@@ -1,8 +1,8 @@
 """Cut running text into the examples of a language model.
 
 An example is a *window* of consecutive tokens, and its label is the token that follows. Windows are cut from
-`Texts`, which maps each user, such as an author, to one running text. Each window gets an `ImageEntry` in the
-manifest of the dataset. Despite its name, this class describes any kind of example.
+`Texts`, which maps each user, such as an author, to one running text. Each window gets an `ExampleEntry` in the
+manifest of the dataset.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from fedbus.data.dataset import MAX_ID, ImageEntry
+from fedbus.data.dataset import MAX_ID, ExampleEntry
 from fedbus.data.errors import TextError
 from fedbus.data.examples import Examples
 from fedbus.data.formats.text_files import Texts
@@ -44,7 +44,7 @@ def windows(texts: Texts, tokenizer: Tokenizer, *, tokens: int, stride: int) -> 
         owner = user[:MAX_ID] or None
         for index, label in enumerate(with_next[:, -1].tolist()):
             source = f"{owner or 'text'} at {index * stride}"
-            entries.append(ImageEntry(id=source[-MAX_ID:], source=source, label=tokenizer.classes[label], user=owner))
+            entries.append(ExampleEntry(id=source[-MAX_ID:], source=source, label=tokenizer.classes[label], user=owner))
     if not entries:
         raise TextError(f"no text has more than {tokens} tokens", hint="use shorter windows: --tokens")
     return Examples(np.concatenate(values), entries, tokenizer.classes)

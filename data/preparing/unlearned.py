@@ -31,10 +31,10 @@ def is_sound(cell: object) -> bool:
     return isinstance(cell, str) and cell.lower().endswith(_SOUND_ENDINGS)
 
 
-def sound_error(place: object, otherwise: str = "") -> PreparationError:
+def sound_error(location: object, otherwise: str = "") -> PreparationError:
     """Return the error for a file, folder or column with sound. `otherwise` is appended to its hint."""
     hint = f"convert the recordings to spectrograms: see {OTHER_DATA}{otherwise}"
-    return PreparationError(f"{place} has sound, which fedbus does not read", hint=hint)
+    return PreparationError(f"{location} has sound, which fedbus does not read", hint=hint)
 
 
 def check_columns(table: Table, options: SourceOptions, note: Note) -> None:
@@ -49,19 +49,19 @@ def check_columns(table: Table, options: SourceOptions, note: Note) -> None:
     embedded = [name for name, cell in first_cells.items() if _has_key(cell, "bytes")]
     further_images = embedded[1:]
     for name, cell in first_cells.items():
-        place = f"the column {name} of {table.source}"
+        location = f"the column {name} of {table.source}"
         if is_sound(cell) and all(map(is_sound, filter(None, table.columns[name]))):
             if name in embedded:
-                raise sound_error(place)
-            error = sound_error(place, f"; --without {shell_word(name)} learns from the other columns")
+                raise sound_error(location)
+            error = sound_error(location, f"; --without {shell_word(name)} learns from the other columns")
             # The table is useful without its sound if `--column` names the inputs, or if it has images or features.
             if not (options.column or embedded or _has_derived_inputs(table)):
                 raise error
             note(f"{error.message}; {error.hint}")
         elif name in further_images and name == (options.label or table.label):
-            raise PreparationError(f"{place} has images as labels, but {MASKS_REASON}", hint=OWN_CODE_HINT)
+            raise PreparationError(f"{location} has images as labels, but {MASKS_REASON}", hint=OWN_CODE_HINT)
         elif name in further_images or (embedded and _has_key(cell, "bbox")):
-            note(f"{place} is left out: {MASKS_REASON}, boxes or pairs of images; {OWN_CODE_HINT}")
+            note(f"{location} is left out: {MASKS_REASON}, boxes or pairs of images; {OWN_CODE_HINT}")
 
 
 def _has_key(cell: object, key: str) -> bool:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 
 from fedbus.data.sites.column_kinds import is_bound
-from fedbus.data.sites.sums import ANSWERS, BySite, SiteColumn, number_in
+from fedbus.data.sites.sums import YES_OR_NO, BySite, SiteColumn, number_in
 
 
 def with_common_type(columns: BySite) -> BySite:
@@ -38,8 +38,8 @@ def _are_further_categories(words: set[str], others: BySite) -> bool:
         return False
     lowered = {word.lower() for word in words}
     if any(column.type == "yes-no" for column in others.values()):
-        return bool(lowered & ANSWERS and lowered - ANSWERS)
-    return any(number_in(word) is not None for word in words) and not lowered <= ANSWERS
+        return bool(lowered & YES_OR_NO and lowered - YES_OR_NO)
+    return any(number_in(word) is not None for word in words) and not lowered <= YES_OR_NO
 
 
 def _as_numbers(column: SiteColumn) -> SiteColumn:

@@ -18,10 +18,10 @@ from fedbus.data.examples import MAX_RANGE_RATIO
 from fedbus.data.sites.codings import other_codings, report_reversed
 from fedbus.data.sites.column_kinds import ANY_WORD, has_id_name
 from fedbus.data.sites.column_types import guessed_type
-from fedbus.data.sites.region_columns import names_places
+from fedbus.data.sites.region_columns import names_regions
 from fedbus.data.sites.remarks import Remarks, entry_of, sites_that
 from fedbus.data.sites.summary import Sums
-from fedbus.data.sites.sums import ANSWERS, BySite, SiteColumn, difference, moments, number_in, sites_by_value
+from fedbus.data.sites.sums import YES_OR_NO, BySite, SiteColumn, difference, moments, number_in, sites_by_value
 from fedbus.data.sites.units import in_usual_unit
 from fedbus.data.tables.schema import (
     MAX_CATEGORIES,
@@ -89,7 +89,7 @@ def _why_left_out(name: str, columns: BySite, shown: BySite, sites: Sequence[str
         return FREE_TEXT
     elif differing := difference(shown):
         disagreement = f"has {differing}"
-    elif _has_numbers(shown) and not names_places(name, shown) and (codings := other_codings(shown)):
+    elif _has_numbers(shown) and not names_regions(name, shown) and (codings := other_codings(shown)):
         disagreement = f"has different codes ({codings})"
     else:
         return ""
@@ -128,7 +128,7 @@ def _described(name: str, columns: BySite, shown: BySite, remarks: Remarks) -> I
     if "words" in types and "yes-no" not in types:
         return Input(_categories(name, shown, remarks))
     # A column that identifies the site or its region, such as a postcode, differs between sites by nature.
-    is_comparable = "date" not in types and not names_places(name, shown)
+    is_comparable = "date" not in types and not names_regions(name, shown)
     if is_comparable:
         report_reversed(name, shown, remarks.conflict)
     # `moments` pools the sites' sums into a mean and a deviation. `gap` is the number that fills empty cells.
@@ -166,7 +166,7 @@ def _report_other_guesses(column: Column, columns: BySite, conflict: Note) -> No
         if any(number_in(word) is not None for word in column.categories):
             fitting.add("number")
         # Pairs of letters such as F and T pass for answers at a site that has no others.
-        if any(word.lower() in ANSWERS for word in column.categories):
+        if any(word.lower() in YES_OR_NO for word in column.categories):
             fitting.add("yes-no")
     elif isinstance(column, YesNoColumn):
         # A site with 0 and 1 guesses numbers, and one with only "no" guesses words.
@@ -206,7 +206,7 @@ def _categories(name: str, columns: BySite, remarks: Remarks) -> CategoryColumn:
     """
     # The most frequent word comes first. Spellings such as "Male" and "male" count as one word.
     sites_by_word = sites_by_value(columns, category_key)
-    if len(columns) > 1 and not names_places(name, columns):
+    if len(columns) > 1 and not names_regions(name, columns):
         is_any_apart = False
         for site in columns:
             words = [word for word, sites in sites_by_word.items() if site in sites]

@@ -26,7 +26,7 @@ from fedbus.data.sites.outcome_words import may_name_opposite_of_event, names_op
 from fedbus.data.sites.remarks import Remarks, sites_that
 from fedbus.data.sites.summary import FEW_VALUES
 from fedbus.data.sites.sums import (
-    ANSWERS,
+    YES_OR_NO,
     BySite,
     SiteColumn,
     by_value,
@@ -39,7 +39,7 @@ from fedbus.data.sites.units import in_usual_unit
 from fedbus.data.tables.levels import MAX_LEVELS, levels_of
 from fedbus.data.tables.marks import NO_CELLS, YES_CELLS
 from fedbus.data.tables.schema import SPREAD, ClassLabel, QuantityLabel
-from fedbus.data.wording import Note, count_of, listed, quoted
+from fedbus.data.wording import Note, listed, number_of, quoted
 
 REPAIR = (
     'a site stops fedbus site join and starts it again with, say, --map "Alter=age" for a column or '
@@ -230,7 +230,7 @@ def merge_times(name: str, columns: BySite, event: str, remarks: Remarks) -> Qua
 def check_events(name: str, columns: BySite, sites: Sequence[str], remarks: Remarks) -> None:
     """Raise PreparationError unless the column of events has only yes and no, and yes can mean an event."""
     hint = f"write 1 or yes for an event, and 0 or no for a censored row; {REPAIR}"
-    odd = {site: values for site, column in _shown(columns).items() if (values := _other_than_answers(column))}
+    odd = {site: values for site, column in _shown(columns).items() if (values := _other_than_yes_no(column))}
     if odd:
         raise PreparationError(f"the event {name} has {by_value(odd)}", hint=hint)
     named = [*sites_by_value(columns, str.lower)]
@@ -248,11 +248,11 @@ def check_events(name: str, columns: BySite, sites: Sequence[str], remarks: Rema
         )
 
 
-def _other_than_answers(column: SiteColumn) -> str:
+def _other_than_yes_no(column: SiteColumn) -> str:
     """Describe the values of a site if they are not all yes and no, or 1 and 0. Otherwise return ""."""
     if column.frequent is None:
         return "many values"
-    if not {word.lower() for word in column.frequent} <= ANSWERS:
+    if not {word.lower() for word in column.frequent} <= YES_OR_NO:
         return listed(map(quoted, sorted(column.frequent)))
     return "" if column.has_only(0, 1) else "other numbers than 0 and 1"
 
@@ -296,7 +296,7 @@ def _has_other_spellings(columns: BySite, sites_by_class: Mapping[str, set[str]]
         return False
     words = {word.lower() for word in sites_by_class}
     # More than two spellings of yes and no, such as yes/no and 1/0, must name the same two classes.
-    if words <= ANSWERS and len(sites_by_class) > 2:
+    if words <= YES_OR_NO and len(sites_by_class) > 2:
         return True
     are_numeric = [all(columns[site].type == "number" for site in group.sites) for group in groups]
     if any(are_numeric):
@@ -338,7 +338,7 @@ def _report_classes(columns: BySite, sites_by_class: Mapping[str, set[str]], con
         conflict(f"{sites_that(sites, 'has', 'have')} few or no examples of the class {classes}")
     hidden = {site: column.hidden for site, column in columns.items() if column.hidden}
     if hidden:
-        examples = count_of(sum(hidden.values()), "example")
+        examples = number_of(sum(hidden.values()), "examples")
         conflict(
             f"{sites_that(hidden, 'does', 'do')} not name the class of up to {examples}; by default, a site uses no "
             "class of which it has fewer than --min-count"

@@ -18,7 +18,7 @@ import numpy as np
 
 from fedbus.data.sites.magnitudes import DIGITS, POINTS, clear_counts
 from fedbus.data.sites.summary import ColumnSummary, Sums
-from fedbus.data.sites.sums import ANSWERS, BySite
+from fedbus.data.sites.sums import YES_OR_NO, BySite
 
 _SMALLEST_SPREAD = 0.25
 """Least estimated deviation, as a share of the mean, or of 1 if the mean is 0. The bins are too coarse to show less."""
@@ -52,14 +52,14 @@ def with_estimates(columns: BySite) -> BySite:
 def _pooled_words(columns: Sequence[ColumnSummary]) -> ColumnSummary:
     """Add up the counts of words.
 
-    A yes-no column keeps its type if all its words are in `ANSWERS`, the spellings of yes and no. It then gets the sums
+    A yes-no column keeps its type if all its words are in `YES_OR_NO`. It then gets the sums
     of one yes and one no, so that missing cells are later filled with the mean 0.5.
 
     The result needs no name, because the caller only copies single fields from it.
     """
     counts = sum((Counter(column.frequent or {}) for column in columns), Counter[str]())
     pooled = ColumnSummary(name="", type="words", count=counts.total(), frequent=dict(counts))
-    if columns[0].type != "yes-no" or not {*map(str.lower, counts)} <= ANSWERS:
+    if columns[0].type != "yes-no" or not {*map(str.lower, counts)} <= YES_OR_NO:
         return pooled
     even_odds = Sums(summed=2, sum=1, sum_of_squares=1)
     return pooled.model_copy(update={"type": "yes-no", "sums": (even_odds,), "frequent": with_opposite(counts)})

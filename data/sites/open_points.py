@@ -14,7 +14,7 @@ from fedbus.data.sites.remarks import entry_of
 from fedbus.data.sites.sums import BySite, moments, number_in, sites_by_value
 from fedbus.data.tables.schema import CategoryColumn, Column, NumberColumn
 from fedbus.data.tables.spellings import category_key
-from fedbus.data.wording import Note, count_of, listed
+from fedbus.data.wording import Note, listed, number_of
 
 _SHOWN_COLUMNS = 50
 
@@ -84,7 +84,7 @@ def check_misfits(name: str, columns: BySite, check: Note, *, last_way: str) -> 
     as_missing = 'add "misfits": "missing" to its entry to count them as missing, ' if are_few else ""
     kind = "dates" if any(column.type == "date" for column in columns.values()) else "numbers (such as <5)"
     check(
-        f"{name} has up to {count_of(sum(misfits.values()), 'cell')} at {listed(misfits)} that are not {kind}, and a "
+        f"{name} has up to {number_of(sum(misfits.values()), 'cells')} at {listed(misfits)} that are not {kind}, and a "
         f'linear fit stops for them; {as_missing}let these sites replace them with --map "{name}:OLD=NEW", or '
         f"{last_way}"
     )

@@ -180,7 +180,7 @@ def _begins_with_lone_word(table: Table, name: str) -> bool:
 def _prepared(folder: Path) -> Examples:
     dataset = load_dataset(folder)
     manifest = dataset.manifest
-    entries = manifest.images  # Each example has an entry with its label and user, even if it is no image.
+    entries = manifest.entries
     examples = Examples(dataset.examples, entries, manifest.classes, vocabulary=manifest.form.vocabulary)
     return replace(examples, scaling=manifest.scaling, table=manifest.table)
 

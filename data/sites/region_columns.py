@@ -13,7 +13,7 @@ from fedbus.data.sites.summary import ColumnSummary
 from fedbus.data.sites.sums import BySite, moments, sites_by_value
 from fedbus.data.tables.spellings import category_key
 
-_PLACE_NAME = re.compile(
+_REGION_NAME = re.compile(
     r"((study|trial|home|addr|address|us) )?"
     r"(site|hosp(ital)?|clinic|cent(er|re)|inst(itution)?|facility|practice|school|branch|location|region|state|"
     r"province|county|country|district|city|town|zip|post ?code)( ?(code|name|number|num|no|nr))?"
@@ -22,18 +22,18 @@ _FEWEST_REGIONS = 3
 """Fewest sites whose disjoint words count as regions. With only two sites, different spellings are more likely."""
 
 
-def has_place_name(name: str) -> bool:
+def has_region_name(name: str) -> bool:
     """Return whether a column is called `hospital`, `state` or the like."""
-    return _PLACE_NAME.fullmatch(words_of(name)) is not None
+    return _REGION_NAME.fullmatch(words_of(name)) is not None
 
 
-def names_places(name: str, columns: BySite) -> bool:
+def names_regions(name: str, columns: BySite) -> bool:
     """Return whether a column names places. `columns` has its summary at each site, with the `frequent` values there.
 
     Evidence: its name, or one value at each site, or sets of words that differ in size and do not overlap.
     Limits: it misses regions that sites share. Three sites with three different spellings can pass for regions.
     """
-    if has_place_name(name):
+    if has_region_name(name):
         return True
     if all(map(_is_constant_number, columns.values())):
         # Each site has the same number in all its rows, such as the hospital's code.

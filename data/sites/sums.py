@@ -11,7 +11,7 @@ from fedbus.data.tables.marks import NO, YES
 from fedbus.data.tables.notation import is_code
 from fedbus.data.wording import listed
 
-ANSWERS = YES | NO | {"0", "1"}
+YES_OR_NO = YES | NO | {"0", "1"}
 """The spellings of yes and no, in lower case."""
 _ROUNDING = 1e-14
 """A variance below this share of the squared mean is an error of rounding."""
@@ -129,7 +129,7 @@ def difference(columns: BySite) -> str:
 def _type_of(column: ColumnSummary, *, is_yes_no_somewhere: bool) -> str:
     """Return the type under which one site's column is compared with those of the other sites."""
     # A site with only 0 and 1 reports numbers, and one with only "no" reports words. Both agree with a yes-no column.
-    if is_yes_no_somewhere and column.frequent and {*map(str.lower, column.frequent)} <= ANSWERS:
+    if is_yes_no_somewhere and column.frequent and {*map(str.lower, column.frequent)} <= YES_OR_NO:
         return "yes-no"
     if len(column.sums) > 1:
         # The column is an array, with sums for each position.

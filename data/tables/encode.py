@@ -20,7 +20,7 @@ from fedbus.data.tables.content import READABLE_SHARE, CellKind, Content, Conten
 from fedbus.data.tables.schema import CategoryColumn, Column, DateColumn, NumberColumn, names_of
 from fedbus.data.tables.spellings import category_key
 from fedbus.data.tables.table import Table, as_text
-from fedbus.data.wording import count_of, quoted, some_of, summarised
+from fedbus.data.wording import number_of, quoted, some_of, summarised
 
 
 class Encoded(NamedTuple):
@@ -111,7 +111,7 @@ def _encode_words(column: CategoryColumn, content: Content, target: NDArray[np.f
     if known or not unknown:
         return []
     count = int(np.count_nonzero(positions == unknown_position))
-    return [f"{column.name}: {count_of(count, 'word')} not in the schema, such as {quoted(unknown[0])}"]
+    return [f"{column.name}: {number_of(count, 'words')} not in the schema, such as {quoted(unknown[0])}"]
 
 
 def _check_readable(table: Table, name: str, content: Content, unit: str) -> list[str]:
@@ -128,13 +128,13 @@ def _check_readable(table: Table, name: str, content: Content, unit: str) -> lis
             f"{table.source}, {table.row(row)}, column {name}: {quoted(cell)} is not a {kind}",
             hint=f"correct it, or leave the column out: --without {name!r}",
         )
-    others = f", like {count_of(content.unreadable - 1, 'other cell')}" if content.unreadable > 1 else ""
+    others = f", like {number_of(content.unreadable - 1, 'other cells')}" if content.unreadable > 1 else ""
     return [f"{name}: {quoted(cell)} in {table.row(row)} is not a {kind} and counts as empty{others}"]
 
 
 def _range_notes(column: NumberColumn, numbers: NDArray[Any]) -> list[str]:
     count = int(np.count_nonzero((numbers < column.low) | (numbers > column.high)))
-    return [f"{column.name}: {count_of(count, 'value')} outside {column.low:g} to {column.high:g}"] if count else []
+    return [f"{column.name}: {number_of(count, 'values')} outside {column.low:g} to {column.high:g}"] if count else []
 
 
 def _day(date: str) -> int:

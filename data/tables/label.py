@@ -19,7 +19,7 @@ from fedbus.data.tables.content import MANY_CLASSES, Content
 from fedbus.data.tables.one_hot_labels import class_columns
 from fedbus.data.tables.table import as_text
 from fedbus.data.tables.useless_columns import is_id, is_row_number, may_be_id, may_be_time
-from fedbus.data.wording import count_of, listed, quoted
+from fedbus.data.wording import listed, number_of, quoted
 
 LABEL_NAMES = ("label", "labels", "class", "target", "y")
 """Column names that are recognised as the label, in lower or upper case."""
@@ -133,7 +133,7 @@ def _values_text(content: Content) -> str:
     texts = map(as_text, values[:_SHOWN_VALUES])
     shown = [quoted(text) for text in texts if text]
     more = ", …" if content.distinct > len(shown) else ""
-    return f"{count_of(content.distinct, 'value')} ({', '.join(shown)}{more})"
+    return f"{number_of(content.distinct, 'values')} ({', '.join(shown)}{more})"
 
 
 def check_recurring(source: str, name: str, labels: Sequence[str], contents: Mapping[str, Content]) -> None:

@@ -10,7 +10,7 @@ import pytest
 from fedbus.agents.core.schemas.events import ImagesLabelled
 from fedbus.agents.runtime.bundled_files import DEFAULT_HELD_OUT_DATA
 from fedbus.bus.recording.files import load_recording
-from fedbus.data.dataset import DatasetManifest, ImageEntry, load_dataset, write_dataset
+from fedbus.data.dataset import DatasetManifest, ExampleEntry, load_dataset, write_dataset
 from fedbus.data.fashion_mnist import USERS
 from fedbus.tools.system.local_system import running_system
 from tests.broker.commands import run_module
@@ -31,7 +31,7 @@ def few(tmp_path: Path) -> Path:
     """Eight images of the sample dataset."""
     sample = load_dataset(USERS)
     facts = DatasetManifest.model_validate({**sample.manifest.model_dump(), "images": (), "parts": ()})
-    entries = [ImageEntry.model_validate(image.model_dump()) for image in sample.manifest.images[:8]]
+    entries = [ExampleEntry.model_validate(entry.model_dump()) for entry in sample.manifest.entries[:8]]
     write_dataset(tmp_path / "few", facts, entries, sample.images[:8])
     return tmp_path / "few"
 

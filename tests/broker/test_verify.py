@@ -53,7 +53,7 @@ async def test_every_update_and_example_is_checked(nats: EmbeddedServer, bus: Bu
     """The test's updates always report one mismatch, whatever they predicted. That is the only problem found."""
     await finished(nats, bus, unique_run)
     result = await verify_run(bus, unique_run)
-    assert (result.updates, result.models, result.images) == (4, 1, 20)
+    assert (result.updates, result.models, result.examples) == (4, 1, 20)
     assert {problem.code for problem in result.problems} == {"decision"}
 
 
@@ -97,7 +97,7 @@ async def test_a_run_is_still_valid_after_garbage_collection(nats: EmbeddedServe
     async with contextlib.aclosing(bus.delete_expired_objects(0)) as refs:
         assert unreferenced.sha256 in [ref.sha256 async for ref in refs]
     result = await verify_run(bus, unique_run)
-    assert (result.updates, result.models, result.images) == (4, 1, 20)
+    assert (result.updates, result.models, result.examples) == (4, 1, 20)
     assert {problem.code for problem in result.problems} == {"decision"}
 
 

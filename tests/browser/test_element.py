@@ -56,7 +56,9 @@ def page_with(school: School, attributes: str) -> str:
 def pictures(name: str) -> list[FilePayload]:
     """Return 30 images of a class of Fashion-MNIST."""
     dataset, files = load_dataset(USERS), []
-    found = [image for entry, image in zip(dataset.manifest.images, dataset.images, strict=True) if entry.label == name]
+    found = [
+        image for entry, image in zip(dataset.manifest.entries, dataset.images, strict=True) if entry.label == name
+    ]
     for at, image in enumerate(found[:30]):
         Image.fromarray(image[:, :, 0]).save(file := io.BytesIO(), "PNG")
         files.append(FilePayload(name=f"{name}-{at}.png", mimeType="image/png", buffer=file.getvalue()))

@@ -48,7 +48,7 @@ def script(index: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Modul
     spec.loader.exec_module(module)
     assert module.pinned_version()
     module.CPU_INDEX = index
-    module.ANSWER_S = 60
+    module.REPLY_S = 60
     module.pinned_version = lambda: VERSION
     module.has_nvidia_gpu = lambda: False
     return module
@@ -66,7 +66,7 @@ def test_a_failing_index_leaves_torch_to_pip(
     with socket.create_server(("127.0.0.1", 0)) as silent:
         if fault == "silent":
             script.CPU_INDEX = f"http://127.0.0.1:{silent.getsockname()[1]}"
-            script.ANSWER_S = 1
+            script.REPLY_S = 1
         else:
             next(tmp_path.glob("torch/*.whl")).write_text("<html>Blocked</html>")
         script.main()

@@ -51,7 +51,7 @@ async def test_a_demo_estimates_prices_and_exports_a_model_that_returns_them(she
     rows = held_out.examples * np.array(scaling.deviation) + np.array(scaling.mean)
     session = InferenceSession(str(shell.folder / "out" / "inference.onnx"))
     (prices,) = session.run(None, {"inputs": rows.astype(np.float32)})
-    errors = prices - [float(entry.label or 0) for entry in held_out.manifest.images]
+    errors = prices - [float(entry.label or 0) for entry in held_out.manifest.entries]
     # The scores under "best" are those of one half of the examples.
     best = report["rounds"][report["best"]["round"] - 1]
     assert np.isclose(np.abs(errors).mean(), best["mean_absolute_error"], rtol=1e-3)

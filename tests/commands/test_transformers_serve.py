@@ -12,7 +12,7 @@ from huggingface_hub import hf_hub_download
 from matplotlib.cbook import get_sample_data
 from PIL import Image
 
-from fedbus.data.dataset import DatasetManifest, ImageEntry, write_dataset
+from fedbus.data.dataset import DatasetManifest, ExampleEntry, write_dataset
 from fedbus.data.image_format import ImageFormat
 from tests.commands.conftest import Shell
 from tests.support.hub import hub_model
@@ -41,7 +41,7 @@ def write_photos(folder: Path) -> None:
         pixels = np.stack([portrait.crop(area).resize((SIDE, SIDE)) for area in AREAS.values()])
     image = ImageFormat(size=SIDE, channels=3)
     manifest = DatasetManifest(name="photos", licence="public domain", notice="", image=image, classes=CLASSES)
-    write_dataset(folder, manifest, [ImageEntry(id=name, source=f"{name}.png") for name in AREAS], pixels)
+    write_dataset(folder, manifest, [ExampleEntry(id=name, source=f"{name}.png") for name in AREAS], pixels)
 
 
 @pytest.mark.timeout(400)

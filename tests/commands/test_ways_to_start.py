@@ -68,7 +68,7 @@ async def test_few_photos(shell: Shell, bus: Bus, tmp_path: Path) -> None:
 
 async def test_examples_with_owners(shell: Shell, tmp_path: Path) -> None:
     sample = load_dataset(DEFAULT_USERS_DATA)
-    owned = [entry.model_copy(update={"user": f"p{at // 30}"}) for at, entry in enumerate(sample.manifest.images)]
+    owned = [entry.model_copy(update={"user": f"p{at // 30}"}) for at, entry in enumerate(sample.manifest.entries)]
     for name, part in ((USERS, slice(120)), (HELD_OUT, slice(120, 150))):
         write_dataset(tmp_path / name, sample.manifest, owned[part], sample.examples[part])
     command, file = "simulate --config run.toml", 'users = 3\nsources.data = "users"\n'

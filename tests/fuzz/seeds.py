@@ -49,7 +49,7 @@ from fedbus.bus.recording.lines import FORMAT
 from fedbus.bus.schemas.envelope import new_event
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Frozen
-from fedbus.data.dataset import DatasetManifest, DatasetPart, ImageEntry
+from fedbus.data.dataset import DatasetManifest, DatasetPart, ExampleEntry
 from fedbus.data.image_format import ImageFormat
 from fedbus.data.user_dataset import encode_examples
 from tests.support.builders import (
@@ -207,7 +207,7 @@ def artifact_manifests() -> list[bytes]:
 def datasets() -> list[bytes]:
     """Return the manifest of a dataset with three images."""
     part = DatasetPart(path="images-00000.safetensors", first=0, count=3, sha256=SHA256)
-    images = tuple(ImageEntry(id=f"i{n}", source=f"s{n}", label=None if n == 2 else "bag") for n in range(3))
+    images = tuple(ExampleEntry(id=f"i{n}", source=f"s{n}", label=None if n == 2 else "bag") for n in range(3))
     manifest = DatasetManifest(
         name="seed",
         licence="MIT",

@@ -25,15 +25,15 @@ from fedbus.agents.core.client_protocol.frames import (
 )
 from fedbus.agents.core.client_protocol.messages import MAX_CHUNK_BYTES, UploadCommit
 from fedbus.agents.core.client_protocol.upload_rules import Progression
-from fedbus.agents.core.labels.label_file import match_answers
+from fedbus.agents.core.labels.label_file import match_raw_labels
 from fedbus.agents.core.labels.matching import LabelMatcher
 from fedbus.agents.core.labels.simulated import SimulatedLabeller
-from fedbus.agents.core.labels.sources import RecordedAnswers
+from fedbus.agents.core.labels.sources import RecordedLabels
 from fedbus.agents.core.learning.encodings import encode_update, encoded_size, update_norm
 from fedbus.agents.core.learning.limits import LARGEST_VALUE
 from fedbus.agents.core.rounds.update_checks import Expected, check_metrics, check_size, check_values
 from fedbus.agents.gateway.transport.byte_ranges import UnsatisfiableRangeError, parse_range
-from fedbus.agents.labeller.label_file import read_answers, read_label_file
+from fedbus.agents.labeller.label_file import read_label_file, read_raw_labels
 from fedbus.agents.labeller.prompt import MalformedReply, Prompt
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.errors import FedbusError
@@ -226,8 +226,8 @@ def _reply(data: bytes) -> None:
 
 
 def _answers(data: bytes) -> None:
-    answers = read_answers(_file("answers.json", data))
-    file = match_answers(answers, CLASSES, threshold=88)
+    answers = read_raw_labels(_file("answers.json", data))
+    file = match_raw_labels(answers, CLASSES, threshold=88)
     assert len(file.matched) + len(file.set_aside) == len(answers)
 
 
@@ -245,7 +245,7 @@ def _label_file(data: bytes) -> None:
 
 def _recorded_labels(data: bytes) -> None:
     images = np.zeros((2, 4, 4, 1), np.uint8)
-    labels = RecordedAnswers(data, "recorded.json").label("u1", images, LabelMatcher(CLASSES))
+    labels = RecordedLabels(data, "recorded.json").label("u1", images, LabelMatcher(CLASSES))
     assert len(labels.labels) == 2
 
 

@@ -11,7 +11,7 @@ from fedbus.data.sites.single_cells import cells_of, read_column, words_of
 from fedbus.data.tables.notation import find_notation
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, DateColumn, NumberColumn, YesNoColumn
 from fedbus.data.tables.table import Table
-from fedbus.tools.sites.budget import Account, Budget
+from fedbus.tools.sites.budget import Account, RowBudget
 from fedbus.tools.sites.data_files import opened_data
 from fedbus.tools.sites.learner import SiteSetup
 from tests.support.table_files import WRITERS, Rows
@@ -57,7 +57,7 @@ class FilePair:
     def __init__(self, folder: Path, name: str) -> None:
         folder.mkdir()
         self.path = folder / name
-        budget = Budget(folder, 3)
+        budget = RowBudget(folder, 3)
         self.setup = SiteSetup(self.path, budget=budget)
         self.write(usual_rows())
         self.first = self.read()

@@ -9,12 +9,12 @@ from pathlib import Path
 import numpy as np
 import pandas as pd
 
-from fedbus.agents.core.fits.formula import study_of
+from fedbus.agents.core.fits.formula import formula_of
 from fedbus.agents.core.fits.interface import UNIT
 from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.fits.noisy.fit import state_of
 from fedbus.agents.core.fits.noisy_plan import ROUNDS
-from fedbus.agents.core.fits.noisy_state import Features, NoisyState, Predictor
+from fedbus.agents.core.fits.noisy_state import Features, NoisyPredictor, NoisyState
 from fedbus.agents.core.privacy.masks import key_stream
 from fedbus.agents.core.rounds.task_specs import round_spec
 from fedbus.agents.core.schemas.events import RunStarted, TaskAssigned
@@ -24,7 +24,7 @@ from fedbus.data.sites.schema_files import read_schema
 from fedbus.data.tables.schema import ClassLabel, NumberColumn, SchemaFile
 from fedbus.tools.run_control.fit_start import write_fit
 from fedbus.tools.run_control.run_file import resolve_choices
-from fedbus.tools.sites.budget import Budget
+from fedbus.tools.sites.budget import RowBudget
 from fedbus.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.tools.sites.opening import open_learner, participant_with
 from fedbus.tools.starting.site_model import dataset_fields
@@ -39,7 +39,7 @@ def site_with(rows: pd.DataFrame, epsilon: float = 3, **options) -> SiteSetup:
     """Return a site in a new folder. All such sites draw the same noise, so their answers differ only by their rows."""
     folder = Path(tempfile.mkdtemp(dir="."))
     rows.to_csv(folder / "rows.csv", index=False)
-    return SiteSetup(folder / "rows.csv", budget=Budget(folder, epsilon, 1, key_stream(bytes(32))), **options)
+    return SiteSetup(folder / "rows.csv", budget=RowBudget(folder, epsilon, 1, key_stream(bytes(32))), **options)
 
 
 class Asked:
@@ -58,14 +58,14 @@ class Asked:
         self.started = RunStarted.model_construct(run=name, config=config, config_digest="0" * 64, users=3, **refs)
         dataset = RunDataset.model_construct(**dataset_fields(schema))
         run = SiteRun("lyon", self.started, dataset, manifest, self.folder, lambda ref: self.folder / ref.sha256)
-        self.base = TableModel(fit="linear", study=study_of(dataset.table, dataset.scaling))
+        self.base = TableModel(fit="linear", formula=formula_of(dataset.table, dataset.scaling))
         self.site = participant_with(setup, run, open_learner(setup, run))
         self.told = [self.site.joined]
 
     def state(self, stage: int = LAST_STEP, features: tuple[Features, ...] = (), **fields) -> NoisyState:
         width = 1 + sum(len(each.values) for each in features)
-        usual = {"constant": 1, "coefficients": (0,) * width * self.base.study.outputs, "hessian_scale": 4}
-        predictor = Predictor(features=features, **usual | fields)
+        usual = {"constant": 1, "coefficients": (0,) * width * self.base.formula.outputs, "hessian_scale": 4}
+        predictor = NoisyPredictor(features=features, **usual | fields)
         return state_of(self.base).model_copy(update={"stage": stage, "predictor": predictor})
 
     def _stored(self, state: NoisyState):

@@ -22,7 +22,7 @@ def few_held_out() -> Path:
     folder = Path(tempfile.mkdtemp(prefix="held-out-"))
     atexit.register(shutil.rmtree, folder, ignore_errors=True)
     whole = load_dataset(DEFAULT_HELD_OUT_DATA)
-    write_dataset(folder, whole.manifest, whole.manifest.images[::EVERY], whole.images[::EVERY])
+    write_dataset(folder, whole.manifest, whole.manifest.entries[::EVERY], whole.images[::EVERY])
     return folder
 
 

@@ -30,13 +30,13 @@ from fedbus.agents.core.client_protocol.messages import (
     WholeUpdate,
 )
 from fedbus.bus.schemas.problems import describe_error
-from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, MAX_SHORT_TEXT, Frozen
+from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER, MAX_SHORT_TEXT, Frozen
 
 T = TypeVar("T")
 
 _SHORT_TEXT = 4_096
 """Messages of up to this many characters are parsed quickly, whatever they contain. Longer ones are checked first."""
-_MAX_COLONS, _MAX_COMMAS = 1_000, MAX_IMAGES_PER_USER + 2_000
+_MAX_COLONS, _MAX_COMMAS = 1_000, MAX_EXAMPLES_PER_USER + 2_000
 """Maximum numbers of colons and commas in a message. No valid message has more, and the parser needs time to reject
 each unknown field or entry."""
 _LONG_NUMBER = re.compile(r"(?<![0-9])[0-9]{65}")

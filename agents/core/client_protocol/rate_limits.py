@@ -36,7 +36,7 @@ class TokenBucket:
         return max(0.0, self._debt_s - BURST_S)
 
 
-class Failures:
+class WrongTokens:
     """Counts wrong tokens by IP address, to prevent guessing.
 
     An address may fail ``limit`` times within ``window_s`` seconds.

@@ -26,7 +26,7 @@ LISTED_CLASSES = 4
 
 
 @dataclass(frozen=True)
-class RunFacts:
+class StartFacts:
     """What the gateway keeps of a run's start, also after the run has finished. ``RunLine`` describes the fields."""
 
     classes: tuple[str, ...] = ()
@@ -37,7 +37,7 @@ class RunFacts:
     has_class_sums: bool = False
 
     @classmethod
-    def of(cls, config: RunConfig, dataset: RunDataset | None) -> RunFacts:
+    def of(cls, config: RunConfig, dataset: RunDataset | None) -> StartFacts:
         """Return the facts of a run. ``dataset`` is None if it cannot be read any more."""
         classes = dataset.classes if dataset else ()
         return cls(
@@ -117,7 +117,7 @@ _LINE = TypeAdapter(RunLine)
 
 
 def line_as_json(
-    name: str, run: RunSummary, started_at: datetime, facts: RunFacts, opened: OpenRunState | None
+    name: str, run: RunSummary, started_at: datetime, facts: StartFacts, opened: OpenRunState | None
 ) -> dict[str, Any]:
     """Return a run's ``RunLine`` without the fields that have their default.
 

@@ -24,7 +24,7 @@ from fedbus.agents.core.client_protocol.connections import ClientSession
 from fedbus.agents.core.client_protocol.leases import TaskKey
 from fedbus.agents.core.client_protocol.open_run import Ended, OpenRunState, RoundUpdates
 from fedbus.agents.core.client_protocol.outdated_clients import lacks_fastest_corrections
-from fedbus.agents.core.client_protocol.run_lines import RunFacts, line_as_json
+from fedbus.agents.core.client_protocol.run_lines import StartFacts, line_as_json
 from fedbus.agents.core.client_protocol.secret_sums import SecretSums
 from fedbus.agents.core.client_protocol.shared_model import ModelInUse
 from fedbus.agents.core.client_protocol.site_data import SiteDataIndex
@@ -50,7 +50,7 @@ MAX_REJECTIONS = 3
 they take in the stream."""
 RECALLED_EVENTS = (RunStarted, RunFinished, ModelEvaluated, RunDeleted)
 """The event types that ``Runs.recall`` needs of a finished run."""
-_UNREAD_RUN = RunFacts()
+_UNREAD_RUN = StartFacts()
 """Stands for the facts of a run whose start has not been read yet."""
 
 
@@ -80,13 +80,13 @@ class Runs:
         self.of_sites = defaultdict[str, list[str]](list)
         self.site_data = SiteDataIndex()
         self.secret_sums = SecretSums()
-        self._owners: dict[str, str] = {}
+        self._researchers: dict[str, str] = {}
         """The researcher who has started a run, by run."""
         self.attendance: dict[str, Attendance] = {}
         self.models: dict[str, ModelInUse] = {}
         self._deleted: set[str] = set()
         # What never changes about a run, such as whether it takes visitors. It stays after the run's end.
-        self._facts: dict[str, RunFacts] = {}
+        self._facts: dict[str, StartFacts] = {}
         self._secret: set[str] = set()
         """Digests that at least one run keeps from clients. Clients of another run may still need them."""
         self.knows_all = True
@@ -166,15 +166,15 @@ class Runs:
 
     def _keep_facts(self, started: RunStarted, dataset: RunDataset | None) -> None:
         """Store what has to be known about a run even after it has finished."""
-        self._facts.setdefault(started.run, RunFacts.of(started.config, dataset))
+        self._facts.setdefault(started.run, StartFacts.of(started.config, dataset))
         if started.owner:
-            self._owners[started.run] = started.owner
+            self._researchers[started.run] = started.owner
         self.site_data.fold(started)
         self.secret_sums.fold(started)
         for site in started.config.sites:
             self.of_sites[site].append(started.run)
 
-    def _facts_of(self, run: str) -> RunFacts:
+    def _facts_of(self, run: str) -> StartFacts:
         return self._facts.get(run, _UNREAD_RUN)
 
     def replace_summary(self, run: str, events: Iterable[Stored]) -> None:
@@ -272,7 +272,7 @@ class Runs:
 
     def of_researcher(self, researcher: str) -> tuple[str, ...]:
         """Return the runs that a researcher has started, open or finished."""
-        owned = (run for run, owner in self._owners.items() if owner == researcher)
+        owned = (run for run, starter in self._researchers.items() if starter == researcher)
         return tuple(run for run in owned if run not in self._deleted)
 
     def is_for(self, site: str | None, run: str) -> bool:

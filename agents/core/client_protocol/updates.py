@@ -41,8 +41,8 @@ from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.client_protocol.upload_rules import Progression
 from fedbus.agents.core.client_protocol.uploads import Uploads
 from fedbus.agents.core.rounds.update_checks import Expected, UpdateRefusedError, check_size
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import UpdateRejected
+from fedbus.data.wording import number_of
 
 log = logging.getLogger(__name__)
 MAX_PARALLEL_COMMITS = 8
@@ -65,7 +65,7 @@ class Updates:
         clients: the connected clients, and the counts of rejections that lead to a ban.
         presence: closes connections.
         pool: owns the leases. ``finish`` ends a lease whose task needs no more work, and ``give_back`` ends one whose
-            task the broker has to deliver again. Both can record an outcome, which ``_answer_late`` reads later.
+            task the broker has to deliver again. Both can record an outcome, which ``_reply_to_late`` reads later.
         runs: the state of all runs, from the events up to the position ``runs.sequence`` in the broker's stream.
 
     Attributes:
@@ -106,7 +106,7 @@ class Updates:
         Raises:
             ProtocolError: ``unknown_lease``, ``upload_number`` or ``spool``.
         """
-        if self._answer_late(connection, message):
+        if self._reply_to_late(connection, message):
             return
         lease = self._pool.lease_of(connection.client, message.lease, may_be_committing=True)
         # The final answer names the client's latest upload number.
@@ -148,7 +148,7 @@ class Updates:
             ProtocolError: ``unknown_upload``, ``incomplete`` or ``unknown_lease``.
         """
         upload = self._uploads.take(connection, message)
-        if not self._answer_late(connection, message):
+        if not self._reply_to_late(connection, message):
             # This raises ``unknown_lease`` unless the client still has the lease.
             self._pool.lease_of(connection.client, message.lease)
             self._commit(upload, message, now)
@@ -267,7 +267,7 @@ class Updates:
         else:
             self._pool.give_back(lease, delay_s=delay_s, outcome="returned")
 
-    def _answer_late(self, connection: ClientSession, message: UploadBegin | UploadCommit | WholeUpdate) -> bool:
+    def _reply_to_late(self, connection: ClientSession, message: UploadBegin | UploadCommit | WholeUpdate) -> bool:
         """Answer a message about a lease whose task is over, and return True. Return False for any other lease.
 
         If the lease ended without an accepted update, the client gets a rejection. The gateway also publishes it as an

@@ -1,7 +1,7 @@
 """Fit a generalised additive model to a table whose rows are spread over several sites.
 
 Each input gets a *term*, which is a group of columns in the design matrix. A numeric input gets a linear spline and a
-flag for its *gaps* (missing values). A categorical input gets an effect for each category, or *level*. The ``Study``
+flag for its *gaps* (missing values). A categorical input gets an effect for each category, or *level*. The ``Formula``
 lists the inputs and the label, and the ``Description`` contains their pooled counts.
 
 The base class ``TableFit`` calls the private methods here. After round 1, it chooses the ``_terms``. After each later
@@ -23,11 +23,11 @@ from fedbus.agents.core.fits.basis import MAX_KNOTS, Curve, Levels, Term
 from fedbus.agents.core.fits.derivatives import Derivatives
 from fedbus.agents.core.fits.description import Description
 from fedbus.agents.core.fits.families import family_of
-from fedbus.agents.core.fits.formula import Study
+from fedbus.agents.core.fits.formula import Formula
 from fedbus.agents.core.fits.interface import FitFailedError, Floats, Solved
 from fedbus.agents.core.fits.knots import grid_of, knots_of
-from fedbus.agents.core.fits.model import Origin, TableModel
-from fedbus.agents.core.fits.newton import Step, newton_step
+from fedbus.agents.core.fits.model import StepOrigin, TableModel
+from fedbus.agents.core.fits.newton import NewtonStep, newton_step
 from fedbus.agents.core.fits.smoothing import Penalties
 from fedbus.agents.core.fits.table_fit import TableFit
 from fedbus.agents.core.schemas.fits import MAX_STEPS
@@ -56,34 +56,35 @@ class AdditiveFit(TableFit):
     # The model serves predictions. So it also uses rows with gaps, and leaves out the rows that sites hold out.
     is_for_estimates = False
 
-    def start(self, study: Study) -> Solved:
+    def start(self, formula: Formula) -> Solved:
         """Return the base model. Raise FitFailedError if the study is too large, or has survival times."""
-        if study.event:
+        if formula.event:
             raise FitFailedError(
                 "the additive model predicts classes and quantities, and the schema has survival times",
                 hint="use `sources.model=linear`, which is Cox's model",
             )
-        return super().start(study)
+        return super().start(formula)
 
-    def fewest_coefficients(self, study: Study) -> int:
+    def fewest_coefficients(self, formula: Formula) -> int:
         """Return the number of coefficients if each curve is a straight line, and no row has a gap.
 
         One level of each categorical input is not counted, because the catch-all category "other" may have no rows.
         """
-        widths = [max(_FEWEST_KNOTS, len(variable.levels) - 1) for variable in study.inputs]
+        widths = [max(_FEWEST_KNOTS, len(variable.levels) - 1) for variable in formula.inputs]
         # Each output is a linear predictor with an intercept and all terms. k classes need k - 1 outputs.
-        return study.outputs * (1 + sum(widths))
+        return formula.outputs * (1 + sum(widths))
 
-    def title(self, study: Study) -> str:
+    def title(self, formula: Formula) -> str:
         """Return the name of the model."""
         return "Additive model"
 
     def _method(self, description: Description) -> str:
         """Return the report's sentences on the method. A label with levels is a class, and any other a number."""
-        study = description.study
-        reference = f" The reference class is {quoted(study.label.levels[0])}." if study.label.levels else ""
+        formula = description.formula
+        reference = f" The reference class is {quoted(formula.label.levels[0])}." if formula.label.levels else ""
+        regression = "logistic regression" if formula.label.levels else "least squares"
         return (
-            f"Penalised {'logistic regression' if study.label.levels else 'least squares'} on the training rows, with "
+            f"Penalised {regression} on the training rows, with "
             f"a linear spline of up to {MAX_KNOTS} knots for each number and a flag for its gaps.{reference} The "
             "Fellner-Schall method chose the penalties. Intervals are pointwise Bayesian credible intervals. "
             "Penalised estimates have no p-values."
@@ -94,7 +95,7 @@ class AdditiveFit(TableFit):
         for knots in range(MAX_KNOTS, _FEWEST_KNOTS - 1, -1):
             terms = list(_terms_with(knots, description))
             width = 1 + sum(term.width for term in terms)
-            if width * description.study.outputs <= self._most_coefficients(description):
+            if width * description.formula.outputs <= self._most_coefficients(description):
                 break
         return terms
 
@@ -109,7 +110,7 @@ class AdditiveFit(TableFit):
         if model.steps > _SMOOTHING_STEPS:
             return model
         # Least squares is solved in a single step, which therefore gets all updates of the weights.
-        is_only_step = family_of(model.study).is_least_squares
+        is_only_step = family_of(model.formula).is_least_squares
         penalties = Penalties(model)
         weights = model.smoothing or penalties.first_weights
         updates = _SMOOTHING_UPDATES if is_only_step else _SMOOTHING_UPDATES // _SMOOTHING_STEPS
@@ -123,7 +124,7 @@ class AdditiveFit(TableFit):
     def _penalty(self, model: TableModel) -> Floats:
         return Penalties(model).matrix(model.smoothing)
 
-    def _stepped_back(self, model: TableModel, origin: Origin) -> TableModel:
+    def _stepped_back(self, model: TableModel, origin: StepOrigin) -> TableModel:
         """Return the model to try after the step from the coefficients ``origin`` has overshot, or was refused.
 
         The step is usually halved. But after a refusal, or at the limit of steps, ``_settles`` ends the fit in the next
@@ -141,14 +142,14 @@ class AdditiveFit(TableFit):
         """
         return model.refusals > 0 or model.steps >= _LAST_STEP
 
-    def _has_converged(self, model: TableModel, step: Step) -> bool:
+    def _has_converged(self, model: TableModel, step: NewtonStep) -> bool:
         return step.gain < _SMALL_GAIN
 
 
 class UnreportedAdditiveFit(AdditiveFit):
     """Finds the same model, but computes no report. The report's intervals need scipy, which sites do not install."""
 
-    def _finished(self, model: TableModel, description: Description, step: Step, *notes: str) -> Solved:
+    def _finished(self, model: TableModel, description: Description, step: NewtonStep, *notes: str) -> Solved:
         return Solved(model.model_copy(update={"has_converged": True}).to_bytes())
 
 

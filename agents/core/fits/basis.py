@@ -5,7 +5,7 @@ user, builds the same columns. A term's ``input`` is the index of its variable a
 missing value, stored as NaN. The matrix is stored transposed, so ``design[i]`` is column i for all n rows.
 
 ``Rows.columns`` is an array [variables, n], in which a category is stored as its index, called its *level*.
-``Rows.study.inputs`` has the ``Variable`` that describes each input.
+``Rows.formula.inputs`` has the ``Variable`` that describes each input.
 """
 
 from __future__ import annotations
@@ -139,7 +139,7 @@ class Basis(Frozen):
         if self.has_intercept:
             design[0] = 1
         for term, span in self.spans():
-            term.fill(design[span], rows.columns[term.input], rows.study.inputs[term.input])
+            term.fill(design[span], rows.columns[term.input], rows.formula.inputs[term.input])
         return design
 
     def blocks(self, rows: Rows) -> Iterator[tuple[Rows, Floats]]:

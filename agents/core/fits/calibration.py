@@ -28,7 +28,7 @@ _FEWEST_ROWS = 10
 
 def calibration_of(rows: Rows, predictors: Floats, min_count: int = 1) -> tuple[CalibrationGroup, ...]:
     """Return the groups for a label that is a class or a number. Each class gets its own groups."""
-    label = rows.study.label
+    label = rows.formula.label
     if not label.levels:
         # A label without levels is a number, which the model predicts in standardised units.
         estimates = label.centre + label.spread * predictors[0]
@@ -36,7 +36,7 @@ def calibration_of(rows: Rows, predictors: Floats, min_count: int = 1) -> tuple[
     probabilities = np.exp(log_probabilities(predictors))
     groups: list[CalibrationGroup] = []
     # A model with one output has two classes. The plot of class 0 would only mirror that of class 1.
-    outcomes = [1] if rows.study.outputs == 1 else range(len(label.levels))
+    outcomes = [1] if rows.formula.outputs == 1 else range(len(label.levels))
     for outcome in outcomes:
         groups += _groups(outcome, probabilities[outcome], _mean_of(rows.labels == outcome), min_count)
     return tuple(groups)

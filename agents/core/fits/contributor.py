@@ -11,7 +11,7 @@ from functools import cached_property
 
 import numpy as np
 
-from fedbus.agents.core.fits.description import Description, Tally, Totals
+from fedbus.agents.core.fits.description import Description, Totals, VariableSums
 from fedbus.agents.core.fits.families import family_of
 from fedbus.agents.core.fits.formula import Rows
 from fedbus.agents.core.fits.interface import Floats
@@ -20,11 +20,11 @@ from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.fits.row_support import Support
 
 
-class Owner:
+class Contributor:
     """The rows of an owner who withholds nothing, such as a simulated user.
 
-    A site, which is an institution with real data, uses the subclass ``GuardedOwner``. Its privacy *rules* replace rare
-    values by more common ones, and withhold sums that rest on few rows.
+    A site, which is an institution with real data, uses the subclass ``GuardedContributor``. Its privacy *rules*
+    replace rare values by more common ones, and withhold sums that rest on few rows.
 
     Args:
         rows: the rows that the fit uses. ``rows.columns`` is an array [variables, rows], with NaN for a missing value.
@@ -44,14 +44,14 @@ class Owner:
         self._has_grids = has_grids
         self._merged = merged
 
-    def answer(self, model: TableModel) -> Floats:
+    def sums_at(self, model: TableModel) -> Floats:
         """Return one array with the description of the rows, followed by the derivatives at the model."""
         if model.basis is None:
             # The first model has no design columns yet. The server chooses them from the pooled descriptions.
             return self.description.packed()
         # The family is the likelihood for this kind of label, and ``model.vector`` has the coefficients. The call
         # records in ``Support`` on how many rows the derivatives rest. Only a site's rules need that, so it is dropped.
-        derivatives = family_of(model.study).derivatives(self.rows, model.basis, model.vector, Support())
+        derivatives = family_of(model.formula).derivatives(self.rows, model.basis, model.vector, Support())
         return np.append(self.description.packed(), derivatives.packed())
 
     @cached_property
@@ -62,11 +62,11 @@ class Owner:
     def _describe(self, rows: Rows, totals: Totals) -> Description:
         """Describe the rows. ``totals`` is all zeros, unless a site counts itself there as withholding its sums."""
         tallies = tuple(self._tally(rows, index) for index in range(len(rows.columns)))
-        return Description(rows.study, totals._replace(rows=len(rows), incomplete=self._incomplete), tallies)
+        return Description(rows.formula, totals._replace(rows=len(rows), incomplete=self._incomplete), tallies)
 
-    def _tally(self, rows: Rows, index: int) -> Tally:
+    def _tally(self, rows: Rows, index: int) -> VariableSums:
         """Return the sums of one variable: counts if it has categories (``levels``), and otherwise moments."""
-        variable = rows.study.variables[index]
+        variable = rows.formula.variables[index]
         values = rows.columns[index]
         values = values[~np.isnan(values)]
         standardised = counts = np.zeros(0)
@@ -75,9 +75,9 @@ class Owner:
         else:
             standardised = variable.standardised(values)
             # The label follows the inputs, and needs no histogram.
-            if self._has_grids and index < len(rows.study.inputs):
+            if self._has_grids and index < len(rows.formula.inputs):
                 counts = counts_on(grid_of(variable), self._for_grid(values))
-        return Tally(
+        return VariableSums(
             variable,
             # Added up over all owners, this counts those who may have replaced values of the variable.
             merging=len(rows) > 0 and index in self._merged,

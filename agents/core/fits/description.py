@@ -5,7 +5,7 @@ Each update begins with this description, so the aggregator notices when the row
 An *owner* is a site or a simulated user. A site has privacy *rules* that protect rare values: it may merge them with
 frequent ones, or send nothing. The sums count the owners that did so, and the report mentions it.
 
-The ``Study`` lists the variables: the inputs, the label, and for survival times a last one that is 1 for an event. A
+The ``Formula`` lists the variables: the inputs, the label, and for survival times a last one that is 1 for an event. A
 variable has either *levels* (categories) or numbers, which are standardised with the schema's centre and spread. A
 *gap* is a missing value. If the model has curves, numbers are also counted on a fixed *grid*, to place their knots.
 """
@@ -20,7 +20,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from fedbus.agents.core.fits.formula import MISSING, Study, Variable
+from fedbus.agents.core.fits.formula import MISSING, Formula, Variable
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.knots import grid_of
 from fedbus.agents.core.schemas.fits import Characteristic, RowsDescription
@@ -52,7 +52,7 @@ class Totals(NamedTuple):
     incomplete: int = 0
 
 
-class Tally(NamedTuple):
+class VariableSums(NamedTuple):
     """The sums of one variable.
 
     Attributes:
@@ -102,43 +102,43 @@ class Tally(NamedTuple):
         return [index for index, count in enumerate(self.counts) if count > 0]
 
 
-_SINGLE_SUMS = len(Tally._fields) - 2
-"""The number of scalar fields of a ``Tally``, which are all but ``variable`` and ``counts``."""
+_SINGLE_SUMS = len(VariableSums._fields) - 2
+"""The number of scalar fields of a ``VariableSums``, which are all but ``variable`` and ``counts``."""
 
 
-def count_lengths(study: Study, *, has_grids: bool) -> list[int]:
-    """Return the length of ``Tally.counts`` for each variable. Only inputs have a grid."""
-    lengths = [len(variable.levels) for variable in study.variables]
-    for index, variable in enumerate(study.inputs):
+def count_lengths(formula: Formula, *, has_grids: bool) -> list[int]:
+    """Return the length of ``VariableSums.counts`` for each variable. Only inputs have a grid."""
+    lengths = [len(variable.levels) for variable in formula.variables]
+    for index, variable in enumerate(formula.inputs):
         if has_grids and not variable.levels:
             lengths[index] = len(grid_of(variable))
     return lengths
 
 
-def description_length(study: Study, *, has_grids: bool) -> int:
+def description_length(formula: Formula, *, has_grids: bool) -> int:
     """Return the length of ``Description.packed``."""
-    return len(Totals._fields) + sum(_SINGLE_SUMS + length for length in count_lengths(study, has_grids=has_grids))
+    return len(Totals._fields) + sum(_SINGLE_SUMS + length for length in count_lengths(formula, has_grids=has_grids))
 
 
 @dataclass(frozen=True)
 class Description:
     """The counts and sums of one owner's rows, or of all rows. ``tallies`` has one for each variable."""
 
-    study: Study
+    formula: Formula
     totals: Totals
-    tallies: tuple[Tally, ...]
+    tallies: tuple[VariableSums, ...]
 
     @classmethod
-    def unpacked(cls, sums: Floats, study: Study, *, has_grids: bool) -> Description:
+    def unpacked(cls, sums: Floats, formula: Formula, *, has_grids: bool) -> Description:
         """Read the result of ``packed`` at the beginning of some sums."""
         first = len(Totals._fields)
         totals = Totals(*map(round, sums[:first]))
         tallies = []
-        for variable, length in zip(study.variables, count_lengths(study, has_grids=has_grids), strict=True):
+        for variable, length in zip(formula.variables, count_lengths(formula, has_grids=has_grids), strict=True):
             packed = sums[first : first + _SINGLE_SUMS + length]
-            tallies.append(Tally._make([variable, *packed[:_SINGLE_SUMS].tolist(), packed[_SINGLE_SUMS:]]))
+            tallies.append(VariableSums._make([variable, *packed[:_SINGLE_SUMS].tolist(), packed[_SINGLE_SUMS:]]))
             first += len(packed)
-        return cls(study, totals, tuple(tallies))
+        return cls(formula, totals, tuple(tallies))
 
     def packed(self) -> Floats:
         """Return the totals, and then the sums of each variable."""
@@ -152,19 +152,19 @@ class Description:
         return hashlib.sha256(np.concatenate(sums).astype("<f8").tobytes()).hexdigest()
 
     @property
-    def inputs(self) -> tuple[Tally, ...]:
+    def inputs(self) -> tuple[VariableSums, ...]:
         """The tallies of the inputs."""
-        return self.tallies[: len(self.study.inputs)]
+        return self.tallies[: len(self.formula.inputs)]
 
     @property
-    def label(self) -> Tally:
+    def label(self) -> VariableSums:
         """The tally of the label."""
-        return self.tallies[len(self.study.inputs)]
+        return self.tallies[len(self.formula.inputs)]
 
     @property
     def events(self) -> int:
         """The number of events in a study of survival times."""
-        event = self.tallies[len(self.study.inputs) + 1]
+        event = self.tallies[len(self.formula.inputs) + 1]
         return round(event.total)
 
     def for_report(self) -> RowsDescription:
@@ -173,7 +173,7 @@ class Description:
         lines = tuple(line for tally in tallies for line in self._lines(tally))
         return RowsDescription(rows=self.totals.rows, incomplete=self.totals.incomplete, lines=lines)
 
-    def _lines(self, tally: Tally) -> Iterator[Characteristic]:
+    def _lines(self, tally: VariableSums) -> Iterator[Characteristic]:
         """Yield a variable's lines in that table: one for each level or one for its numbers, and one for any gaps."""
         variable = tally.variable
         column = variable.name[:LONGEST_NAME]

@@ -20,10 +20,10 @@ from fedbus.agents.core.fits.algebra import dot, quadratic
 from fedbus.agents.core.fits.basis import Basis, Curve, Levels, Slope
 from fedbus.agents.core.fits.description import Description
 from fedbus.agents.core.fits.families import family_of
-from fedbus.agents.core.fits.formula import MISSING, Study, Variable
+from fedbus.agents.core.fits.formula import MISSING, Formula, Variable
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.model import TableModel
-from fedbus.agents.core.fits.newton import Step
+from fedbus.agents.core.fits.newton import NewtonStep
 from fedbus.agents.core.schemas.fits import Effect
 
 _UPPER_QUANTILE = 0.975
@@ -86,14 +86,14 @@ class _Student(_Normal):
         return float(2 * self._below(self._freedom, -distance))
 
 
-def effects_of(model: TableModel, description: Description, step: Step) -> Iterator[Effect]:
+def effects_of(model: TableModel, description: Description, step: NewtonStep) -> Iterator[Effect]:
     """Yield the effects of a model after its last Newton step. ``description`` has the counts of the pooled rows."""
-    label = model.study.label
+    label = model.formula.label
     rows = description.totals.rows
     coefficients = model.vector
     covariance = step.covariance
     freedom = None
-    if family_of(model.study).is_least_squares:
+    if family_of(model.formula).is_least_squares:
         # Least squares works on the standardised label, so convert back. Coefficient 0 is the intercept.
         coefficients *= label.spread
         coefficients[0] += label.centre
@@ -109,10 +109,10 @@ def effects_of(model: TableModel, description: Description, step: Step) -> Itera
 def effects_from(model: TableModel, estimates: Estimates, flags: Collection[int]) -> Iterator[Effect]:
     """Yield the effects of a model's terms. ``flags`` are the indices of the inputs that are always 0 or 1."""
     assert model.basis is not None
-    label = model.study.label
+    label = model.formula.label
     coefficients, covariance, have_tests, freedom = estimates
     distribution = _Normal() if freedom is None else _Student(freedom)
-    contrasts = list(_contrasts(model.basis, model.study, flags))
+    contrasts = list(_contrasts(model.basis, model.formula, flags))
     # Each class has an output, except the first, with which the others are compared. A numeric label has one output.
     for output, outcome in enumerate(label.levels[1:] or [label.name]):
         for contrast in contrasts:
@@ -139,7 +139,7 @@ def effects_from(model: TableModel, estimates: Estimates, flags: Collection[int]
             )
 
 
-def _contrasts(basis: Basis, study: Study, flags: Collection[int]) -> Iterator[_Contrast]:
+def _contrasts(basis: Basis, formula: Formula, flags: Collection[int]) -> Iterator[_Contrast]:
     """Yield a contrast for each line of the results.
 
     The basis lays out the design matrix: any intercept, and then one *term* for each input, with its span of columns.
@@ -149,7 +149,7 @@ def _contrasts(basis: Basis, study: Study, flags: Collection[int]) -> Iterator[_
     if basis.has_intercept:
         yield _intercept(basis)
     for term, span in basis.spans():
-        variable = study.inputs[term.input]
+        variable = formula.inputs[term.input]
         match term:
             case Slope():
                 yield _of_slope(term, span.start, variable, is_flag=term.input in flags)

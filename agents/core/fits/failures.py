@@ -14,13 +14,13 @@ import numpy as np
 from fedbus.agents.core.fits.algebra import applied, inverse
 from fedbus.agents.core.fits.basis import Levels
 from fedbus.agents.core.fits.derivatives import Derivatives
-from fedbus.agents.core.fits.description import Description, Tally
-from fedbus.agents.core.fits.formula import Study
+from fedbus.agents.core.fits.description import Description, VariableSums
+from fedbus.agents.core.fits.formula import Formula
 from fedbus.agents.core.fits.interface import FitFailedError, Floats
 from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.fits.notes import gaps_in_words
 from fedbus.agents.core.schemas.fits import MAX_ATTEMPTS, MAX_COEFFICIENTS, MAX_FIT_CLASSES, WARNING
-from fedbus.data.wording import count_of, quoted, some_of
+from fedbus.data.wording import number_of, quoted, some_of
 
 _NOTABLE_SHARE = 1e-3
 """A column takes part in a linear dependence if it adds more than this share of the dependent column's size."""
@@ -28,17 +28,17 @@ _NO_INFORMATION = 1e-6
 """An entry on the diagonal of the Hessian below this value counts as 0, because it is only a rounding error."""
 
 
-def check_size(study: Study, coefficients: int) -> None:
+def check_size(formula: Formula, coefficients: int) -> None:
     """Raise FitFailedError if a model has too many classes or coefficients."""
     # The ``levels`` of a variable are its categories. A numeric variable has none.
-    classes = len(study.label.levels)
+    classes = len(formula.label.levels)
     if classes > MAX_FIT_CLASSES:
         raise FitFailedError(
-            f"the label {study.label.name} has {classes:,} classes, and the limit is {MAX_FIT_CLASSES}; merge some, "
+            f"the label {formula.label.name} has {classes:,} classes, and the limit is {MAX_FIT_CLASSES}; merge some, "
             "or use the perceptron"
         )
     if coefficients > MAX_COEFFICIENTS:
-        widest = max(study.inputs, key=lambda variable: len(variable.levels))
+        widest = max(formula.inputs, key=lambda variable: len(variable.levels))
         example = f", such as {quoted(widest.name)} with its {len(widest.levels)} categories" if widest.levels else ""
         raise FitFailedError(
             f"the model needs {coefficients:,} coefficients, and the limit is {MAX_COEFFICIENTS:,}; leave columns "
@@ -49,11 +49,11 @@ def check_size(study: Study, coefficients: int) -> None:
 def check_rows(description: Description) -> None:
     """Raise FitFailedError if there are no rows, no events, or only one value of the label.
 
-    ``description`` contains the pooled counts and moments, as one ``Tally`` for each column.
+    ``description`` contains the pooled counts and moments, as one ``VariableSums`` for each column.
     """
     label = description.label
     # Only a survival model has an event column, which says whether a row's time ended in the event or was censored.
-    event = description.study.event
+    event = description.formula.event
     if description.totals.rows <= 0:
         raise too_few_rows(description, "no rows are left")
     if event and not description.events:
@@ -72,11 +72,11 @@ def too_few_rows(description: Description, problem: str) -> FitFailedError:
     if description.totals.incomplete:
         parts.append(f"the fit leaves out {gaps_in_words(description)}")
     if sites := description.totals.abstaining:
-        parts.append(f"{count_of(sites, 'site')} sent no sums, for lack of rows, of events or of rows in a class")
+        parts.append(f"{number_of(sites, 'sites')} sent no sums, for lack of rows, of events or of rows in a class")
     return FitFailedError("; ".join([*parts, "leave columns out, or add rows"]))
 
 
-def constant(tallies: Sequence[Tally], description: Description) -> FitFailedError:
+def constant(tallies: Sequence[VariableSums], description: Description) -> FitFailedError:
     """Return the error for inputs that have a single value."""
     names = some_of([quoted(tally.variable.name) for tally in tallies], 10)
     rows = f"all {description.totals.rows:,} complete rows"
@@ -102,7 +102,7 @@ def singular(model: TableModel, sums: Derivatives, index: int) -> FitFailedError
         return diverging(model, strongest_column(model, model.vector))
     names = _column_names(model)
     partners = [names[partner] for partner in _partners(sums.hessian, index) if names[partner]]
-    if model.study.event and not partners:
+    if model.formula.event and not partners:
         # A survival model compares rows only within a site, so a column that is constant there has no information.
         return FitFailedError(
             f"the column {names[index]} is constant within each site, and each site has its own baseline hazard; "
@@ -134,7 +134,9 @@ def diverging(model: TableModel, column: str) -> FitFailedError:
 
 def refused(model: TableModel, sites: int) -> FitFailedError:
     """Return the error for a step that ``sites`` sites have refused, because it would rest on too few of their rows."""
-    rule = f"the fit does not converge within the rules of {count_of(sites, 'site')}: a step would rest on too few rows"
+    rule = (
+        f"the fit does not converge within the rules of {number_of(sites, 'sites')}: a step would rest on too few rows"
+    )
     small = "Ask a small site to approve its small cells (fedbus site approve --small-cells), or leave it out"
     if model.origin is None:
         # ``origin`` is where the last step began. The fit has taken none yet, so no coefficient can be the cause.
@@ -159,7 +161,7 @@ def _on_separation(model: TableModel) -> str:
     """Return advice on a column that may predict some rows perfectly."""
     # The additive model's penalty keeps coefficients finite. It does not support survival times, and a model with
     # ``smoothing`` is additive already.
-    has_alternative = not (model.study.event or model.smoothing)
+    has_alternative = not (model.formula.event or model.smoothing)
     alternative = ", or use --model additive" if has_alternative else ""
     return f"It may predict some rows perfectly (separation). Leave it out, or merge its rare categories{alternative}"
 
@@ -189,9 +191,9 @@ def _column_names(model: TableModel) -> list[str]:
         return []
     names = [""] if model.basis.has_intercept else []
     for term in model.basis.terms:
-        variable = model.study.inputs[term.input]
+        variable = model.formula.inputs[term.input]
         if isinstance(term, Levels):
             names += [f"{quoted(variable.name)} = {quoted(variable.text(level))}" for level in term.levels]
         else:
             names += [quoted(variable.name)] * term.width
-    return names * model.study.outputs
+    return names * model.formula.outputs

@@ -18,7 +18,7 @@ import numpy as np
 
 from fedbus.agents.core.fits.basis import Basis
 from fedbus.agents.core.fits.derivatives import Derivatives
-from fedbus.agents.core.fits.formula import Rows, Study
+from fedbus.agents.core.fits.formula import Formula, Rows
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.row_support import Support
 from fedbus.agents.core.fits.survival import cox_derivatives
@@ -43,7 +43,7 @@ def log_probabilities(predictors: Floats) -> Floats:
 def _logistic_derivatives(rows: Rows, basis: Basis, coefficients: Floats, support: Support) -> Derivatives:
     """Return the sums of multinomial logistic regression. ``coefficients`` lists one output after the other."""
     # The study describes the table's columns. The model has an output for each class but the first.
-    outputs = rows.study.outputs
+    outputs = rows.formula.outputs
     total = Derivatives.zeros(len(coefficients))
     # This view writes into the Hessian. ``by_classes[a, :, b]`` is its block for the outputs a and b.
     by_classes = total.hessian.reshape(outputs, basis.width, outputs, basis.width)
@@ -79,7 +79,7 @@ def _least_squares_derivatives(rows: Rows, basis: Basis, coefficients: Floats, s
     """Return the sums of least squares for the standardised label. The deviance is the sum of squared residuals."""
     total = Derivatives.zeros(len(coefficients))
     for block, design in basis.blocks(rows):
-        residuals = rows.study.label.standardised(block.labels) - coefficients @ design
+        residuals = rows.formula.label.standardised(block.labels) - coefficients @ design
         # Each row has the weight 1, whatever the coefficients are. Predictors of 0 report that no row is extreme.
         support.add(np.ones((1, len(block))), np.zeros((1, len(block))))
         total += Derivatives(float(residuals @ residuals), design @ residuals, design @ design.T)
@@ -110,6 +110,6 @@ _FAMILIES: dict[FamilyName, Family] = {
 }
 
 
-def family_of(study: Study) -> Family:
+def family_of(formula: Formula) -> Family:
     """Return the family that a study's label demands."""
-    return _FAMILIES[study.family]
+    return _FAMILIES[formula.family]

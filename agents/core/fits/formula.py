@@ -1,8 +1,9 @@
 """Derive from a table's schema what a fit predicts from which inputs, and hold a site's rows in that form.
 
 A *fit* is a regression that the server solves from the sums of several sites. They agree on the schema before the run,
-so all of them derive the same ``Study``. A *gap* is a missing value, and a *quantity* is a numeric label. The *levels*
-of a variable are its categories. An *encoded* row is a vector of numbers in which each categorical input is one-hot.
+so all of them derive the same ``Formula``. A *gap* is a missing value, and a *quantity* is a numeric label. The
+*levels* of a variable are its categories. An *encoded* row is a vector of numbers in which each categorical input is
+one-hot.
 """
 
 from __future__ import annotations
@@ -70,7 +71,7 @@ class Variable(Frozen):
         return f"{value:.10g}"
 
 
-class Study(Frozen):
+class Formula(Frozen):
     """The variables of a fit. With ``event``, the label is the time until the event or until the end of follow-up."""
 
     inputs: tuple[Variable, ...]
@@ -103,7 +104,7 @@ class Study(Frozen):
             first = end
 
 
-def study_of(schema: TableSchema, scaling: Scaling | None) -> Study:
+def formula_of(schema: TableSchema, scaling: Scaling | None) -> Formula:
     """Return the study of a schema. Without the means and deviations in ``scaling``, it uses the schema's ranges."""
     scales = {}
     if scaling is not None:
@@ -111,9 +112,9 @@ def study_of(schema: TableSchema, scaling: Scaling | None) -> Study:
     inputs = tuple(variable for column in schema.columns for variable in _inputs_of(column, scales))
     label = schema.label
     if isinstance(label, ClassLabel):
-        return Study(inputs=inputs, label=Variable(name=label.name, levels=label.classes))
+        return Formula(inputs=inputs, label=Variable(name=label.name, levels=label.classes))
     event = Variable(name=label.event, is_yes_no=True) if label.event else None
-    return Study(inputs=inputs, label=_number(label.name, _scale_of_range(label), label.unit), event=event)
+    return Formula(inputs=inputs, label=_number(label.name, _scale_of_range(label), label.unit), event=event)
 
 
 def _inputs_of(column: Column, scales: dict[str, tuple[float, float]]) -> Iterator[Variable]:
@@ -147,37 +148,37 @@ def _scale_of_range(column: NumberColumn | QuantityLabel) -> tuple[float, float]
 class Rows:
     """Rows of a study. ``columns`` [variables, n] has numbers in their units, indices of levels, and NaN in gaps."""
 
-    study: Study
+    formula: Formula
     columns: Floats
 
     @classmethod
-    def of_encoded(cls, study: Study, values: NDArray[np.floating[Any]], *outcomes: NDArray[Any]) -> Rows:
+    def of_encoded(cls, formula: Formula, values: NDArray[np.floating[Any]], *outcomes: NDArray[Any]) -> Rows:
         """Return the rows with these encoded values [n, values]. ``outcomes`` are the labels, and then any events."""
-        columns = np.empty((len(study.variables), len(values)))
-        for column, (variable, positions) in zip(columns, study.positions(), strict=False):
+        columns = np.empty((len(formula.variables), len(values)))
+        for column, (variable, positions) in zip(columns, formula.positions(), strict=False):
             if variable.levels:
                 is_set = np.rint(values[:, positions]) == 1
                 column[:] = np.where(is_set.any(axis=1), is_set.argmax(axis=1), np.nan)
             else:
                 column[:] = values[:, positions.start]
-        columns[len(study.inputs) :] = outcomes
-        return cls(study, columns)
+        columns[len(formula.inputs) :] = outcomes
+        return cls(formula, columns)
 
     def __len__(self) -> int:
         return int(self.columns.shape[1])
 
     def __getitem__(self, chosen: slice | NDArray[Any]) -> Rows:
         if isinstance(chosen, slice):
-            return Rows(self.study, self.columns[:, chosen])
+            return Rows(self.formula, self.columns[:, chosen])
         # Unlike indexing, ``take`` keeps each column contiguous in memory, which halves the time of a Newton step.
-        return Rows(self.study, self.columns.take(np.arange(len(self))[chosen], axis=1))
+        return Rows(self.formula, self.columns.take(np.arange(len(self))[chosen], axis=1))
 
     @property
     def labels(self) -> Floats:
         """The indices of the classes, the quantities or the times."""
-        return np.asarray(self.columns[len(self.study.inputs)])
+        return np.asarray(self.columns[len(self.formula.inputs)])
 
     @property
     def events(self) -> Floats:
         """For survival times, 1 for an event and 0 for a censored row."""
-        return np.asarray(self.columns[len(self.study.inputs) + 1])
+        return np.asarray(self.columns[len(self.formula.inputs) + 1])

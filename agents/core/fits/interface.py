@@ -80,8 +80,8 @@ class Fit(Protocol[Examples]):
         """
 
 
-def as_integers(sums: Floats, owners: int) -> Integers:
-    """Return one owner's sums in fixed point. Raise SumsTooLargeError if the total of all ``owners`` could overflow."""
-    if not (np.abs(sums) <= LARGEST_TOTAL / owners).all():
+def as_integers(sums: Floats, contributors: int) -> Integers:
+    """Return one contributor's sums in fixed point. Raise SumsTooLargeError if the total of all could overflow."""
+    if not (np.abs(sums) <= LARGEST_TOTAL / contributors).all():
         raise SumsTooLargeError("a sum over the rows is too large", hint="look for a huge number, such as 99999999")
     return np.rint(sums * UNIT).astype(np.int64)

@@ -11,14 +11,14 @@ import numpy as np
 
 from fedbus.agents.core.fits import failures
 from fedbus.agents.core.fits.basis import Levels, Slope, Term
-from fedbus.agents.core.fits.description import Description, Tally
+from fedbus.agents.core.fits.description import Description, VariableSums
 from fedbus.agents.core.fits.families import family_of
-from fedbus.agents.core.fits.formula import Study
+from fedbus.agents.core.fits.formula import Formula
 from fedbus.agents.core.fits.interface import FitFailedError, Floats
-from fedbus.agents.core.fits.model import Origin, TableModel
-from fedbus.agents.core.fits.newton import Step
+from fedbus.agents.core.fits.model import StepOrigin, TableModel
+from fedbus.agents.core.fits.newton import NewtonStep
 from fedbus.agents.core.fits.table_fit import TableFit
-from fedbus.data.wording import count_of, quoted
+from fedbus.data.wording import number_of, quoted
 
 _SMALL_GAIN = 1e-6
 """Limit of a last step's gain, the expected fall of the deviance. No estimate then moves by 0.001 standard errors."""
@@ -35,39 +35,40 @@ class LinearFit(TableFit):
     # The estimates are the purpose, so the fit uses all complete rows, including those that a site holds out.
     is_for_estimates = True
 
-    def fewest_coefficients(self, study: Study) -> int:
+    def fewest_coefficients(self, formula: Formula) -> int:
         """Return the number of coefficients that the table's variables (the study) need, before any rows are known."""
         # ``levels`` are an input's categories. Two are not counted: the reference, and the catch-all category "other",
         # which often has no rows. A numeric input has no levels, and one coefficient.
-        widths = [max(1, len(variable.levels) - 2) for variable in study.inputs]
-        intercept = 1 if family_of(study).has_intercept else 0
+        widths = [max(1, len(variable.levels) - 2) for variable in formula.inputs]
+        intercept = 1 if family_of(formula).has_intercept else 0
         # ``outputs`` counts the linear predictors. A classifier has one for each class after the first, others one.
-        return study.outputs * (intercept + sum(widths))
+        return formula.outputs * (intercept + sum(widths))
 
-    def title(self, study: Study) -> str:
+    def title(self, formula: Formula) -> str:
         """Return the name of the model."""
-        if study.outputs > 1:
+        if formula.outputs > 1:
             return "Multinomial logistic regression"
         # The family is the kind of the label. A "quantity" is a numeric label.
         titles = {"classes": "Logistic regression", "quantity": "Linear regression", "survival": "Cox regression"}
-        return titles[study.family]
+        return titles[formula.family]
 
     def _method(self, description: Description) -> str:
         """Return the report's sentences on how the estimates and their intervals are computed."""
-        study = description.study
-        if study.family == "quantity":
+        formula = description.formula
+        if formula.family == "quantity":
             return "Ordinary least squares on all complete rows. Intervals and p-values use Student's t distribution."
         tests = "Intervals and p-values come from Wald tests."
-        if study.family == "survival":
-            events = f"The rows have {count_of(description.events, 'event')}."
+        if formula.family == "survival":
+            events = f"The rows have {number_of(description.events, 'events')}."
             return f"Proportional hazards on all complete rows, stratified by site, with Efron's ties. {tests} {events}"
-        reference = f"The reference class is {quoted(study.label.levels[0])}."
+        reference = f"The reference class is {quoted(formula.label.levels[0])}."
         return f"Maximum likelihood on all complete rows, without a penalty. {reference} {tests}"
 
     def _terms(self, description: Description) -> list[Term]:
         """Return for each input its *term*, which turns that input into columns of the design matrix.
 
-        ``description`` has a ``Tally`` for the label and for each input, with the counts and moments of all sites.
+        ``description`` has a ``VariableSums`` for the label and for each input, with the counts and moments of all
+        sites.
 
         Raises:
             FitFailedError: a class has no rows, an input is constant, or the rows are too few.
@@ -79,14 +80,14 @@ class LinearFit(TableFit):
         constant = [tally for tally in description.inputs if tally.is_constant]
         if constant:
             raise failures.constant(constant, description)
-        terms = [_term(index, tally, description.study) for index, tally in enumerate(description.inputs)]
+        terms = [_term(index, tally, description.formula) for index, tally in enumerate(description.inputs)]
         # The 1 counts the intercept.
         width = 1 + sum(term.width for term in terms)
         if description.totals.rows <= width:
             raise failures.too_few_rows(description, f"{description.totals.rows} rows cannot fix {width} coefficients")
         return terms
 
-    def _allowance(self, step: Step) -> Floats:
+    def _allowance(self, step: NewtonStep) -> Floats:
         """Return for each coefficient a factor that widens the limit on its change in one step.
 
         ``TableFit`` shortens a Newton step that exceeds these limits. Correlated columns need long moves, which cancel
@@ -94,7 +95,7 @@ class LinearFit(TableFit):
         """
         return np.sqrt(step.hessian.diagonal() * step.covariance.diagonal())
 
-    def _stepped_back(self, model: TableModel, origin: Origin) -> TableModel:
+    def _stepped_back(self, model: TableModel, origin: StepOrigin) -> TableModel:
         """Halve the last step, which began at the coefficients in ``origin``.
 
         ``TableFit`` calls this if the step has overshot. It also does so if a site has refused to send derivatives at
@@ -102,11 +103,11 @@ class LinearFit(TableFit):
         """
         return model.halfway_to(origin)
 
-    def _has_converged(self, model: TableModel, step: Step) -> bool:
+    def _has_converged(self, model: TableModel, step: NewtonStep) -> bool:
         return step.gain < _SMALL_GAIN and bool(np.abs(step.change).max() < _SMALL_MOVE)
 
 
-def _term(index: int, tally: Tally, study: Study) -> Term:
+def _term(index: int, tally: VariableSums, formula: Formula) -> Term:
     """Return indicator columns for an input with categories, or else a slope."""
     if tally.variable.levels:
         reference, *others = tally.present_levels
@@ -115,6 +116,6 @@ def _term(index: int, tally: Tally, study: Study) -> Term:
         return Slope(input=index, centre=tally.mean, spread=tally.deviation)
     # The input is a flag, a number that is always 0 or 1. Its column will be (value - centre) / spread.
     # Cox's model has no intercept, so its predicted hazard ratios compare with the centre. For a flag, that is "no".
-    centre = tally.mean if family_of(study).has_intercept else 0.0
+    centre = tally.mean if family_of(formula).has_intercept else 0.0
     # A flag is not scaled, so that the limit of a step means the same for it as for a category.
     return Slope(input=index, centre=centre, spread=1.0)

@@ -36,7 +36,7 @@ def derivatives_at(model: TableModel, coefficients: Floats, rows: Rows) -> Deriv
     assert model.basis is not None
     # The family is the likelihood, such as the logistic one, and ``basis`` turns a row into features. ``Support``
     # records on how many rows the sums rest. That matters only for sums that leave the site, so it is discarded.
-    return family_of(model.study).derivatives(rows, model.basis, coefficients, Support())
+    return family_of(model.formula).derivatives(rows, model.basis, coefficients, Support())
 
 
 def without_held_out(model: TableModel, training: Rows, held_out: Rows, sent: Derivatives) -> TableModel:
@@ -52,7 +52,7 @@ def without_held_out(model: TableModel, training: Rows, held_out: Rows, sent: De
     origin = np.array(model.origin.coefficients)
     others = Derivatives.unpacked(np.array(model.origin.derivatives), len(origin)) - sent
     others += _ridge(_RIDGE_WITH_OTHERS, origin)
-    if model.study.event:
+    if model.formula.event:
         # This is a survival model. The rows of a risk set depend on each other, so their sums cannot be subtracted.
         own = derivatives_at(model, origin, training)
     else:
@@ -72,12 +72,12 @@ def fitted_alone(model: TableModel, training: Rows) -> TableModel:
         return _refitted(model, training, model.vector, own, _ridge(_RIDGE_ALONE, model.vector), _MOST_PASSES)
     # The additive model chooses its knots and penalties from the rows. So repeat all its rounds with this site only.
     fit = UnreportedAdditiveFit()
-    # ``owner`` stands for a site with these rows that applies no privacy rules, and so never refuses a step.
-    owner = fit.owner_of(training)
-    solved = fit.start(model.study)
+    # ``contributor`` stands for a site with these rows that applies no privacy rules, and so never refuses a step.
+    contributor = fit.contributor_of(training)
+    solved = fit.start(model.formula)
     while not read_model(solved.model).has_converged:
         # Play both roles of a round. The site computes its sums for the serialised model.
-        sums = fit.sums(owner, solved.model)
+        sums = fit.sums(contributor, solved.model)
         # The server solves for the next model. The empty tuple says that no site is absent.
         solved = fit.solve(sums, solved.model, ())
     return read_model(solved.model)

@@ -10,22 +10,22 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.fits.additive import AdditiveFit
 from fedbus.agents.core.fits.basis import Levels, Term
-from fedbus.agents.core.fits.description import Description, Tally
+from fedbus.agents.core.fits.description import Description, VariableSums
 from fedbus.agents.core.fits.interface import Floats, Solved
 from fedbus.agents.core.fits.knots import grid_of
 from fedbus.agents.core.fits.model import TableModel
-from fedbus.agents.core.fits.newton import Step
+from fedbus.agents.core.fits.newton import NewtonStep
 from fedbus.agents.core.fits.row_support import ROWS_PER_PARAMETER
 
 
-class Merge(NamedTuple):
+class LevelMerge(NamedTuple):
     """The rare levels of a column, and the level that they join. The last two levels are "other" and the gaps."""
 
     is_rare: NDArray[np.bool]
     host: int
 
     @classmethod
-    def of(cls, counts: Floats, minimum: int) -> Merge | None:
+    def of(cls, counts: Floats, minimum: int) -> LevelMerge | None:
         """Return the merge for the rows of each level, or None if no row moves or is "other".
 
         Rare levels join "other" if that gives it enough rows, and else the frequent level with the fewest rows. So a
@@ -54,7 +54,7 @@ class MergingAdditiveFit(AdditiveFit):
         self._minimum = minimum
 
     def _most_coefficients(self, description: Description) -> int:
-        allowed = description.study.outputs * (description.totals.rows // ROWS_PER_PARAMETER)
+        allowed = description.formula.outputs * (description.totals.rows // ROWS_PER_PARAMETER)
         return min(allowed, super()._most_coefficients(description))
 
     def _terms(self, description: Description) -> list[Term]:
@@ -63,13 +63,13 @@ class MergingAdditiveFit(AdditiveFit):
 
     def _without_host(self, term: Levels, description: Description) -> Levels:
         """Remove the column of the level that rare ones join. These have none either, so all share the effect 0."""
-        merge = Merge.of(_level_counts(description.inputs[term.input], description.totals.rows), self._minimum)
+        merge = LevelMerge.of(_level_counts(description.inputs[term.input], description.totals.rows), self._minimum)
         if merge is None:
             return term
         others = tuple(level for level in term.levels if level != merge.host)
         return Levels(input=term.input, levels=others, reference=merge.host)
 
-    def _finished(self, model: TableModel, description: Description, step: Step, *notes: str) -> Solved:
+    def _finished(self, model: TableModel, description: Description, step: NewtonStep, *notes: str) -> Solved:
         return super()._finished(model, self._merged(description), step, *notes)
 
     def _merged(self, description: Description) -> Description:
@@ -80,9 +80,9 @@ class MergingAdditiveFit(AdditiveFit):
             inputs.append(merged(tally, description.totals.rows))
         return replace(description, tallies=(*inputs, *description.tallies[len(inputs) :]))
 
-    def _with_merged_levels(self, tally: Tally, rows: int) -> Tally:
+    def _with_merged_levels(self, tally: VariableSums, rows: int) -> VariableSums:
         counts = _level_counts(tally, rows)
-        merge = Merge.of(counts, self._minimum)
+        merge = LevelMerge.of(counts, self._minimum)
         if merge is None:
             return tally
         merged = np.where(merge.is_rare, 0, counts)
@@ -90,7 +90,7 @@ class MergingAdditiveFit(AdditiveFit):
         is_changed = tally.merging or merge.may_move_rows(counts)
         return tally._replace(merging=is_changed, filled=merged[:-1].sum(), counts=merged[:-1])
 
-    def _with_merged_numbers(self, tally: Tally, rows: int) -> Tally:
+    def _with_merged_numbers(self, tally: VariableSums, rows: int) -> VariableSums:
         """Group the histogram, so that each knot has enough rows. Rare gaps count as numbers, and the reverse."""
         if not tally.filled:
             return tally
@@ -107,7 +107,7 @@ class MergingAdditiveFit(AdditiveFit):
         return tally._replace(counts=counts)
 
 
-def _level_counts(tally: Tally, rows: int) -> Floats:
+def _level_counts(tally: VariableSums, rows: int) -> Floats:
     """Return the rows of each level, and then the gaps."""
     return np.append(tally.counts, rows - tally.filled)
 

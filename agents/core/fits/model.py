@@ -3,7 +3,7 @@
 Such a regression is called a *fit*. It uses Newton's method, with one step in each round. The sites (institutions with
 their own rows) download the model, and send sums over their rows. The model goes through three states:
 
-1. At first, it has only the ``study``, which names the variables. Sites send counts and moments of their rows.
+1. At first, it has only the ``formula``, which names the variables. Sites send counts and moments of their rows.
 2. It then gets a ``basis``, which defines the design matrix's columns, and ``coefficients``. Sites send the gradient
    and the Hessian there. Each step moves the coefficients, and keeps the previous ones in ``origin``.
 3. With ``has_converged``, it is the result.
@@ -18,10 +18,10 @@ from functools import lru_cache
 from typing import Literal, Self
 
 import numpy as np
-from pydantic import Field, model_validator
+from pydantic import ConfigDict, Field, model_validator
 
 from fedbus.agents.core.fits.basis import Basis, Curve, Levels, Slope
-from fedbus.agents.core.fits.formula import Rows, Study
+from fedbus.agents.core.fits.formula import Formula, Rows
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.noisy_state import NoisyState
 from fedbus.agents.core.schemas.fits import MAX_ATTEMPTS, MAX_COEFFICIENTS, FitName
@@ -31,7 +31,7 @@ _WORD_BYTES = 4
 """Runs pass every model around as an array of float32, so blanks fill a model up to a multiple of this."""
 
 
-class Origin(Frozen):
+class StepOrigin(Frozen):
     """The coefficients from which the last step began, with their deviance.
 
     ``derivatives`` are the pooled ones there, if sites need them to take their held-out rows out of the model.
@@ -60,10 +60,12 @@ class TableModel(Frozen):
         noisy: the state of a fit with noise. Only its last model has a basis.
     """
 
+    model_config = ConfigDict(validate_by_name=True, serialize_by_alias=True)
+
     version: Literal[1] = 1
     # The kind of model: "linear" or "additive".
     fit: FitName
-    study: Study
+    formula: Formula = Field(alias="study")
     attempt: int = Field(default=0, ge=0, le=MAX_ATTEMPTS)
     steps: int = 0
     rows_digest: str = ""
@@ -72,7 +74,7 @@ class TableModel(Frozen):
     # A model has one output for a numeric label, and otherwise one for each class but the first.
     coefficients: tuple[float, ...] = Field(default=(), max_length=MAX_COEFFICIENTS)
     smoothing: dict[str, float] = Field(default_factory=dict)
-    origin: Origin | None = None
+    origin: StepOrigin | None = None
     # A site refuses a step whose sums would rest on too few of its rows.
     refusals: int = 0
     has_converged: bool = False
@@ -81,22 +83,22 @@ class TableModel(Frozen):
     noisy: NoisyState | None = Field(default=None, exclude_if=lambda state: state is None)
 
     @model_validator(mode="after")
-    def _fits_its_study(self) -> Self:
+    def _fits_its_formula(self) -> Self:
         """Refuse a model whose basis does not match its study. Each input may have one term, of the expected kind.
 
         This protects a site from a hostile server. With two nearly equal curves over one input, the difference between
         their sums could come from a single row, and reveal its values.
         """
         if self.noisy is not None:
-            self.noisy.check(self.study)
+            self.noisy.check(self.formula)
         if self.basis is None:
             return self
-        if not 0 < len(self.coefficients) == self.basis.width * self.study.outputs:
+        if not 0 < len(self.coefficients) == self.basis.width * self.formula.outputs:
             raise ValueError("the basis has another number of coefficients")
         # A term makes the design matrix's columns for one input. A categorical input has ``levels``, its categories.
         numeric_term = Slope if self.fit == "linear" else Curve
         allowed_terms = {
-            index: Levels if variable.levels else numeric_term for index, variable in enumerate(self.study.inputs)
+            index: Levels if variable.levels else numeric_term for index, variable in enumerate(self.formula.inputs)
         }
         for term in self.basis.terms:
             # Removing the input's entry makes a second term for that input fail.
@@ -113,14 +115,14 @@ class TableModel(Frozen):
         """Return the model with other coefficients."""
         return self.model_copy(update={"coefficients": tuple(coefficients.tolist())})
 
-    def halfway_to(self, origin: Origin) -> TableModel:
+    def halfway_to(self, origin: StepOrigin) -> TableModel:
         """Return the model after half of its last step, for the step halving of Newton's method."""
         return self.with_vector((self.vector + np.array(origin.coefficients)) / 2)
 
     def predictors(self, rows: Rows) -> Floats:
         """Return the linear predictors [outputs, n]. For a numeric label, they are in standardised units."""
         if self.basis is None:
-            return np.zeros((self.study.outputs, len(rows)))
+            return np.zeros((self.formula.outputs, len(rows)))
         return self.basis.predictors(rows, self.vector)
 
     def to_bytes(self) -> bytes:

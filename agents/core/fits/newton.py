@@ -21,7 +21,7 @@ _DAMPING_FACTOR = 3.0
 """A step that is too long is solved again with 0.1, 0.3, 0.9 and so on added to the diagonal of the Hessian."""
 
 
-class Step(NamedTuple):
+class NewtonStep(NamedTuple):
     """A Newton step at its full length, before any damping.
 
     Attributes:
@@ -63,7 +63,7 @@ class Step(NamedTuple):
         return change
 
 
-def newton_step(sums: Derivatives, coefficients: Floats, penalty: Floats) -> Step:
+def newton_step(sums: Derivatives, coefficients: Floats, penalty: Floats) -> NewtonStep:
     """Return the step from these coefficients. Raise SingularError if the sums do not determine it."""
     gradient = sums.gradient - applied(penalty, coefficients)
     hessian = sums.hessian + penalty
@@ -72,7 +72,7 @@ def newton_step(sums: Derivatives, coefficients: Floats, penalty: Floats) -> Ste
     # The deviance is -2 times the log-likelihood, and this is its Taylor expansion to the second order.
     deviance = sums.deviance - 2 * dot(sums.gradient, change) + quadratic(sums.hessian, change)
     freedom = len(change) - trace_with(covariance, penalty)
-    return Step(change, gradient, hessian, covariance, deviance, freedom)
+    return NewtonStep(change, gradient, hessian, covariance, deviance, freedom)
 
 
 def trace_with(matrix: Floats, sparse: Floats) -> float:

@@ -4,7 +4,7 @@ Such a fit is a regression whose sites (institutions with their own rows) add no
 privacy of each row. ``NoisyState`` fills up in this order:
 
 1. The first ``COUNT_ROUNDS`` rounds find a ``Histogram`` of each variable, which means each input and the label.
-2. The state then gets a ``Predictor``: piecewise linear features of the inputs, and their coefficients.
+2. The state then gets a ``NoisyPredictor``: piecewise linear features of the inputs, and their coefficients.
 3. The sites send a Hessian, which is kept as the ``Curvature``. Later rounds add a ``Gradient`` to it.
 
 Sites get this state from a server that they need not trust. So it is validated before they touch their rows: an
@@ -18,7 +18,7 @@ from typing import Annotated, Self
 
 from pydantic import AfterValidator, Field, NonNegativeInt, model_validator
 
-from fedbus.agents.core.fits.formula import Study
+from fedbus.agents.core.fits.formula import Formula
 from fedbus.agents.core.fits.noisy_plan import COUNT_ROUNDS, ROUNDS
 from fedbus.agents.core.schemas.fits import MAX_COEFFICIENTS
 from fedbus.bus.schemas.values import Frozen
@@ -57,7 +57,7 @@ class Histogram(Frozen):
 class Features(Frozen):
     """The features of one input. Each has a value at each knot and a last one for gaps, and is straight in between."""
 
-    # The index in ``Study.inputs``. ``values`` is indexed by feature, and then by knot.
+    # The index in ``Formula.inputs``. ``values`` is indexed by feature, and then by knot.
     input: NonNegativeInt
     knots: Knots
     values: tuple[tuple[Factor, ...], ...] = Field(min_length=1)
@@ -69,7 +69,7 @@ class Features(Frozen):
         return self
 
 
-class Predictor(Frozen):
+class NoisyPredictor(Frozen):
     """The model at which sites compute their sums.
 
     Attributes:
@@ -138,22 +138,22 @@ class NoisyState(Frozen):
     rows: float = 0.0
     missed: tuple[str, ...] = ()
     # None during the first ``COUNT_ROUNDS`` rounds, which find the histograms.
-    predictor: Predictor | None = None
+    predictor: NoisyPredictor | None = None
     # None until the sites have sent a Hessian.
     curvature: Curvature | None = None
 
-    def check(self, study: Study) -> None:
-        """Raise ValueError unless the state matches the variables that ``study`` lists.
+    def check(self, formula: Formula) -> None:
+        """Raise ValueError unless the state matches the variables that ``formula`` lists.
 
         After this check, no error can depend on a site's rows.
         """
-        if len(self.histograms) != len(study.variables):
+        if len(self.histograms) != len(formula.variables):
             raise ValueError("each variable has one histogram")
         if self.stage < COUNT_ROUNDS:
             # The predictor exists only after the rounds of histograms.
             return
         predictor = self.predictor
-        if predictor is None or len(predictor.coefficients) != predictor.width * study.outputs:
+        if predictor is None or len(predictor.coefficients) != predictor.width * formula.outputs:
             raise ValueError("the features have another number of coefficients")
-        if any(features.input >= len(study.inputs) for features in predictor.features):
+        if any(features.input >= len(formula.inputs) for features in predictor.features):
             raise ValueError("a feature has no input")

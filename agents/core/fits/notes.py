@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fedbus.agents.core.fits.description import Description, Tally
-from fedbus.agents.core.fits.formula import Study
+from fedbus.agents.core.fits.description import Description, VariableSums
+from fedbus.agents.core.fits.formula import Formula
 from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.fits.survival import horizon_of
 from fedbus.agents.core.schemas.fits import WARNING
-from fedbus.data.wording import count_of, quoted, some_of
+from fedbus.data.wording import number_of, quoted, some_of
 
 _SHOWN_NAMES = 20
 """Most columns or sites that a sentence names. It counts the others."""
@@ -24,7 +24,7 @@ def notes_on(model: TableModel, description: Description) -> Iterator[str]:
     if model.absent:
         yield f"{WARNING}The fit went on without {some_of(model.absent, _SHOWN_NAMES)}."
     if totals.incomplete:
-        all_rows = count_of(totals.rows + totals.incomplete, "row")
+        all_rows = number_of(totals.rows + totals.incomplete, "rows")
         yield f"Of {all_rows}, the fit uses {totals.rows:,}, and leaves out {gaps_in_words(description)}."
     if empty := list(_empty_categories(description)):
         yield f"No row of the fit has {some_of(empty, _SHOWN_NAMES)}. That is too rare, or the schema misspells it."
@@ -38,7 +38,7 @@ def notes_on(model: TableModel, description: Description) -> Iterator[str]:
             "spelling. A new fedbus site schema shows the frequent ones."
         )
     used = {term.input for term in model.basis.terms}
-    unused = [variable.name for index, variable in enumerate(model.study.inputs) if index not in used]
+    unused = [variable.name for index, variable in enumerate(model.formula.inputs) if index not in used]
     if unused:
         yield f"The model leaves out columns that are constant or nearly so: {some_of(unused, _SHOWN_NAMES)}."
 
@@ -51,7 +51,7 @@ def _empty_categories(description: Description) -> Iterator[str]:
                 yield f"{tally.variable.name} = {quoted(level)}"
 
 
-def _has_unlisted_values(tally: Tally) -> bool:
+def _has_unlisted_values(tally: VariableSums) -> bool:
     """Return whether "other" has rows that no rule has put there."""
     return bool(tally.variable.levels and tally.counts[-1] and not tally.merging)
 
@@ -60,25 +60,25 @@ def _changes_by_rules(description: Description) -> Iterator[str]:
     """Yield a clause for each rule that sites have applied. In a linear fit, only those of 9026a199 apply any."""
     totals = description.totals
     if totals.abstaining:
-        yield f"{count_of(totals.abstaining, 'site')} sent no sums, for lack of rows, of events or of rows in a class"
+        yield f"{number_of(totals.abstaining, 'sites')} sent no sums, for lack of rows, of events or of rows in a class"
     if sites := round(description.label.merging):
-        yield f"{count_of(sites, 'site')} left out the rows of a class with fewer than --min-count rows"
+        yield f"{number_of(sites, 'sites')} left out the rows of a class with fewer than --min-count rows"
     merged = [tally.variable.name for tally in description.inputs if tally.merging]
     if merged:
         yield f"in {some_of(merged, _SHOWN_NAMES)}, values with fewer than --min-count rows have joined others"
     if totals.coarsening:
-        yield f"{count_of(totals.coarsening, 'site')} sent sums for simpler curves, for lack of rows"
+        yield f"{number_of(totals.coarsening, 'sites')} sent sums for simpler curves, for lack of rows"
 
 
 def outcome_in_words(description: Description) -> str:
     """Name the label for a title, with the value that the model is about and how often that occurs."""
-    study = description.study
-    name = study.label.name
-    rows = count_of(description.totals.rows, "row")
-    if study.event:
-        return f"{name} until {study.event.name} = yes ({count_of(description.events, 'event')} in {rows})"
-    if len(study.label.levels) == 2:
-        reference, modelled = map(quoted, study.label.levels)
+    formula = description.formula
+    name = formula.label.name
+    rows = number_of(description.totals.rows, "rows")
+    if formula.event:
+        return f"{name} until {formula.event.name} = yes ({number_of(description.events, 'events')} in {rows})"
+    if len(formula.label.levels) == 2:
+        reference, modelled = map(quoted, formula.label.levels)
         return f"{name} = {modelled} against {reference} ({description.label.counts[1]:,.0f} of {rows})"
     return name
 
@@ -87,12 +87,12 @@ def gaps_in_words(description: Description) -> str:
     """Return the number of incomplete rows, and the columns that most of them lack."""
     tallies = sorted(description.tallies, key=lambda tally: -tally.gaps)
     columns = [f"{tally.variable.name}: {tally.gaps:,.0f}" for tally in tallies if tally.gaps]
-    return f"{count_of(description.totals.incomplete, 'row')} with a gap ({some_of(columns)})"
+    return f"{number_of(description.totals.incomplete, 'rows')} with a gap ({some_of(columns)})"
 
 
-def predicted_in_words(study: Study) -> str:
+def predicted_in_words(formula: Formula) -> str:
     """Name what the model predicts, for the comparison of predicted and observed values in a report."""
     # Only survival models have an event. Their risks are compared at one fixed time, the horizon.
-    if study.event:
-        return f"risk of {study.event.name} until {study.label.name} = {horizon_of(study):g}"
-    return f"probability of {study.label.name}" if study.label.levels else study.label.name
+    if formula.event:
+        return f"risk of {formula.event.name} until {formula.label.name} = {horizon_of(formula):g}"
+    return f"probability of {formula.label.name}" if formula.label.levels else formula.label.name

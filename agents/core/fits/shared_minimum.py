@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from fedbus.agents.core.fits.contributor import Owner
-from fedbus.agents.core.fits.formula import Study
+from fedbus.agents.core.fits.contributor import Contributor
+from fedbus.agents.core.fits.formula import Formula
 from fedbus.agents.core.fits.interface import Fit, FitFailedError, Floats, Solved
 from fedbus.agents.core.fits.merging_additive import MergingAdditiveFit
 from fedbus.agents.core.fits.model import read_model
@@ -25,18 +25,18 @@ _SHOWN_CAUSES = 12
 """Most causes that the reason of a failed run lists, which has a limited length."""
 
 
-class SharedMinimumFit(Fit[Owner]):
+class SharedMinimumFit(Fit[Contributor]):
     """Puts a round of counts before the rounds of ``exact``."""
 
     def __init__(self, exact: TableFit, minimum: int) -> None:
         self._exact = exact
         self._minimum = minimum
 
-    def start(self, study: Study) -> Solved:
+    def start(self, formula: Formula) -> Solved:
         """Return the base model, which asks for counts."""
-        return self._exact.start(study)._replace(sums=counts_length(study))
+        return self._exact.start(formula)._replace(sums=counts_length(formula))
 
-    def sums(self, examples: Owner, model: bytes) -> Floats:
+    def sums(self, examples: Contributor, model: bytes) -> Floats:
         """Return only counts, until their total has passed the check."""
         if read_model(model).is_counted:
             return self._exact.sums(examples, model)
@@ -46,7 +46,7 @@ class SharedMinimumFit(Fit[Owner]):
         """Return the next model. Raise FitFailedError if the total has small cells, or if its rows have changed."""
         parent = read_model(model)
         if not parent.is_counted:
-            self._check(TotalCounts.unpacked(total, parent.study))
+            self._check(TotalCounts.unpacked(total, parent.formula))
             return self._exact.asking_for(parent.model_copy(update={"is_counted": True}))
         solved = self._exact.solve(total, model, absent)
         if absent or solved.begins_again:
@@ -61,8 +61,8 @@ class SharedMinimumFit(Fit[Owner]):
             )
 
     def _small_cells(self, counts: TotalCounts) -> Iterator[str]:
-        study = counts.study
-        needed = fewest_rows(self._exact.fewest_coefficients(study) // study.outputs, self._minimum)
+        formula = counts.formula
+        needed = fewest_rows(self._exact.fewest_coefficients(formula) // formula.outputs, self._minimum)
         if counts.rows < needed:
             yield f"the fit has fewer than the {needed} rows that it needs"
         yield from counts.small_outcomes(self._minimum)

@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
 from fedbus.agents.core.schemas.fits import ON_RULES, WARNING, FitAnswer, FitResult, Remark, RemarkKind
-from fedbus.data.wording import count_of, quoted, some_of
+from fedbus.data.wording import number_of, quoted, some_of
 
 _SHOWN_NAMES = 20
 _UPGRADE = "docs/guides/site_install.md#upgrade"
@@ -54,7 +54,7 @@ def _on_remarks(remarks: Mapping[RemarkKind, list[Remark]]) -> Iterator[str]:
         inputs = [remark for remark in repeated if remark.column]
         remove = f" Remove their number from the schema: {_columns(inputs)}." if inputs else ""
         yield (
-            f"{WARNING}Persons have several rows at {count_of(len(repeated), 'site')}. The fit treats rows as "
+            f"{WARNING}Persons have several rows at {number_of(len(repeated), 'sites')}. The fit treats rows as "
             f"independent, so its intervals and p-values may be far too small. Use one row for each person.{remove}"
         )
     if misfits := remarks["missing_misfits"]:
@@ -68,10 +68,10 @@ def _columns(remarks: list[Remark]) -> str:
         by_column[remark.column].append(remark)
     texts = []
     for column, of_column in by_column.items():
-        where = f"at {count_of(len(of_column), 'site')}"
+        where = f"at {number_of(len(of_column), 'sites')}"
         rows = sum(remark.rows or 0 for remark in of_column)
         if rows:
             are_all_counted = all(remark.rows for remark in of_column)
-            where = f"{'' if are_all_counted else 'over '}{count_of(rows, 'row')} {where}"
+            where = f"{'' if are_all_counted else 'over '}{number_of(rows, 'rows')} {where}"
         texts.append(f"{quoted(column)} ({where})" if column else f"a column {where}")
     return some_of(texts, _SHOWN_NAMES)

@@ -69,7 +69,7 @@ class Penalties:
     def __init__(self, model: TableModel) -> None:
         assert model.basis is not None
         width = model.basis.width
-        outputs = model.study.outputs
+        outputs = model.formula.outputs
         self._block_counts = Counter[_Block]()
         of_one_output = defaultdict[str, Floats](lambda: np.zeros((width, width)))
         for first, block in _blocks(model.basis):

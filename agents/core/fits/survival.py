@@ -16,7 +16,7 @@ import numpy as np
 
 from fedbus.agents.core.fits.basis import BLOCK_ROWS, Basis
 from fedbus.agents.core.fits.derivatives import Derivatives
-from fedbus.agents.core.fits.formula import Rows, Study
+from fedbus.agents.core.fits.formula import Formula, Rows
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.row_support import Support
 
@@ -146,12 +146,12 @@ def concordance(rows: Rows, predictors: Floats) -> float | None:
     return concordant / pairs if pairs else None
 
 
-def horizon_of(study: Study) -> float:
+def horizon_of(formula: Formula) -> float:
     """Return the *horizon*, the time at which predicted and observed probabilities of an event are compared.
 
     It is the mean time in the study's description of the label, rounded to two significant digits.
     """
-    return float(f"{study.label.centre:.2g}")
+    return float(f"{formula.label.centre:.2g}")
 
 
 def predicted_risks(predictors: Floats, training: Rows, training_predictors: Floats) -> Floats:
@@ -174,4 +174,4 @@ def _hazards_until_horizon(rows: Rows, risks: Floats) -> Floats:
     times, time_of_row = np.unique(rows.labels, return_inverse=True)
     at_risk = np.bincount(time_of_row, risks)[::-1].cumsum()[::-1]
     hazards = np.bincount(time_of_row, rows.events) / at_risk
-    return np.asarray(hazards[times <= horizon_of(rows.study)])
+    return np.asarray(hazards[times <= horizon_of(rows.formula)])

@@ -22,15 +22,15 @@ from numpy.typing import NDArray
 from fedbus.agents.core.fits import failures
 from fedbus.agents.core.fits.algebra import SingularError, quadratic
 from fedbus.agents.core.fits.basis import Basis, Term
-from fedbus.agents.core.fits.contributor import Owner
+from fedbus.agents.core.fits.contributor import Contributor
 from fedbus.agents.core.fits.derivatives import Derivatives, packed_length
 from fedbus.agents.core.fits.description import Description, description_length
 from fedbus.agents.core.fits.effects import effects_of
 from fedbus.agents.core.fits.families import family_of
-from fedbus.agents.core.fits.formula import Rows, Study
+from fedbus.agents.core.fits.formula import Formula, Rows
 from fedbus.agents.core.fits.interface import Fit, FitFailedError, Floats, Solved
-from fedbus.agents.core.fits.model import Origin, TableModel, read_model
-from fedbus.agents.core.fits.newton import Step, newton_step
+from fedbus.agents.core.fits.model import StepOrigin, TableModel, read_model
+from fedbus.agents.core.fits.newton import NewtonStep, newton_step
 from fedbus.agents.core.fits.notes import notes_on, outcome_in_words, predicted_in_words
 from fedbus.agents.core.learning.threads import one_thread
 from fedbus.agents.core.schemas.fits import MAX_ATTEMPTS, MAX_STEPS, FitName, FitResult
@@ -42,7 +42,7 @@ _MOST_REFUSALS = 2
 optimum too."""
 
 
-class TableFit(Fit[Owner]):
+class TableFit(Fit[Contributor]):
     """The steps that the linear and the additive model share.
 
     Attributes:
@@ -56,11 +56,11 @@ class TableFit(Fit[Owner]):
     is_for_estimates: bool
 
     @abstractmethod
-    def fewest_coefficients(self, study: Study) -> int:
+    def fewest_coefficients(self, formula: Formula) -> int:
         """Return the number of coefficients that the schema demands, whatever the rows are."""
 
     @abstractmethod
-    def title(self, study: Study) -> str:
+    def title(self, formula: Formula) -> str:
         """Return the name of the model, such as "Logistic regression"."""
 
     @abstractmethod
@@ -72,11 +72,11 @@ class TableFit(Fit[Owner]):
         """Return the terms for these rows. Raise FitFailedError if the rows allow no model."""
 
     @abstractmethod
-    def _has_converged(self, model: TableModel, step: Step) -> bool:
+    def _has_converged(self, model: TableModel, step: NewtonStep) -> bool:
         """Return whether the model after this step is the result."""
 
     @abstractmethod
-    def _stepped_back(self, model: TableModel, origin: Origin) -> TableModel:
+    def _stepped_back(self, model: TableModel, origin: StepOrigin) -> TableModel:
         """Return the model to try after one that has overshot, or that a site has refused."""
 
     def _settles(self, model: TableModel) -> bool:
@@ -91,8 +91,8 @@ class TableFit(Fit[Owner]):
         """Return the matrix whose quadratic form is added to the deviance."""
         return np.zeros((len(model.coefficients),) * 2)
 
-    def _allowance(self, step: Step) -> Floats:
-        """Return a factor for each coefficient that scales how far ``Step.damped`` lets it move in one step."""
+    def _allowance(self, step: NewtonStep) -> Floats:
+        """Return a factor for each coefficient that scales how far ``NewtonStep.damped`` lets it move in one step."""
         return np.ones(len(step.change))
 
     # The owners
@@ -102,22 +102,22 @@ class TableFit(Fit[Owner]):
         needed = rows.columns if self.is_for_estimates else rows.labels[None]
         return np.asarray(~np.isnan(needed).any(axis=0))
 
-    def owner_of(self, rows: Rows) -> Owner:
+    def contributor_of(self, rows: Rows) -> Contributor:
         """Return the object that computes the sums over these rows. It has no privacy rules, and so never refuses."""
         is_usable = self.are_usable(rows)
-        return Owner(rows[is_usable], rows[~is_usable], has_grids=self.has_curves)
+        return Contributor(rows[is_usable], rows[~is_usable], has_grids=self.has_curves)
 
     @one_thread()
-    def sums(self, examples: Owner, model: bytes) -> Floats:
+    def sums(self, examples: Contributor, model: bytes) -> Floats:
         """Return an owner's update: its description, followed by its derivatives once the model has terms."""
-        return examples.answer(read_model(model))
+        return examples.sums_at(read_model(model))
 
     # The aggregator
 
-    def start(self, study: Study) -> Solved:
+    def start(self, formula: Formula) -> Solved:
         """Return the base model for a study, which lists inputs and label. Raise FitFailedError if it is too large."""
-        failures.check_size(study, self.fewest_coefficients(study))
-        return self.asking_for(TableModel(fit=self.name, study=study))
+        failures.check_size(formula, self.fewest_coefficients(formula))
+        return self.asking_for(TableModel(fit=self.name, formula=formula))
 
     @one_thread()
     def solve(self, total: Floats, model: bytes, absent: Sequence[str]) -> Solved:
@@ -129,7 +129,7 @@ class TableFit(Fit[Owner]):
             absent: the sites that were not in the round.
         """
         parent = read_model(model).model_copy(update={"absent": tuple(absent)})
-        description = Description.unpacked(total, parent.study, has_grids=self.has_curves)
+        description = Description.unpacked(total, parent.formula, has_grids=self.has_curves)
         if description.digest != parent.rows_digest:
             # Either the rows have changed and the fit begins again, or this is round 1, whose model has no digest.
             first_model = self._begun(parent, description)
@@ -144,30 +144,30 @@ class TableFit(Fit[Owner]):
 
     def asking_for(self, model: TableModel) -> Solved:
         """Return an unfinished model together with the number of values that each owner must send for it."""
-        length = description_length(model.study, has_grids=self.has_curves)
+        length = description_length(model.formula, has_grids=self.has_curves)
         if model.basis is not None:
             length += packed_length(len(model.coefficients))
         return Solved(model.to_bytes(), length)
 
     def _begun(self, parent: TableModel, description: Description) -> TableModel:
         """Return the first model for these rows, which predicts the same for all of them."""
-        study = parent.study
+        formula = parent.formula
         if parent.attempt == MAX_ATTEMPTS:
             # The owners' rows have changed too often.
             raise failures.restless()
         failures.check_rows(description)
-        basis = Basis(has_intercept=family_of(study).has_intercept, terms=tuple(self._terms(description)))
+        basis = Basis(has_intercept=family_of(formula).has_intercept, terms=tuple(self._terms(description)))
         if not basis.terms:
             raise FitFailedError("no input differs between the rows; add other columns")
         # Each class but the first has an output, with its own row of coefficients. A numeric label has one output.
-        coefficients = np.zeros((study.outputs, basis.width))
-        failures.check_size(study, coefficients.size)
-        if study.label.levels:
+        coefficients = np.zeros((formula.outputs, basis.width))
+        failures.check_size(formula, coefficients.size)
+        if formula.label.levels:
             # The label is a class, so the intercepts start at the classes' frequencies.
             coefficients[:, 0] = _log_odds(description.label.counts)
         return TableModel(
             fit=self.name,
-            study=study,
+            formula=formula,
             attempt=parent.attempt + 1,
             is_counted=parent.is_counted,
             rows_digest=description.digest,
@@ -197,10 +197,10 @@ class TableFit(Fit[Owner]):
         # A fit for estimates also uses the held-out rows, so scores on them would be too good. The model therefore
         # carries the pooled sums. A site subtracts its held-out rows from these, and scores the model that results.
         shared = sums.packed().tolist() if self.is_for_estimates else []
-        origin = Origin(coefficients=model.coefficients, deviance=sums.deviance, derivatives=tuple(shared))
+        origin = StepOrigin(coefficients=model.coefficients, deviance=sums.deviance, derivatives=tuple(shared))
         model = model.model_copy(update={"origin": origin})
         # For least squares, the deviance is quadratic, so one full Newton step reaches the optimum.
-        if family_of(model.study).is_least_squares or self._has_converged(model, step):
+        if family_of(model.formula).is_least_squares or self._has_converged(model, step):
             return self._finished(model.with_vector(model.vector + step.change), description, step)
         moved = model.with_vector(model.vector + step.damped(self._allowance(step)))
         if self._settles(model):
@@ -215,23 +215,23 @@ class TableFit(Fit[Owner]):
             raise failures.diverging(model, failures.strongest_column(model, moved.vector - model.vector))
         return self.asking_for(moved)
 
-    def _has_overshot(self, model: TableModel, origin: Origin, sums: Derivatives) -> bool:
+    def _has_overshot(self, model: TableModel, origin: StepOrigin, sums: Derivatives) -> bool:
         """Return whether the last step has raised the penalised deviance."""
         penalty = self._penalty(model)
         before = origin.deviance + quadratic(penalty, np.array(origin.coefficients))
         after = sums.deviance + quadratic(penalty, model.vector)
         return after > _WORSE * before
 
-    def _finished(self, model: TableModel, description: Description, step: Step, *notes: str) -> Solved:
+    def _finished(self, model: TableModel, description: Description, step: NewtonStep, *notes: str) -> Solved:
         """Return the final model with its report: the effects of the inputs, and these notes before the usual ones."""
-        study = model.study
+        formula = model.formula
         result = FitResult(
-            title=f"{self.title(study)} of {outcome_in_words(description)}",
+            title=f"{self.title(formula)} of {outcome_in_words(description)}",
             method=self._method(description),
-            family=study.family,
-            classes=study.label.levels,
-            ratio=family_of(study).ratio,
-            predicts=predicted_in_words(study),
+            family=formula.family,
+            classes=formula.label.levels,
+            ratio=family_of(formula).ratio,
+            predicts=predicted_in_words(formula),
             description=description.for_report(),
             effects=tuple(effects_of(model, description, step)),
             notes=(*notes, *notes_on(model, description)),

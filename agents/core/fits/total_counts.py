@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from fedbus.agents.core.fits.formula import Rows, Study, Variable
+from fedbus.agents.core.fits.formula import Formula, Rows, Variable
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.data.wording import quoted, some_of
 
@@ -37,7 +37,7 @@ class TotalCounts:
         of_variables: for each variable, the rows of each level, or a number's ``_Spread``.
     """
 
-    study: Study
+    formula: Formula
     rows: float
     unlisted: float
     of_variables: tuple[Floats, ...]
@@ -45,14 +45,14 @@ class TotalCounts:
     @classmethod
     def of(cls, rows: Rows, unlisted: int) -> TotalCounts:
         """Count the rows that a fit would use."""
-        return cls(rows.study, len(rows), unlisted, tuple(map(_counts, rows.study.variables, rows.columns)))
+        return cls(rows.formula, len(rows), unlisted, tuple(map(_counts, rows.formula.variables, rows.columns)))
 
     @classmethod
-    def unpacked(cls, sums: Floats, study: Study) -> TotalCounts:
+    def unpacked(cls, sums: Floats, formula: Formula) -> TotalCounts:
         """Read the result of ``packed``."""
         rows, unlisted = sums[:2]
-        ends = np.cumsum([_length(variable) for variable in study.variables])
-        return cls(study, rows, unlisted, tuple(np.split(sums[2:], ends[:-1])))
+        ends = np.cumsum([_length(variable) for variable in formula.variables])
+        return cls(formula, rows, unlisted, tuple(np.split(sums[2:], ends[:-1])))
 
     def packed(self) -> Floats:
         """Return all counts as one array."""
@@ -60,11 +60,11 @@ class TotalCounts:
 
     def small_outcomes(self, minimum: int) -> Iterator[str]:
         """Yield a clause if a class or the events have too few rows, or if rows have no class of the schema."""
-        label, *event = self.of_variables[len(self.study.inputs) :]
-        name = quoted(self.study.label.name)
-        if self.study.event and _Spread(*event[0]).above < minimum:
-            yield f"{quoted(self.study.event.name)} has fewer than {minimum} events"
-        if rare := _rare(self.study.label.levels, label, minimum):
+        label, *event = self.of_variables[len(self.formula.inputs) :]
+        name = quoted(self.formula.label.name)
+        if self.formula.event and _Spread(*event[0]).above < minimum:
+            yield f"{quoted(self.formula.event.name)} has fewer than {minimum} events"
+        if rare := _rare(self.formula.label.levels, label, minimum):
             yield f"{name} has fewer than {minimum} rows of the class {rare}"
         elif self.unlisted:
             # A right guess of a rare class would remove this clause. So it is left out after any guess.
@@ -72,7 +72,7 @@ class TotalCounts:
 
     def small_inputs(self, minimum: int) -> Iterator[str]:
         """Yield a clause for each input with a small cell. Empty and rare categories get the same words."""
-        for variable, counts in zip(self.study.inputs, self.of_variables, strict=False):
+        for variable, counts in zip(self.formula.inputs, self.of_variables, strict=False):
             name = quoted(variable.name)
             if not variable.levels:
                 if _Spread(*counts).differing < minimum:
@@ -83,9 +83,9 @@ class TotalCounts:
                 yield f"{name} has fewer than {minimum} rows with values that the schema does not list"
 
 
-def counts_length(study: Study) -> int:
+def counts_length(formula: Formula) -> int:
     """Return the length of ``TotalCounts.packed``."""
-    return 2 + sum(map(_length, study.variables))
+    return 2 + sum(map(_length, formula.variables))
 
 
 def unusual_count(numbers: Floats) -> int:

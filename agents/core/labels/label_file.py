@@ -12,7 +12,7 @@ from typing import Literal
 from pydantic import BaseModel, ConfigDict
 
 from fedbus.agents.core.labels.errors import LabelsFileError
-from fedbus.agents.core.labels.labels import Answer
+from fedbus.agents.core.labels.labels import RawLabel
 from fedbus.agents.core.labels.matching import Ambiguous, LabelMatcher, Matched
 from fedbus.data.class_names import ClassNames, as_given
 
@@ -61,23 +61,23 @@ class LabelFile(BaseModel):
         """All images without a class. Those with ambiguous answers come first."""
         return {**self.ambiguous, **self.rejected}
 
-    def by_image(self) -> dict[str, Answer]:
+    def by_image(self) -> dict[str, RawLabel]:
         """Return the answer for each image, by the SHA-256 of its pixels, or by its id if the SHA-256 is not known.
 
         Raises:
             LabelsFileError: equal images have different labels.
         """
-        answers: dict[str, Answer] = {}
+        raw_labels: dict[str, RawLabel] = {}
         for id_, name in self.matched.items():
             digest = self.images.get(id_, id_)
-            if answers.setdefault(digest, Answer(name)).text != name:
+            if raw_labels.setdefault(digest, RawLabel(name)).text != name:
                 raise LabelsFileError(
-                    f"image {id_!r} is {name!r}, and an equal one is {answers[digest].text!r}",
+                    f"image {id_!r} is {name!r}, and an equal one is {raw_labels[digest].text!r}",
                     hint="choose one with: fedbus data labels review FILE --set ID=CLASS",
                 )
         for id_, unmatched in self.set_aside.items():
-            answers.setdefault(self.images.get(id_, id_), Answer(unmatched.answer, unmatched.reason))
-        return answers
+            raw_labels.setdefault(self.images.get(id_, id_), RawLabel(unmatched.answer, unmatched.reason))
+        return raw_labels
 
     def settle(self, id_: str, class_name: str) -> None:
         """Set the class that was chosen by hand for an image, and for all images with the same pixels.
@@ -145,34 +145,35 @@ class LabelFile(BaseModel):
         return is_same and id_ in ids and self.matched.get(id_) in classes
 
 
-def answers_about(ids: Sequence[str], answers: Mapping[str, str | None]) -> dict[str, str | None]:
+def raw_labels_of(ids: Sequence[str], raw_labels: Mapping[str, str | None]) -> dict[str, str | None]:
     """Return the answer about each of these images, or None if there is none.
 
     Raises:
         LabelsFileError: all answers are about other images.
     """
-    if answers and answers.keys().isdisjoint(ids):
+    if raw_labels and raw_labels.keys().isdisjoint(ids):
         raise LabelsFileError(
-            f"the dataset has none of the {len(answers)} images that the answers are about, such as {min(answers)!r}",
+            f"the dataset has none of the {len(raw_labels)} images that the answers are about, "
+            f"such as {min(raw_labels)!r}",
             hint="name the dataset that the answers belong to",
         )
-    return {id_: answers.get(id_) for id_ in ids}
+    return {id_: raw_labels.get(id_) for id_ in ids}
 
 
-def match_answers(answers: Mapping[str, str | None], classes: Sequence[str], *, threshold: float) -> LabelFile:
+def match_raw_labels(raw_labels: Mapping[str, str | None], classes: Sequence[str], *, threshold: float) -> LabelFile:
     """Match answers, given by image id, to the classes.
 
     An answer with another spelling matches if its similarity, from 0 to 100, is at least ``threshold``.
     """
     matcher = LabelMatcher(classes, threshold=threshold)
     file = LabelFile(matched={}, ambiguous={}, rejected={}, classes=tuple(classes), settled=[])
-    for id_, answer in answers.items():
-        verdict = matcher.match(answer)
+    for id_, raw_label in raw_labels.items():
+        verdict = matcher.match(raw_label)
         if isinstance(verdict, Matched):
             file.matched[id_] = classes[verdict.index]
         else:
             candidates = [classes[index] for index in verdict.candidates]
-            unmatched = SetAside(answer=answer, reason=verdict.reason, candidates=candidates)
+            unmatched = SetAside(answer=raw_label, reason=verdict.reason, candidates=candidates)
             section = file.ambiguous if isinstance(verdict, Ambiguous) else file.rejected
             section[id_] = unmatched
     return file

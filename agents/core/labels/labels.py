@@ -16,7 +16,7 @@ from fedbus.agents.core.schemas.results import DroppedImage
 from fedbus.agents.core.schemas.run_config import OWN_LABELLER
 from fedbus.agents.core.schemas.run_dataset import UserShard
 
-_MAX_ANSWER = 500
+_MAX_RAW_LABEL = 500
 """Most characters of an answer that ``images.labelled`` can hold."""
 MAX_DATA_BYTES = 318 * 1024
 """Maximum size of the data of ``images.labelled`` as JSON. Events may be larger, to have room for the envelope."""
@@ -25,7 +25,7 @@ MAX_DROPPED = 1_000
 
 
 @dataclass(frozen=True)
-class Answer:
+class RawLabel:
     """A labeller's answer about one image.
 
     ``failure`` is empty, or the reason why the image gets no label, whatever the text. An example is ``refused``.
@@ -47,26 +47,26 @@ class UserLabels:
     completion_tokens: int = 0
 
 
-def settle(answers: Sequence[Answer], matcher: LabelMatcher) -> UserLabels:
+def settle(raw_labels: Sequence[RawLabel], matcher: LabelMatcher) -> UserLabels:
     """Convert one answer per image to labels. Images whose answer does not match exactly one class are dropped."""
     labels: list[int | None] = []
     dropped: list[DroppedImage] = []
-    for index, answer in enumerate(answers):
+    for index, raw_label in enumerate(raw_labels):
         # JSON can escape a lone surrogate, which UTF-8 cannot encode.
-        text = (answer.text or "").encode(errors="replace").decode()
-        verdict = None if answer.failure else matcher.match(text)
+        text = (raw_label.text or "").encode(errors="replace").decode()
+        verdict = None if raw_label.failure else matcher.match(text)
         if isinstance(verdict, Matched):
             labels.append(verdict.index)
             continue
         labels.append(None)
-        reason = answer.failure if verdict is None else verdict.reason
-        image = {"index": index, "reason": reason, "answer": text[:_MAX_ANSWER]}
+        reason = raw_label.failure if verdict is None else verdict.reason
+        image = {"index": index, "reason": reason, "answer": text[:_MAX_RAW_LABEL]}
         dropped.append(DroppedImage.model_validate(image))
     return UserLabels(
         tuple(labels),
         tuple(dropped),
-        prompt_tokens=sum(answer.prompt_tokens for answer in answers),
-        completion_tokens=sum(answer.completion_tokens for answer in answers),
+        prompt_tokens=sum(raw_label.prompt_tokens for raw_label in raw_labels),
+        completion_tokens=sum(raw_label.completion_tokens for raw_label in raw_labels),
     )
 
 
@@ -90,31 +90,31 @@ def fitting(labelled: ImagesLabelled) -> ImagesLabelled:
         return labelled
     # The key is False for the short lengths that fit, and True for the rest. So ``bisect`` counts the lengths that fit.
     # As they begin at 1, that count is also the largest of them.
-    length = bisect.bisect(range(1, _MAX_ANSWER + 1), False, key=lambda length: not fits(cut(length)))
+    length = bisect.bisect(range(1, _MAX_RAW_LABEL + 1), False, key=lambda length: not fits(cut(length)))
     return cut(length)
 
 
-def reconstruct_answers(labelled: ImagesLabelled, classes: Sequence[str]) -> list[Answer]:
+def reconstruct_raw_labels(labelled: ImagesLabelled, classes: Sequence[str]) -> list[RawLabel]:
     """Reconstruct the answers behind an event, so that a replay can pass them to ``settle`` again.
 
     The answer for a label is the name of its class. For a dropped image, the recorded reason becomes the failure. It
     cannot be recomputed, because the threshold for similar spellings is a setting of the labeller.
     """
     dropped = {image.index: image for image in labelled.dropped}
-    answers = []
+    raw_labels = []
     for index, label in enumerate(labelled.labels):
         if label is not None:
-            answers.append(Answer(classes[label] if 0 <= label < len(classes) else None))
+            raw_labels.append(RawLabel(classes[label] if 0 <= label < len(classes) else None))
         elif (image := dropped.get(index)) is not None:
-            answers.append(Answer(image.answer, image.reason))
+            raw_labels.append(RawLabel(image.answer, image.reason))
         else:
-            answers.append(Answer(None))
-    if answers:
+            raw_labels.append(RawLabel(None))
+    if raw_labels:
         # The event has only the total number of tokens, so the first answer gets all of them.
-        answers[0] = replace(
-            answers[0], prompt_tokens=labelled.prompt_tokens, completion_tokens=labelled.completion_tokens
+        raw_labels[0] = replace(
+            raw_labels[0], prompt_tokens=labelled.prompt_tokens, completion_tokens=labelled.completion_tokens
         )
-    return answers
+    return raw_labels
 
 
 def images_labelled(

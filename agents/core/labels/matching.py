@@ -50,7 +50,7 @@ _ARTICLES = re.compile(r"^(?:(?:a|an|the|some)\s+)+")
 _NEGATION = re.compile(
     r"\b(?:not|no|neither|nor|cannot|can t|isn t|doesn t|don t|unable|none|unknown|unsure|unclear)\b"
 )
-_UNKNOWN_ANSWERS = frozenset({"", "n a", "na", "idk", "null", "other", "others", "something else", "dunno"})
+_WORDS_FOR_UNKNOWN = frozenset({"", "n a", "na", "idk", "null", "other", "others", "something else", "dunno"})
 
 
 @dataclass(frozen=True)
@@ -110,16 +110,16 @@ class LabelMatcher:
         for key, indices in self._by_spelling.items():
             self._by_sorted_words[_sorted_words(key)] |= indices
 
-    def match(self, answer: str | None) -> MatchResult:
-        """Return the class that ``answer`` matches, the classes that it may mean, or why it matches none."""
-        text = (answer or "").strip()
+    def match(self, raw_label: str | None) -> MatchResult:
+        """Return the class that ``raw_label`` matches, the classes that it may mean, or why it matches none."""
+        text = (raw_label or "").strip()
         for verbatim in (text, text.strip(" .")):
             if verbatim in self._by_name:
                 return _one_of(self._by_name[verbatim], "exact")
         key = normalise(text)
         if same_name := self._named(key):
             return _one_of(same_name, "synonym")
-        if key in _UNKNOWN_ANSWERS or _NEGATION.search(key):
+        if key in _WORDS_FOR_UNKNOWN or _NEGATION.search(key):
             return Rejected("unknown", self._candidates(key))
         if named := self._named_parts(text):
             return _one_of(named, "synonym")

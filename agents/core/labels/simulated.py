@@ -14,7 +14,7 @@ from pydantic import TypeAdapter, ValidationError
 
 from fedbus.agents.core.labels.errors import TruthMissingError
 from fedbus.agents.core.labels.labels import UserLabels
-from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
+from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER
 
 _TRUTH = TypeAdapter(dict[str, list[int]])
 
@@ -44,8 +44,8 @@ class SimulatedLabeller:
         truth = self._truth.get(user)
         if truth is None or (truth and not 0 <= min(truth) <= max(truth) < self._classes):
             raise TruthMissingError(f"the truth of user {user} is missing or not within the classes")
-        if len(truth) > MAX_IMAGES_PER_USER:
-            raise TruthMissingError(f"user {user} has {len(truth)} true labels, more than {MAX_IMAGES_PER_USER}")
+        if len(truth) > MAX_EXAMPLES_PER_USER:
+            raise TruthMissingError(f"user {user} has {len(truth)} true labels, more than {MAX_EXAMPLES_PER_USER}")
         return UserLabels(
             simulated_labels(truth, self._classes, error_rate=self._error_rate, seed=self._seed, user=user)
         )

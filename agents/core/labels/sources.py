@@ -16,16 +16,16 @@ from pydantic import TypeAdapter, ValidationError
 
 from fedbus.agents.core.labels.errors import LabelsFileError
 from fedbus.agents.core.labels.label_file import LabelFile
-from fedbus.agents.core.labels.labels import Answer, UserLabels, settle
+from fedbus.agents.core.labels.labels import RawLabel, UserLabels, settle
 from fedbus.agents.core.labels.matching import LabelMatcher
 from fedbus.bus.schemas.values import SHA256_PATTERN
 
 Images = Sequence[NDArray[np.uint8]] | NDArray[np.uint8]
 """Images, uint8 [height, width, channels] each."""
-_ANSWERS = TypeAdapter(dict[str, list[str | None] | str | None])
+_RAW_LABELS = TypeAdapter(dict[str, list[str | None] | str | None])
 
 
-class RecordedAnswers:
+class RecordedLabels:
     """Answers from a JSON file, which must cover every image of every user.
 
     The file is a ``LabelFile``, or maps users to lists of answers, or maps images (by ``image_digest``) to answers.
@@ -42,7 +42,7 @@ class RecordedAnswers:
 
     def __init__(self, content: bytes, file: str) -> None:
         self._file = file
-        self._by_user: dict[str, list[Answer]] = {}
+        self._by_user: dict[str, list[RawLabel]] = {}
         try:
             data = json.loads(content)
         except (ValueError, RecursionError):
@@ -53,7 +53,7 @@ class RecordedAnswers:
                 self._by_image = LabelFile.model_validate(data).by_image()
                 self._check_names()
                 return
-            entries = _ANSWERS.validate_python(data)
+            entries = _RAW_LABELS.validate_python(data)
         except ValidationError:
             raise LabelsFileError(
                 f"{file} is not a file of recorded labels",
@@ -62,8 +62,8 @@ class RecordedAnswers:
             ) from None
         for key, value in entries.items():
             if isinstance(value, list):
-                self._by_user[key] = [Answer(text) for text in value]
-        self._by_image = {key: Answer(value) for key, value in entries.items() if not isinstance(value, list)}
+                self._by_user[key] = [RawLabel(text) for text in value]
+        self._by_image = {key: RawLabel(value) for key, value in entries.items() if not isinstance(value, list)}
         self._check_names()
 
     def _check_names(self) -> None:
@@ -87,14 +87,14 @@ class RecordedAnswers:
         Raises:
             LabelsFileError: the file lacks one of the images, or has another number of answers for this user.
         """
-        answers = self._by_user.get(user)
-        if answers is None:
-            answers = self.about(images, f"the {len(images)} images of {user}")
-        if len(answers) != len(images):
-            raise LabelsFileError(f"user {user} has {len(images)} images and {len(answers)} recorded labels")
-        return settle(answers, to)
+        raw_labels = self._by_user.get(user)
+        if raw_labels is None:
+            raw_labels = self.about(images, f"the {len(images)} images of {user}")
+        if len(raw_labels) != len(images):
+            raise LabelsFileError(f"user {user} has {len(images)} images and {len(raw_labels)} recorded labels")
+        return settle(raw_labels, to)
 
-    def about(self, images: Images, described: str) -> list[Answer]:
+    def about(self, images: Images, described: str) -> list[RawLabel]:
         """Return the answer about each image, from a file that names images.
 
         ``described`` is a phrase for the error message, such as "the 20 images of user-1".
@@ -103,14 +103,14 @@ class RecordedAnswers:
             LabelsFileError: the file lacks one of the images.
         """
         recorded = [self._by_image.get(image_digest(image)) for image in images]
-        answers = [answer for answer in recorded if answer is not None]
-        if len(answers) != len(images):
+        raw_labels = [raw_label for raw_label in recorded if raw_label is not None]
+        if len(raw_labels) != len(images):
             raise LabelsFileError(
-                f"{self._file} does not have {len(images) - len(answers)} of {described}, "
+                f"{self._file} does not have {len(images) - len(raw_labels)} of {described}, "
                 f"such as image {recorded.index(None)}",
                 hint="label the same prepared images: fedbus data labels run DATASET -o FILE",
             )
-        return answers
+        return raw_labels
 
 
 def image_digest(image: NDArray[np.uint8]) -> str:

@@ -5,7 +5,7 @@ from the bias of the last layer (the *head*). ``METHOD_NOTES`` explains how a pi
 the server has only masked updates and their sum. In a *plain* run, it has each update.
 
 The attack yields one *candidate* picture for each neuron. A ``Match`` is the candidate that is closest to a true image,
-with their correlation and a finding: ``rebuilt``, ``traces`` or ``no match``. Each attacked ``Source`` becomes one
+with their correlation and a finding: ``rebuilt``, ``traces`` or ``no match``. Each attacked ``AuditTarget`` becomes one
 *column* of the audit's table of pictures, whose rows are the user's images.
 
 The command ``fedbus audit-privacy`` and the dashboard show the same ``Audit``, with the same words.
@@ -31,9 +31,9 @@ from fedbus.agents.core.privacy.reconstruction import (
     first_layer,
     raised_classes,
 )
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.schemas.values import Frozen
+from fedbus.data.wording import number_of
 
 MAX_SHOWN_IMAGES = 5
 """Most images of a user that an audit shows."""
@@ -102,7 +102,7 @@ class Audit(Frozen):
 
 
 @dataclass(frozen=True)
-class Source:
+class AuditTarget:
     """An update or a sum to attack.
 
     Attributes:
@@ -133,7 +133,7 @@ class Evidence:
     user: str
     is_protected: bool
     manifest: ArtifactManifest
-    sources: tuple[Source, Source, Source]
+    sources: tuple[AuditTarget, AuditTarget, AuditTarget]
     images: NDArray[np.uint8]
     labels: Sequence[int]
     strangers: NDArray[np.uint8]
@@ -212,7 +212,7 @@ _NO_LAYER_VERDICT = (
 )
 
 
-def _attack(source: Source, evidence: Evidence) -> tuple[Sequence[Match], Sequence[Match]]:
+def _attack(source: AuditTarget, evidence: Evidence) -> tuple[Sequence[Match], Sequence[Match]]:
     """Return the best match for each image of the user and of the strangers, or none if there is nothing to attack."""
     layer = first_layer(evidence.manifest)
     if layer is None or source.values is None:
@@ -234,7 +234,9 @@ def _are_mostly_right(guessed: Sequence[int], labels: Sequence[int]) -> bool:
     return 2 * len(set(guessed) & set(labels)) > len(guessed)
 
 
-def _column(source: Source, of_user: Sequence[Match], strangers: Sequence[Match], shown: Sequence[int]) -> AuditColumn:
+def _column(
+    source: AuditTarget, of_user: Sequence[Match], strangers: Sequence[Match], shown: Sequence[int]
+) -> AuditColumn:
     """Summarise the attack on one source. Matches with the strangers' images show how many occur by chance."""
     if not of_user:
         return AuditColumn(title=source.title, origin=source.origin)
@@ -270,7 +272,7 @@ def _column(source: Source, of_user: Sequence[Match], strangers: Sequence[Match]
 def _pixels_verdict(evidence: Evidence, seen: Sequence[AuditColumn]) -> str:
     """Describe the worst of the columns that the server has in this run."""
     worst = max(seen, key=lambda column: (column.has_leak, column.rebuilt, column.traces))
-    images = number_of(len(evidence.images), "images")
+    images = number_of(len(evidence.images), "images", commas=False)
     source = worst.title.removeprefix("From ")
     if worst.rebuilt:
         return f"The attack rebuilt {worst.rebuilt} of the user's {images} from {source}."

@@ -399,13 +399,13 @@ class RunAggregation:
         self.rounds: dict[int, RoundAggregation] = {}
         self._router = RoundRouter(started.config)
         self._dropped: set[int] = set()
-        self._answers: dict[str, FitAnswer | None] = {}
+        self._fit_answers: dict[str, FitAnswer | None] = {}
 
     def round(self, number: int) -> RoundAggregation:
         """Return a round. Before its first event, it is empty."""
         if number not in self.rounds:
             self.rounds[number] = RoundAggregation(self.started, number)
-            self.rounds[number].state.fit_answers = self._answers
+            self.rounds[number].state.fit_answers = self._fit_answers
         return self.rounds[number]
 
     def deliveries(self, stored: Stored) -> Iterator[tuple[RoundAggregation, Stored]]:
@@ -415,7 +415,7 @@ class RunAggregation:
         """
         data = stored.event.data
         if isinstance(data, UserJoined) and data.problem is None:
-            self._answers[data.user] = data.fit
+            self._fit_answers[data.user] = data.fit
         for number, event in self._router.deliveries(stored):
             if number not in self._dropped:
                 yield self.round(number), event

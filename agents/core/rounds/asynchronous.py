@@ -165,8 +165,8 @@ class AsynchronousRound(RoundState):
 
     @property
     def _fewest(self) -> int:
-        """The fewest updates with which the round can close. Only a protected run has ``answers`` of helpers."""
-        return 1 if self.answers is None else self.answers.spec.min_users
+        """The fewest updates with which the round can close."""
+        return 1 if self.helper_replies is None else self.helper_replies.spec.min_users
 
     @property
     def _last_counted(self) -> int:

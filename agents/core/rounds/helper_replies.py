@@ -9,13 +9,13 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import FailureCode, MasksSummed, SealsChecked
 from fedbus.agents.core.schemas.protection import ProtectionSpec
+from fedbus.data.wording import number_of
 
 
 @dataclass
-class HelperAnswers:
+class HelperReplies:
     """The two answers of each helper, by name: first its check of the seals, then its sum of the masks.
 
     Attributes:
@@ -40,8 +40,8 @@ class HelperAnswers:
     @property
     def awaited(self) -> tuple[str, ...]:
         """The helpers whose next answer is missing."""
-        answered = self.sums if self.are_checked else self.checks
-        return tuple(name for name in self.spec.helpers if name not in answered)
+        replied = self.sums if self.are_checked else self.checks
+        return tuple(name for name in self.spec.helpers if name not in replied)
 
     @property
     def deadline(self) -> datetime | None:
@@ -50,14 +50,14 @@ class HelperAnswers:
             return None
         return self.closed_at + timedelta(seconds=self.spec.helper_wait_s)
 
-    def fold(self, answer: SealsChecked | MasksSummed) -> bool:
+    def fold(self, reply: SealsChecked | MasksSummed) -> bool:
         """Apply an answer. Ignore it and return False if it is repeated, too early or not from a helper of the run."""
-        if self.closed_at is None or answer.helper not in self.awaited:
+        if self.closed_at is None or reply.helper not in self.awaited:
             return False
-        if isinstance(answer, SealsChecked) and not self.are_checked:
-            self.checks[answer.helper] = answer
-        elif isinstance(answer, MasksSummed) and self.are_checked:
-            self.sums[answer.helper] = answer
+        if isinstance(reply, SealsChecked) and not self.are_checked:
+            self.checks[reply.helper] = reply
+        elif isinstance(reply, MasksSummed) and self.are_checked:
+            self.sums[reply.helper] = reply
         else:
             return False
         return True
@@ -69,7 +69,7 @@ class HelperAnswers:
                 return "helper_refused", f"the helper {check.helper} refuses the round: {check.refusal}"
         # The helpers unmask no sum of fewer users, because it would reveal too much about each one.
         if self.are_checked and users < self.spec.min_users:
-            left = number_of(users, "updates")
+            left = number_of(users, "updates", commas=False)
             return "too_few", f"the helpers accept the seals of {left}, and need {self.spec.min_users} (--min-users)"
         deadline = self.deadline
         if deadline is not None and now >= deadline:

@@ -105,7 +105,7 @@ def opened_with(key: X25519PrivateKey, started: RunStarted) -> SeedOf:
     return seed_of
 
 
-class AnsweredRound(Frozen):
+class SummedRound(Frozen):
     """A helper's record of one answer.
 
     Attributes:
@@ -130,10 +130,10 @@ class ReadSpec:
 
 
 @dataclass(frozen=True)
-class NewAnswer:
+class NewSum:
     """Write the record and the sum to the disk and sync them. Only then send the sum."""
 
-    record: AnsweredRound
+    record: SummedRound
     sum: bytes
 
 
@@ -141,7 +141,7 @@ class NewAnswer:
 class SendAgain:
     """Send the stored bytes of this answer again. A second answer with other noise would weaken the first one."""
 
-    record: AnsweredRound
+    record: SummedRound
 
 
 @dataclass(frozen=True)
@@ -152,7 +152,7 @@ class Refusal:
     reason: str
 
 
-HelperAction = ReadSpec | SealsChecked | NewAnswer | SendAgain | Refusal
+HelperAction = ReadSpec | SealsChecked | NewSum | SendAgain | Refusal
 """What a helper does next. ``SealsChecked`` is an event to send."""
 
 
@@ -163,7 +163,7 @@ class HelperRun:
         statement: what the helper has signed for its seal key. It overrules ``started``.
         seed_of: opens the helper's seals, see ``opened_with``.
         noise_source: returns the random bytes for the noise of a round. Only simulations and tests use a seed.
-        answered: the records of all answers that the helper has given with this seal key.
+        summed: the records of all answers that the helper has given with this seal key.
     """
 
     def __init__(
@@ -172,7 +172,7 @@ class HelperRun:
         statement: Statement,
         seed_of: SeedOf,
         noise_source: Callable[[int], RandomBytes],
-        answered: Iterable[AnsweredRound] = (),
+        summed: Iterable[SummedRound] = (),
     ) -> None:
         self._started = started
         self._statement = statement
@@ -191,12 +191,12 @@ class HelperRun:
         """The rounds that need nothing more from this helper."""
         self._seeds: dict[tuple[int, tuple[str, ...], SealContext], bytes | None] = {}
         """The opened seeds by round, seals and context, so that the check and the answer open each seal only once."""
-        self._answered: dict[int, AnsweredRound] = {}
+        self._summed: dict[int, SummedRound] = {}
         self._counted_tasks: set[tuple[str, int]] = set()
         """The user and the round of each task that is part of an answer."""
         self._participations = Counter[str]()
         """The number of answers that include each user."""
-        for record in answered:
+        for record in summed:
             self._remember(record)
 
     def fold(self, stored: Stored) -> None:
@@ -228,9 +228,9 @@ class HelperRun:
         """
         name = self._statement.helper
         for number, state in list(self._rounds.items()):
-            # Unlike this helper's own ``_answered``, ``state.answers`` has what is in the stream: all helpers' reports
-            # on seals (``checks``) and their ``sums``. It is None in a run without masks.
-            if state.answers is None or name in state.answers.sums:
+            # Unlike this helper's own ``_summed``, ``state.helper_replies`` has what is in the stream: all helpers'
+            # reports on seals (``checks``) and their ``sums``. It is None in a run without masks.
+            if state.helper_replies is None or name in state.helper_replies.sums:
                 self._finish(number)
             elif state.closed is not None:
                 action = self._decide_on(state)
@@ -244,12 +244,12 @@ class HelperRun:
         A round passes through here twice. First the helper reports the bad seals. Once all helpers have done so, the
         round has dropped those users, and the helper answers. An answer from before a restart is only repeated.
         """
-        assert state.answers is not None
+        assert state.helper_replies is not None
         number = state.round
-        record = self._answered.get(state.round)
-        has_checked = number in self._checked or self._statement.helper in state.answers.checks
+        record = self._summed.get(state.round)
+        has_checked = number in self._checked or self._statement.helper in state.helper_replies.checks
         needs_check = record is None and not has_checked
-        if not needs_check and not state.answers.are_checked:
+        if not needs_check and not state.helper_replies.are_checked:
             # This helper has reported, but another one has not, and may still remove users from the round.
             return None
         if record is not None:
@@ -282,7 +282,7 @@ class HelperRun:
         if len(updates) < self._statement.min_users:
             return Refusal(number, f"the round has {len(updates)} of {self._statement.min_users} users")
         # All seeds are valid here. The filter drops only the empty ones of simulations without masks.
-        return self._answer(state, updates, [seed for seed in seeds.values() if seed])
+        return self._new_sum(state, updates, [seed for seed in seeds.values() if seed])
 
     def _check(self, number: int, bad: tuple[str, ...], good: Iterable[UpdateSubmitted]) -> SealsChecked:
         """Return the report that lists the users with bad seals, or that refuses the whole round."""
@@ -333,7 +333,7 @@ class HelperRun:
                 return "the noise does not fit into 64 bits"
         return ""
 
-    def _answer(self, state: RoundState, updates: Mapping[str, UpdateSubmitted], seeds: Iterable[bytes]) -> NewAnswer:
+    def _new_sum(self, state: RoundState, updates: Mapping[str, UpdateSubmitted], seeds: Iterable[bytes]) -> NewSum:
         """Return the sum of the masks with new noise, and record that the round has its answer."""
         # ``_problem`` has ensured that all updates agree in these two numbers.
         ((parameters, clip_norm),) = self._shapes(updates.values())
@@ -342,12 +342,12 @@ class HelperRun:
         total = discrete_gaussian(self._noise_source(state.round), sigma, parameters + REPORT_LENGTH).view(np.uint64)
         add_masks(total, seeds)
         tasks = {user: update.round for user, update in updates.items()}
-        record = AnsweredRound(round=state.round, inputs=state.inputs_digest(), tasks=tasks)
+        record = SummedRound(round=state.round, inputs=state.inputs_digest(), tasks=tasks)
         self._remember(record)
-        return NewAnswer(record, total.astype("<u8", copy=False).tobytes())
+        return NewSum(record, total.astype("<u8", copy=False).tobytes())
 
-    def _remember(self, record: AnsweredRound) -> None:
-        self._answered[record.round] = record
+    def _remember(self, record: SummedRound) -> None:
+        self._summed[record.round] = record
         self._counted_tasks.update(record.tasks.items())
         self._participations.update(record.tasks.keys())
 

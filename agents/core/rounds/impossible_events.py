@@ -9,9 +9,9 @@ from collections.abc import Iterator, Sequence
 
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.learning.scores import ClassScores
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import ImagesLabelled, ModelEvaluated
 from fedbus.agents.core.schemas.results import LARGEST_COUNT, LARGEST_FLOAT, Score
+from fedbus.data.wording import number_of
 
 ACCURACY_TOLERANCE = 0.0051
 """Largest difference between an accuracy and that of its confusion matrix. A publisher may round to whole percents."""
@@ -20,7 +20,7 @@ ACCURACY_TOLERANCE = 0.0051
 def label_problems(labels: Sequence[int | None], *, classes: int, examples: int | None) -> Iterator[str]:
     """Check one user's labels. ``examples`` is None if their number is unknown."""
     if examples is not None and len(labels) != examples:
-        counts = f"{number_of(len(labels), 'labels')} for {number_of(examples, 'examples')}"
+        counts = f"{number_of(len(labels), 'labels', commas=False)} for {number_of(examples, 'examples', commas=False)}"
         yield f"it has {counts}, and needs a class index or null for each"
     for index, label in enumerate(labels):
         if label is not None and not 0 <= label < classes:
@@ -45,7 +45,7 @@ def evaluation_problems(evaluated: ModelEvaluated, *, is_quantity: bool) -> Iter
     if unseen := evaluated.unseen:
         correct = max(unseen.base, unseen.updated)
         if correct > unseen.images:
-            yield f"unseen has {correct} correct predictions of {number_of(unseen.images, 'examples')}"
+            yield f"unseen has {correct} correct predictions of {number_of(unseen.images, 'examples', commas=False)}"
     if (evaluated.base_halves is None) != (evaluated.updated_halves is None):
         yield "it has only one of base_halves and updated_halves"
     # Sites that run their own code choose their measures themselves.
@@ -109,7 +109,7 @@ def _wrong_counts(by_class: ClassScores, score: Score, examples: int) -> str | N
         return "confusion has a negative count"
     counted = sum(by_class.examples)
     if counted != examples:
-        return f"confusion counts {number_of(counted, 'examples')}, but images is {examples}"
+        return f"confusion counts {number_of(counted, 'examples', commas=False)}, but images is {examples}"
     if len(by_class.predicted) not in (0, examples):
         return f"predicted needs {examples} values"
     # For a quantity, the field ``accuracy`` holds R², which does not follow from the matrix.

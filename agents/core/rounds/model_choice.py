@@ -43,7 +43,7 @@ CHOICE_EVENTS = (RoundStarted, RoundPlanned, RoundFailed, ModelPublished, ModelE
 """The event types that ``ModelChoice.fold`` needs."""
 
 
-class RoundModel(NamedTuple):
+class ModelVersion(NamedTuple):
     """The model of one round.
 
     Attributes:
@@ -76,7 +76,7 @@ class ModelChoice:
     def __init__(self, started: RunStarted) -> None:
         # With class sums, even the base model is a solved head, and the server state contains its sums.
         answers = started.head.answers if started.head else 0
-        base = RoundModel(started.base_model, parent=0, answers=answers, head=started.head, sums=started.server_state)
+        base = ModelVersion(started.base_model, parent=0, answers=answers, head=started.head, sums=started.server_state)
         self.models = {0: base}
         self.round = self.newest = self.planned = 0
         self.weights = started.base_model
@@ -172,7 +172,7 @@ class ModelChoice:
         # A solved head states its total, which a removal can lower. A trained model adds this round's examples.
         answers = head.answers if head else self.models[self.newest].answers + published.examples
         sums = published.server_state if head else None
-        self.models[number] = RoundModel(published.model, self.newest, answers, head, sums)
+        self.models[number] = ModelVersion(published.model, self.newest, answers, head, sums)
         self._made_in[published.model.sha256] = number
         self.newest = number
         self._ended = number

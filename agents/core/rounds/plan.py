@@ -48,7 +48,6 @@ from fedbus.agents.core.rounds.user_selection import (
     without_dropped,
 )
 from fedbus.agents.core.rounds.user_states import UserStates
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import (
     FROM_IMAGES,
     EvaluationFailed,
@@ -74,7 +73,8 @@ from fedbus.agents.core.schemas.visitors import SURVIVED_FAILURES, place_name
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.problems import describe_error
-from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, MAX_SHORT_TEXT, Ref
+from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER, MAX_SHORT_TEXT, Ref
+from fedbus.data.wording import number_of
 
 _ROUNDING = 1e-9
 """Subtracted before rounding up, because a product such as 0.07 * 100 is slightly above 7 in floating point."""
@@ -193,7 +193,7 @@ class RunState:
             return finished_run_sentence(self.run, self.finished)
         rounds = self.started.config.rounds
         if number > rounds:
-            return f"run {self.run} has {number_of(rounds, 'rounds')}, there is no round {number}"
+            return f"run {self.run} has {number_of(rounds, 'rounds', commas=False)}, there is no round {number}"
         current = self._current_round()
         progress = self.rounds.get(current)
         if progress is not None and progress.failed is not None:
@@ -373,7 +373,7 @@ class RunState:
             reason = "a round of a fit cannot have another base model or a fraction of the users"
             return RoundFailed(run=self.run, round=number, reason=reason)
         if is_early:
-            largest_value = value_bound(len(users), MAX_IMAGES_PER_USER)
+            largest_value = value_bound(len(users), MAX_EXAMPLES_PER_USER)
         elif self._busy is None:
             largest_value = self._largest_value(users)
         else:

@@ -20,7 +20,6 @@ import numpy as np
 from fedbus.agents.core.privacy.accounting import terms_of
 from fedbus.agents.core.privacy.masks import largest_sum
 from fedbus.agents.core.rounds.user_selection import select_users
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import HelperJoined, ModelPublished, RoundFailed, RoundPlanned, RunStarted
 from fedbus.agents.core.schemas.protection import (
     MAX_CLIP_NORM,
@@ -32,6 +31,7 @@ from fedbus.agents.core.schemas.protection import (
 )
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.data.wording import number_of
 
 UsersOfRound = Callable[[int], Iterable[str]]
 """Returns users for the number of a round."""
@@ -201,7 +201,8 @@ class PrivacyBudget(Budget):
         """Return the norm to which clients clip and the helpers' statements, unless the helpers need more users."""
         fewest = self.min_users
         if tasks < fewest:
-            reason = f"the round would have {number_of(tasks, 'users')}, and the helpers need {fewest} (--min-users)"
+            user_count = number_of(tasks, "users", commas=False)
+            reason = f"the round would have {user_count}, and the helpers need {fewest} (--min-users)"
             return RoundFailed(run=self._started.run, round=number, reason=reason, code="too_few")
         most = self._most_tasks(number, users)
         planned = RoundProtection(clip_norm=self._clip_norm(before.privacy if before else None), participations=most)

@@ -10,7 +10,6 @@ from collections.abc import Iterator, Mapping
 
 from fedbus.agents.core.privacy.accounting import terms_of
 from fedbus.agents.core.rounds.privacy_budget import largest_clip_norm
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.fields import field, field_in
 from fedbus.agents.core.schemas.protection import (
@@ -26,6 +25,7 @@ from fedbus.agents.core.strategies.accumulators import RunningMean
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.core.strategies.strategy import attributed_to_strategy
 from fedbus.bus.errors import FedbusError
+from fedbus.data.wording import number_of
 
 Conflict = tuple[str, str]
 """A reason, and what to do."""

@@ -25,10 +25,10 @@ from fedbus.agents.core.privacy.accounting import (
 from fedbus.agents.core.privacy.masks import MAX_PARAMETERS, report_deviation
 from fedbus.agents.core.rounds.protected_settings import ProtectionConflictError, check_protection
 from fedbus.agents.core.rounds.unmasking import MAX_REPORT_DEVIATION
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.protection import DEFAULT_DELTA, MAX_CLIP_NORM, OWN_HELPER
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.errors import FedbusError
+from fedbus.data.wording import number_of
 
 WARNED_NOISE_SHARE = 1.0
 """A run gets a warning above this ``noise_share``.
@@ -130,12 +130,12 @@ def _promise(config: RunConfig, terms: Terms) -> Iterator[Notice]:
         weights = f"Sites weigh by their {noun}" if config.sends_sums else "All sites weigh the same"
         yield Notice(f"{weights}. Their scores, summaries and numbers of examples are not masked.")
     if config.sites or config.sends_sums:
-        owners = "sites" if config.sites else "users"
+        participants = "sites" if config.sites else "users"
         # Sums are never clipped. For other updates, ``MAX_CLIP_NORM`` stands for no clipping. A run with neither
         # clipping nor noise from its helpers only masks, and gets a shorter notice.
         is_unclipped = config.sends_sums or config.clip_norm == MAX_CLIP_NORM
         if terms.epsilon is None and is_unclipped:
-            sums = f"Masked run: the server gets only sums of at least {terms.min_users} {owners} ({helpers})."
+            sums = f"Masked run: the server gets only sums of at least {terms.min_users} {participants} ({helpers})."
             # With ``row_epsilon``, the sites add noise themselves, although the helpers add none.
             yield Notice(sums if config.row_epsilon else f"{sums} They have no noise, and can still reveal examples.")
             return
@@ -203,9 +203,10 @@ def _weaknesses(config: RunConfig, terms: Terms, parameters: int, earlier: RunCo
     # to the most that is usable. It is inversely proportional to the number of updates in a round (``round_updates``).
     spread = report_deviation(config.round_updates, len(terms.helpers), terms.noise) / MAX_REPORT_DEVIATION
     if config.protection is not None and config.protection.adaptive_clipping and spread >= 1:
+        needed_users = number_of(math.floor(config.round_updates * spread) + 1, "users", commas=False)
         yield (
             "`protection.adaptive_clipping` will not move the norm: under this noise, it needs "
-            f"{number_of(math.floor(config.round_updates * spread) + 1, 'users')} in a round. Set `max_update_norm`."
+            f"{needed_users} in a round. Set `max_update_norm`."
         )
     if terms.epsilon > LARGEST_USEFUL_EPSILON:
         yield (
@@ -260,7 +261,7 @@ def _remedies(config: RunConfig, parameters: int, share: float) -> str:
     """Return the changes that each remove the warning about the noise."""
     # The noise share falls in proportion to the users, and grows with the square root of the parameters.
     excess = share / WARNED_NOISE_SHARE
-    users = number_of(math.ceil(config.users * excess), "users")
+    users = number_of(math.ceil(config.users * excess), "users", commas=False)
     if config.visitors:
         users += " in a round (`visitors.places`)"
     if config.asynchronous is not None and config.asynchronous.buffer:

@@ -49,9 +49,8 @@ class RoundWithRemovals(AnswerRound):
         if interrupted_round(stored.event.data) == self.round:
             self.is_interrupted = True
         if self.plan and self.plan.without:
-            # ``self.answers`` is unrelated to the visitors' examples. It tracks the replies of the helpers, which
-            # unmask a round's sum. A removal has no updates to unmask, and None means that no helper is awaited.
-            self.answers = None
+            # A removal has no updates to unmask, and None means that no helper is awaited.
+            self.helper_replies = None
         return verdict
 
     def _concerns(self, data: RoundPayload) -> bool:
@@ -70,7 +69,7 @@ class RoundWithRemovals(AnswerRound):
     def _end_early(self) -> Payload:
         """Close the round if it has enough updates. Otherwise drop it, with a code after which the run goes on."""
         # The helpers unmask no sum of fewer than ``min_users`` updates, because it would reveal too much about each.
-        fewest = self.answers.spec.min_users if self.answers else 1
+        fewest = self.helper_replies.spec.min_users if self.helper_replies else 1
         if len(self.counted) >= fewest:
             return self._close("operator")
         lack = "too few visitors for a masked sum" if self.counted else "no visitor yet"

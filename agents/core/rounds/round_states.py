@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from fedbus.agents.core.rounds.asynchronous import AsynchronousRound
-from fedbus.agents.core.rounds.helper_replies import HelperAnswers
+from fedbus.agents.core.rounds.helper_replies import HelperReplies
 from fedbus.agents.core.rounds.removal_round import RoundWithRemovals, allows_removals
 from fedbus.agents.core.rounds.state import RoundState
 from fedbus.agents.core.rounds.visitor_round import VisitorRound
@@ -22,7 +22,7 @@ def round_state(started: RunStarted, number: int, *, rejects_outliers: bool = Fa
     config = started.config
     # A protected round also tracks the answers of its helpers, the parties that remove the masks from its sum. The
     # class ``Protection`` does not create this tracker, because then every view would have to import the strategies.
-    answers = None if config.protection is None else HelperAnswers(config.protection)
+    helper_replies = None if config.protection is None else HelperReplies(config.protection)
     equal_weights = config.has_equal_weights
     if config.visitors is not None:
         period_s = config.visitors.period_s or 0.0
@@ -33,7 +33,7 @@ def round_state(started: RunStarted, number: int, *, rejects_outliers: bool = Fa
             number,
             config.quorum,
             equal_weights=equal_weights,
-            answers=answers,
+            helper_replies=helper_replies,
             rejects_outliers=rejects_outliers,
             period_s=period_s,
         )
@@ -44,7 +44,7 @@ def round_state(started: RunStarted, number: int, *, rejects_outliers: bool = Fa
             number,
             config.quorum,
             equal_weights=equal_weights,
-            answers=answers,
+            helper_replies=helper_replies,
             rejects_outliers=rejects_outliers,
             # No other client can train on a site's data, so a round of sites has no deadline.
             waits_for_all=bool(config.sites),
@@ -54,7 +54,7 @@ def round_state(started: RunStarted, number: int, *, rejects_outliers: bool = Fa
         number,
         config.quorum,
         equal_weights=equal_weights,
-        answers=answers,
+        helper_replies=helper_replies,
         rejects_outliers=rejects_outliers,
         period_s=spec.period_s,
         max_staleness=spec.max_staleness,

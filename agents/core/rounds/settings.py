@@ -25,7 +25,6 @@ from fedbus.agents.core.rounds.fit_settings import fit_conflicts
 from fedbus.agents.core.rounds.protected_settings import check_protection
 from fedbus.agents.core.rounds.site_settings import site_conflicts
 from fedbus.agents.core.rounds.visitor_settings import visitor_conflicts
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import CRITERIA
 from fedbus.agents.core.schemas.run_config import (
     FEDNOVA,
@@ -39,6 +38,7 @@ from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.core.strategies.strategy import attributed_to_strategy, needs_work
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE, OWN_CODE, SURVIVAL
 from fedbus.bus.errors import FedbusError
+from fedbus.data.wording import number_of
 
 
 class SettingsConflictError(FedbusError):

@@ -22,9 +22,8 @@ from datetime import datetime, timedelta
 from typing import Literal
 
 from fedbus.agents.core.learning.limits import outliers_among
-from fedbus.agents.core.rounds.helper_replies import HelperAnswers
+from fedbus.agents.core.rounds.helper_replies import HelperReplies
 from fedbus.agents.core.rounds.submissions import PendingUpdate, Rejection, attempt_of
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import (
     HARMLESS_REJECTIONS,
     MAX_EXTENSIONS,
@@ -49,6 +48,7 @@ from fedbus.agents.core.schemas.run_config import QuorumSpec
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import MAX_SHORT_TEXT
+from fedbus.data.wording import number_of
 
 ClosingReason = Literal["quorum", "all", "deadline", "period", "operator"]
 """Why a round closes: see ``RoundClosed.reason``."""
@@ -75,7 +75,7 @@ class RoundState:
         plan: the number of the round's ``users``, the ``quorum`` of updates that it needs, and its first deadline. The
             planned time until that deadline, ``deadline_s``, is one *period*.
         equal_weights: whether every update has the weight 1.
-        answers: the helpers' checks and sums so far; None unless the run is protected.
+        helper_replies: the helpers' checks and sums so far; None unless the run is protected.
         rejects_outliers: whether the round closes without updates that are absurdly larger than the others.
         waits_for_all: whether the round has no deadline, because nobody can stand in for its users. The gateway
             abandons the tasks of absent ones.
@@ -126,7 +126,7 @@ class RoundState:
     failed: RoundFailed | None = None
     published: ModelPublished | None = None
     equal_weights: bool = False
-    answers: HelperAnswers | None = None
+    helper_replies: HelperReplies | None = None
     rejects_outliers: bool = False
     waits_for_all: bool = False
     while_labelling: bool = False
@@ -190,7 +190,7 @@ class RoundState:
             case RoundClosed():
                 self._fold_closing(data, stored.time)
             case SealsChecked() | MasksSummed():
-                self._fold_helper_answer(data)
+                self._fold_helper_reply(data)
             case RoundFailed():
                 self._fold_failure(data)
             case ModelPublished():
@@ -234,16 +234,16 @@ class RoundState:
         self.closed = closed
         self._mark_late(closed.through)
         self._reject_outliers(set(closed.outliers))
-        if self.answers is not None:
-            self.answers.closed_at = time
+        if self.helper_replies is not None:
+            self.helper_replies.closed_at = time
 
-    def _fold_helper_answer(self, answer: SealsChecked | MasksSummed) -> None:
+    def _fold_helper_reply(self, reply: SealsChecked | MasksSummed) -> None:
         """Record a helper's answer. Drop the updates whose seals it refuses, because their masks cannot be removed."""
-        if self.answers is None or self.failed is not None:
+        if self.helper_replies is None or self.failed is not None:
             return
-        is_new = self.answers.fold(answer)
-        if is_new and isinstance(answer, SealsChecked):
-            for user in answer.bad:
+        is_new = self.helper_replies.fold(reply)
+        if is_new and isinstance(reply, SealsChecked):
+            for user in reply.bad:
                 self._leave_out(user, "seal", "a helper cannot open its seal, or its user may not count again")
 
     def _fold_failure(self, failed: RoundFailed) -> None:
@@ -370,9 +370,9 @@ class RoundState:
 
     def _failure_of_helpers(self, now: datetime) -> RoundFailed | None:
         """Return the event for a closed round whose masks cannot be removed, or None."""
-        if self.answers is None or self.failed or self.published:
+        if self.helper_replies is None or self.failed or self.published:
             return None
-        if (failure := self.answers.failure(len(self.counted), now)) is None:
+        if (failure := self.helper_replies.failure(len(self.counted), now)) is None:
             return None
         code, reason = failure
         return RoundFailed(run=self.run, round=self.round, reason=reason[:MAX_SHORT_TEXT], code=code)
@@ -408,7 +408,7 @@ class RoundState:
         """Return when the passing of time may change the result of ``decide``, or None if only events can."""
         if not self.open or self.deadline is None:
             # Only the time limit for the helpers of a closed round can still pass.
-            return None if self.answers is None or self.failed else self.answers.deadline
+            return None if self.helper_replies is None or self.failed else self.helper_replies.deadline
         if self.waits_for_all:
             return None
         if self.quorum_at is not None:
@@ -449,18 +449,21 @@ class RoundState:
         rejected = {user: why for user, why in self.rejected.items() if user not in self.counted}
         if self.undoable:
             user, why = min(self.undoable.items())
-            reason += f"; {number_of(len(self.undoable), 'tasks')} cannot be done, that of {user}: {why}"
+            reason += f"; {number_of(len(self.undoable), 'tasks', commas=False)} cannot be done, that of {user}: {why}"
         elif rejected:
             # Clients may still be retrying at the deadline, so their first rejections are all that is known.
             user, why = min(rejected.items())
-            reason += f"; updates of {number_of(len(rejected), 'users')} were rejected, that of {user}: {why}"
+            reason += (
+                f"; updates of {number_of(len(rejected), 'users', commas=False)} were rejected, that of {user}: {why}"
+            )
         unfinished = self.plan.tasks - len(self.counted.keys() | self.excluded | rejected.keys())
         if is_late and unfinished > 0 and self.client_error and not self.undoable:
-            reason += f"; clients left {number_of(unfinished, 'tasks')} undone after this error: {self.client_error}"
+            tasks = number_of(unfinished, "tasks", commas=False)
+            reason += f"; clients left {tasks} undone after this error: {self.client_error}"
         elif is_late and unfinished > 0:
             periods = f"{self.idle_extensions + 1} times " if self.idle_extensions else ""
             advice = self._advice_at_deadline(unfinished)
-            tasks = number_of(unfinished, "tasks")
+            tasks = number_of(unfinished, "tasks", commas=False)
             reason += f"; no client finished {tasks} within {periods}{self.plan.deadline_s:g} s ({advice})"
         if is_late and self.extensions >= MAX_EXTENSIONS:
             reason += f"; a deadline cannot be extended more than {MAX_EXTENSIONS:,} times"

@@ -16,12 +16,11 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from fedbus.agents.core.learning.task_types import traits_of
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import EvaluationFailed, ModelEvaluated
 from fedbus.agents.core.schemas.results import Halves, Score
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.data.wording import some_of
+from fedbus.data.wording import number_of, some_of
 
 SHOWN_SITES = 3
 """Most absent sites that a reason names. The reason of a run has at most 500 characters."""
@@ -155,7 +154,7 @@ class StopRule:
         if best is None or patience is None or best.rounds_since < patience:
             return ""
         model = f"round {best.round}" if best.round else "the base model"
-        rounds = number_of(patience, "rounds")
+        rounds = number_of(patience, "rounds", commas=False)
         return f"no gain in {rounds} since {model}, whose {self._name} is {best.value:.4g} {self._examples}"
 
     @property

@@ -125,7 +125,7 @@ class MaskedRoundSum(RoundSum):
     """Collects the updates of a protected round in a ``MaskedSum``. The strategy gets only their unmasked sum.
 
     ``RoundAggregation`` calls ``add`` with each update that counts, and ``finish`` once ``helper_sums`` are known. The
-    base class provides ``_state``, which follows the round's events, including the helpers' ``answers``.
+    base class provides ``_state``, which follows the round's events, including the helpers' ``helper_replies``.
     """
 
     @cached_property
@@ -151,10 +151,10 @@ class MaskedRoundSum(RoundSum):
     @property
     def helper_sums(self) -> list[Ref] | None:
         """The sum of each helper's masks, or None until all helpers have answered."""
-        answers = self._state.answers
-        if answers is None or not answers.are_complete:
+        replies = self._state.helper_replies
+        if replies is None or not replies.are_complete:
             return None
-        return [answer.sum for answer in answers.sums.values()]
+        return [reply.sum for reply in replies.sums.values()]
 
     def finish(self, helper_sums: Sequence[Buffer]) -> RunningMean:
         """Return a new accumulator with the sum of the updates, without their masks.
@@ -179,8 +179,8 @@ class MaskedRoundSum(RoundSum):
 
     def _check_inputs_of_helpers(self) -> None:
         """Raise UnusableSumError unless each helper has summed the masks of exactly the updates that count."""
-        assert self._state.answers is not None
+        assert self._state.helper_replies is not None
         inputs = self._state.inputs_digest()
-        for answer in self._state.answers.sums.values():
-            if answer.inputs != inputs:
-                raise UnusableSumError(f"the helper {answer.helper} has added the masks of other updates")
+        for reply in self._state.helper_replies.sums.values():
+            if reply.inputs != inputs:
+                raise UnusableSumError(f"the helper {reply.helper} has added the masks of other updates")

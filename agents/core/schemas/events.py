@@ -67,7 +67,7 @@ from fedbus.bus.schemas.payload import (
     roles,
 )
 from fedbus.bus.schemas.values import (
-    MAX_IMAGES_PER_USER,
+    MAX_EXAMPLES_PER_USER,
     MAX_SIMULATED_USERS,
     Frozen,
     Name,
@@ -177,7 +177,7 @@ class ImagesLabelled(Payload):
     PUBLISHERS = (LABELLER, EDGE)
     user: UserToken = Field(description="name of the user whose examples were labelled")
     shard: Annotated[Ref, BULK] = Field(description="safetensors object with the user's examples")
-    labels: Annotated[tuple[int | None, ...], Field(max_length=MAX_IMAGES_PER_USER), FailFast()] = Field(
+    labels: Annotated[tuple[int | None, ...], Field(max_length=MAX_EXAMPLES_PER_USER), FailFast()] = Field(
         description="class index of each example, in the order of the object; null for a dropped example"
     )
     dropped: tuple[DroppedImage, ...] = Field(
@@ -329,7 +329,7 @@ class TaskAssigned(UserPayload):
         default=None,
         description="safetensors object with the user's examples; null for a real user, whose task has no labels",
     )
-    labels: Annotated[tuple[int | None, ...], Field(max_length=MAX_IMAGES_PER_USER)] = Field(
+    labels: Annotated[tuple[int | None, ...], Field(max_length=MAX_EXAMPLES_PER_USER)] = Field(
         description="class index of each example, in the order of the object; null for an example to leave out"
     )
     spec: Annotated[Ref, Document(TaskSpec)] = Field(

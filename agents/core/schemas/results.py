@@ -17,7 +17,7 @@ from typing import Annotated, Literal
 from pydantic import FailFast, Field
 
 from fedbus.agents.core.schemas.measures import NAME_PATTERN, ModelFigures
-from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, Frozen, Name, Ref, ShortText, optional
+from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER, Frozen, Name, Ref, ShortText, optional
 
 LARGEST_LOSS = 1e4
 """Upper limit for the loss of one example in nats, because JSON has no infinity for a model that diverged."""
@@ -42,7 +42,7 @@ MAX_METRICS = 32
 class UpdateMetrics(Frozen):
     """Measurements of a client about one task."""
 
-    predictions: Annotated[tuple[Prediction, ...], Field(max_length=MAX_IMAGES_PER_USER), FailFast()] = Field(
+    predictions: Annotated[tuple[Prediction, ...], Field(max_length=MAX_EXAMPLES_PER_USER), FailFast()] = Field(
         description="predicted class of every example of the user; -1 for one without a label that was skipped"
     )
     examples: Count = Field(description="number of the user's labelled examples: the weight of the update in the mean")
@@ -173,7 +173,7 @@ class ForkedFrom(Frozen):
 class DroppedImage(Frozen):
     """An example that got no label, and the reason."""
 
-    index: int = Field(ge=0, lt=MAX_IMAGES_PER_USER, description="position among the user's examples, from 0")
+    index: int = Field(ge=0, lt=MAX_EXAMPLES_PER_USER, description="position among the user's examples, from 0")
     reason: Literal["unknown", "not_a_class", "ambiguous", "refused", "failed"] = Field(
         description="unknown: the model could not tell; not_a_class: its answer matches no class; ambiguous: its "
         "answer matches several; refused: it declined to answer; failed: there is no usable answer"

@@ -30,7 +30,6 @@ from pydantic import AfterValidator, ConfigDict, Field, ValidationInfo, field_va
 from fedbus.agents.core.schemas.attacks import NO_ATTACK, AttackKind, AttackSpec
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.corrections import SHORTCUTS, Corrections
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, MAX_CRITERION, Criterion
 from fedbus.agents.core.schemas.fits import MAX_ROW_EPSILON, MIN_ROW_EPSILON, SUMS, FitName
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM, MASKED, ProtectionSpec, switched
@@ -38,7 +37,16 @@ from fedbus.agents.core.schemas.setting import setting
 from fedbus.agents.core.schemas.site_limits import MAX_SHARED_MIN_COUNT, MAX_SITES
 from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND, VisitorSpec
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE, OWN_CODE
-from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, MAX_SIMULATED_USERS, Frozen, Name, Sha256, SiteName, optional
+from fedbus.bus.schemas.values import (
+    MAX_EXAMPLES_PER_USER,
+    MAX_SIMULATED_USERS,
+    Frozen,
+    Name,
+    Sha256,
+    SiteName,
+    optional,
+)
+from fedbus.data.wording import number_of
 
 Select = Literal["mismatched", "all"]
 """Labelled examples to train on: those whose prediction differs from their label, or all."""
@@ -294,7 +302,7 @@ class TrainingSpec(LocalMethods):
         "Examples in a training step. Training on misclassified images has no batch size: each step takes one "
         "image and its augmented copies.",
         ge=1,
-        le=MAX_IMAGES_PER_USER,
+        le=MAX_EXAMPLES_PER_USER,
         default_text=str(DEFAULT_BATCH_SIZE),
     )
     learning_rate: float = setting(
@@ -456,7 +464,7 @@ class RunConfig(Frozen):
         "Examples per user. With unequal sizes it is the average, with the partition by-user or with visitors "
         "the maximum.",
         ge=1,
-        le=MAX_IMAGES_PER_USER,
+        le=MAX_EXAMPLES_PER_USER,
         name="examples_per_user",
         option="--examples",
         old_option="--images",

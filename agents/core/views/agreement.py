@@ -52,7 +52,7 @@ def agreement_of(view: RunView) -> Agreement | None:
     own = view.own_accuracy
     if 0 in own and number in own:
         # The users of the next round have measured this model.
-        images = view.rounds[number + 1].compared_images
+        images = view.rounds[number + 1].compared_examples
         groups["own"] = GroupAgreement(images=images, base=own[0], trained=own[number])
     groups |= _held_out_groups(view.evaluations[number])
     if "seen" in groups and not view.has.true_classes:

@@ -11,13 +11,13 @@ from fedbus.agents.core.schemas.fits import OBSTACLES
 from fedbus.agents.core.schemas.protection import FEWEST_MASKED_SITES
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.views.run import RunView
-from fedbus.data.wording import count_of, one_line, quoted, some_of
+from fedbus.data.wording import number_of, one_line, quoted, some_of
 
 _SHOWN_SITES = 8
 _SHOWN_COLUMNS = 20
 
 
-class Steps(NamedTuple):
+class NextCommands(NamedTuple):
     """What to type for each way on. ``{run}``, ``{minimum}`` and ``{others}`` stand for the run's values."""
 
     approve: str
@@ -26,7 +26,7 @@ class Steps(NamedTuple):
     replace: str
 
 
-LIVE = Steps(
+LIVE = NextCommands(
     approve="each of these sites runs fedbus site studies {run}, and then fedbus site approve {run} --small-cells. "
     "This run then goes on",
     share="each of these sites joins again with --helper NAME:KEY --share-min-count (see docs/guides/statistics.md"
@@ -35,7 +35,7 @@ LIVE = Steps(
     leave_out="fedbus run cancel {run} && fedbus run start --from {run} --sites {others} --start-round",
     replace='the site corrects its file, or joins again with --map "COLUMN:OLD=NEW"; its log names the cells',
 )
-IN_REHEARSAL = Steps(
+IN_REHEARSAL = NextCommands(
     approve="pass approve_small_cells=True",
     share="pass masked=True, share_min_count={minimum}",
     leave_out="pass only the sites {others}",
@@ -47,45 +47,45 @@ def refusal_of(view: RunView) -> list[str]:
     """Return the lines for a live run, or none if no site has refused it."""
     if view.started is None:
         return []
-    answers = [user.joined for user in view.real_users.values() if user.joined]
-    return refusal_lines(answers, view.started.config, LIVE)
+    joins = [user.joined for user in view.real_users.values() if user.joined]
+    return refusal_lines(joins, view.started.config, LIVE)
 
 
-def refusal_lines(answers: Sequence[UserJoined], config: RunConfig, steps: Steps) -> list[str]:
+def refusal_lines(joins: Sequence[UserJoined], config: RunConfig, steps: NextCommands) -> list[str]:
     """Return each cause with its sites, and then the ways on. Return no line if no site has refused."""
-    refusals = [answer for answer in answers if answer.problem == "inexact" and answer.fit]
+    refusals = [joined for joined in joins if joined.problem == "inexact" and joined.fit]
     if not refusals:
         return []
     heading = (
         f"the linear model stops before its first step, because it would not be exact at {len(refusals)} of "
-        f"{count_of(config.users, 'site')}:"
+        f"{number_of(config.users, 'sites')}:"
     )
     causes = [f"- {cause}" for cause in _causes(refusals)]
-    ways = [f"- {way}" for way in _ways_on(answers, refusals, config, steps)]
+    ways = [f"- {way}" for way in _ways_on(joins, refusals, config, steps)]
     return [*map(one_line, [heading, *causes, "ways on:", *ways])]
 
 
 def _causes(refusals: Sequence[UserJoined]) -> Iterator[str]:
     sites_by_cause = defaultdict[str, list[str]](list)
-    for answer in refusals:
-        assert answer.fit is not None
-        for remark in answer.fit.remarks:
+    for joined in refusals:
+        assert joined.fit is not None
+        for remark in joined.fit.remarks:
             if remark.kind in OBSTACLES:
-                cause = OBSTACLES[remark.kind].format(column=quoted(remark.column), minimum=answer.fit.min_count)
-                rows = f" ({count_of(remark.rows, 'row')})" if remark.rows else ""
-                sites_by_cause[cause].append(answer.user + rows)
+                cause = OBSTACLES[remark.kind].format(column=quoted(remark.column), minimum=joined.fit.min_count)
+                rows = f" ({number_of(remark.rows, 'rows')})" if remark.rows else ""
+                sites_by_cause[cause].append(joined.user + rows)
     for cause, sites in sites_by_cause.items():
         yield f"{cause} at {some_of(sites, _SHOWN_SITES)}"
 
 
 def _ways_on(
-    answers: Sequence[UserJoined], refusals: Sequence[UserJoined], config: RunConfig, steps: Steps
+    joins: Sequence[UserJoined], refusals: Sequence[UserJoined], config: RunConfig, steps: NextCommands
 ) -> Iterator[str]:
-    said = [answer.fit for answer in refusals if answer.fit]
+    said = [joined.fit for joined in refusals if joined.fit]
     remarks = [remark for fit in said for remark in fit.remarks]
     kinds = {remark.kind for remark in remarks} & {*OBSTACLES}
-    without_rows = {answer.user for answer in refusals}
-    without_rows |= {answer.user for answer in answers if answer.examples == 0}
+    without_rows = {joined.user for joined in refusals}
+    without_rows |= {joined.user for joined in joins if joined.examples == 0}
     others = [site for site in config.sites if site not in without_rows]
     sparse = dict.fromkeys(remark.column for remark in remarks if remark.kind == "mostly_gaps")
     values = {"run": refusals[0].run, "minimum": max(fit.min_count for fit in said), "others": ",".join(others)}

@@ -56,15 +56,15 @@ class TaskView:
     """One user's task in one round.
 
     The metrics are those of the update that counts, or of the first one as long as none has counted. A masked update
-    has none, so they stay 0. Names with ``images`` count examples of any type.
+    has none, so they stay 0.
 
     Attributes:
         state: ``submitted`` becomes ``accepted`` when the round closes, unless the update is rejected before. A
             ``stale`` update came after the end of the round or was trained from another model. The round goes on
             without an ``excused`` site, whose task the gateway has abandoned.
         sequence: the stream sequence of the update.
-        images: the number of examples that the client predicted.
-        mismatched_images: the number of these whose prediction differs from their label.
+        examples: the number of examples that the client predicted.
+        mismatched_examples: the number of these whose prediction differs from their label.
         code, reason: why this update, or the latest upload before it, was rejected. They stay while a client tries
             again.
         fetch_s, predict_s, train_s: durations in seconds, as the client measured them.
@@ -72,8 +72,8 @@ class TaskView:
         times: when the upload began, was complete and was stored, in seconds since the gateway gave the task to the
             client.
         staleness: the number of rounds between that of the task and the one whose model has the update.
-        assigned_images: the number of the user's examples.
-        compared_images: the labelled examples that the client predicted with the round's base model. Those of hostile
+        assigned_examples: the number of the user's examples.
+        compared_examples: the labelled examples that the client predicted with the round's base model. Those of hostile
             users do not count, as their labels can be wrong.
     """
 
@@ -86,17 +86,17 @@ class TaskView:
     code: RejectionCode | None = None
     reason: str = ""
     sequence: int | None = None
-    images: int = 0
-    mismatched_images: int = 0
-    trained_images: int = 0
+    examples: int = 0
+    mismatched_examples: int = 0
+    trained_examples: int = 0
     predict_s: float = 0.0
     train_s: float = 0.0
     norm: float | None = None
     fetch_s: float | None = None
     times: UploadTimings | None = None
     staleness: int = 0
-    assigned_images: int = 0
-    compared_images: int = 0
+    assigned_examples: int = 0
+    compared_examples: int = 0
 
     @property
     def counts(self) -> bool:
@@ -120,10 +120,10 @@ class RoundView:
         rejections: the number of ``update.rejected`` events, without those with the code ``stale`` or ``duplicate``.
             The gateway also rejects uploads, which then do not get into the stream.
         counted_at: the time of the latest update that counted when it arrived.
-        mismatched_images, trained_images, compared_images: sums over the updates that count.
-        agreeing_images: those of ``compared_images`` whose prediction is their label.
+        mismatched_examples, trained_examples, compared_examples: sums over the updates that count.
+        agreeing_examples: those of ``compared_examples`` whose prediction is their label.
         hostile: the users who carry out a simulated attack.
-        checked_at, summed_at: when each helper of secure aggregation gave its two answers (see ``_answered``).
+        checked_at, summed_at: when each helper of secure aggregation gave its two answers (see ``_helper_replied``).
     """
 
     rules: RoundState
@@ -142,10 +142,10 @@ class RoundView:
     refused: int = 0
     rejections: int = 0
     counted_at: datetime | None = None
-    mismatched_images: int = 0
-    trained_images: int = 0
-    compared_images: int = 0
-    agreeing_images: int = 0
+    mismatched_examples: int = 0
+    trained_examples: int = 0
+    compared_examples: int = 0
+    agreeing_examples: int = 0
     checked_at: dict[str, datetime] = field(default_factory=dict)
     summed_at: dict[str, datetime] = field(default_factory=dict)
 
@@ -198,12 +198,14 @@ class RoundView:
     @property
     def awaited_helpers(self) -> tuple[str, ...]:
         """The helpers of secure aggregation for whose next answer the closed round waits."""
-        return self.rules.answers.awaited if self.rules.answers is not None and self.phase == "closed" else ()
+        replies = self.rules.helper_replies
+        return replies.awaited if replies is not None and self.phase == "closed" else ()
 
     @property
     def unmasked_at(self) -> datetime | None:
         """When the last helper sent its sum of masks. It is None before that, and in a run without masks."""
-        return max(self.summed_at.values()) if self.rules.answers and self.rules.answers.are_complete else None
+        replies = self.rules.helper_replies
+        return max(self.summed_at.values()) if replies and replies.are_complete else None
 
     @property
     def privacy(self) -> RoundPrivacy | None:
@@ -213,9 +215,9 @@ class RoundView:
     @property
     def base_agreement(self) -> float | None:
         """The share of the users' labelled examples whose label the base model predicted, once the round has closed."""
-        if self.rules.closed is None or not self.compared_images:
+        if self.rules.closed is None or not self.compared_examples:
             return None
-        return self.agreeing_images / self.compared_images
+        return self.agreeing_examples / self.compared_examples
 
     @property
     def seconds(self) -> float | None:
@@ -244,7 +246,7 @@ class RoundView:
             case TaskAssigned():
                 task = self._task(data.user)
                 task.assigned_at = task.assigned_at or time
-                task.assigned_images = len(data.labels)
+                task.assigned_examples = len(data.labels)
             case UpdateSubmitted():
                 self._submitted(stored, data, verdict if isinstance(verdict, Rejection) else None)
             case UpdateRejected():
@@ -260,7 +262,7 @@ class RoundView:
                     self._accept(time)
             case SealsChecked() | MasksSummed():
                 # These are the two answers of each helper to a closed round with masked updates.
-                self._answered(data, time)
+                self._helper_replied(data, time)
             case RoundFailed():
                 if self.rules.failed is data:
                     self.ended_at = time
@@ -315,7 +317,7 @@ class RoundView:
         # With ``own_examples``, the client has replaced the task's examples by others.
         is_unrepresentative = data.metrics.own_examples or task.staleness or data.user in self.hostile
         is_comparable = self.has.user_predictions and not is_unrepresentative
-        task.compared_images = data.metrics.examples if is_comparable else 0
+        task.compared_examples = data.metrics.examples if is_comparable else 0
         if rejection is None:
             self.counted_at = stored.time
             self._move(task, "submitted")
@@ -349,18 +351,18 @@ class RoundView:
             self.refused += 1
             self._reject(task, data.code, data.reason, time)
 
-    def _answered(self, data: SealsChecked | MasksSummed, time: datetime) -> None:
+    def _helper_replied(self, data: SealsChecked | MasksSummed, time: datetime) -> None:
         """Note the time of a helper's answer if it counts, and reject the updates that the helper leaves out.
 
         Helpers are the parties of secure aggregation. Each answers twice between the close of a round and its model.
         First it checks the seals, which are the encrypted seeds of the users' masks. Then it sends the masks' sum.
-        ``rules.answers`` stores the accepted event objects, and is None in a run without masks.
+        ``rules.helper_replies`` stores the accepted event objects, and is None in a run without masks.
         """
-        if (answers := self.rules.answers) is None:
+        if (replies := self.rules.helper_replies) is None:
             return
-        if answers.sums.get(data.helper) is data:
+        if replies.sums.get(data.helper) is data:
             self.summed_at[data.helper] = time
-        elif isinstance(data, SealsChecked) and answers.checks.get(data.helper) is data:
+        elif isinstance(data, SealsChecked) and replies.checks.get(data.helper) is data:
             self.checked_at[data.helper] = time
             # ``data.bad`` lists the users whose seals the helper does not accept.
             for task in filter(None, map(self.tasks.get, data.bad)):
@@ -396,7 +398,7 @@ class RoundView:
             del self.tasks[task.user]
         else:
             self.tasks[task.user] = TaskView(
-                task.user, client=task.client, assigned_at=task.assigned_at, assigned_images=task.assigned_images
+                task.user, client=task.client, assigned_at=task.assigned_at, assigned_examples=task.assigned_examples
             )
 
     def _reject(self, task: TaskView, code: RejectionCode, reason: str, time: datetime) -> None:
@@ -410,11 +412,11 @@ class RoundView:
         old_weight = 1 if task.counts else 0
         new_weight = 1 if state in _COUNTING_STATES else 0
         change = new_weight - old_weight
-        self.mismatched_images += change * task.mismatched_images
-        self.trained_images += change * task.trained_images
-        if task.compared_images:
-            self.compared_images += change * task.compared_images
-            self.agreeing_images += change * (task.compared_images - task.mismatched_images)
+        self.mismatched_examples += change * task.mismatched_examples
+        self.trained_examples += change * task.trained_examples
+        if task.compared_examples:
+            self.compared_examples += change * task.compared_examples
+            self.agreeing_examples += change * (task.compared_examples - task.mismatched_examples)
         self.counts[task.state] -= 1
         self.counts[state] += 1
         task.state = state
@@ -426,9 +428,9 @@ def seconds_between(start: datetime | None, end: datetime | None) -> float | Non
 
 
 def _copy_metrics(task: TaskView, metrics: UpdateMetrics) -> None:
-    task.images = len(metrics.predictions)
-    task.mismatched_images = metrics.mismatched_images
-    task.trained_images = metrics.trained_images
+    task.examples = len(metrics.predictions)
+    task.mismatched_examples = metrics.mismatched_images
+    task.trained_examples = metrics.trained_images
     task.fetch_s = metrics.fetch_s
     task.predict_s = metrics.predict_s
     task.train_s = metrics.train_s

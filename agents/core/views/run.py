@@ -67,7 +67,7 @@ class ClientView:
 
     Attributes:
         engine, kind: the software that trains, and its sort, such as native. Both are known from the first update on.
-        trained_images, train_s: sums over all its updates.
+        trained_examples, train_s: sums over all its updates.
         progress: its latest live message, until the round has its model or has failed.
     """
 
@@ -75,7 +75,7 @@ class ClientView:
     engine: str = ""
     kind: EngineKind = "other"
     updates: int = 0
-    trained_images: int = 0
+    trained_examples: int = 0
     train_s: float = 0.0
     last_at: datetime | None = None
     progress: Progress | None = None
@@ -88,8 +88,8 @@ class LabelsView:
     provider: str
     model: str | None
     last_at: datetime
-    images: int = 0
-    labelled_images: int = 0
+    examples: int = 0
+    labelled_examples: int = 0
     given: set[int | None] = field(default_factory=set)
     """The labels that occur."""
     dropped: Counter[str] = field(default_factory=Counter)
@@ -191,7 +191,7 @@ class RunView(RunPhase):
         if self.finished:
             return {}
         owed = {name: self._owed_by(user) for name, user in self.real_users.items()}
-        return {name: answer for name, answer in owed.items() if answer}
+        return {name: reply for name, reply in owed.items() if reply}
 
     def _owed_by(self, user: RealUserView) -> str:
         """Name the user's missing update, or else its oldest missing scores. Return "" if nothing is missing."""
@@ -392,8 +392,8 @@ class RunView(RunPhase):
             self.labels = LabelsView(data.provider, data.model, stored.time)
         labels = self.labels
         labels.last_at = stored.time
-        labels.images += len(data.labels)
-        labels.labelled_images += sum(label is not None for label in data.labels)
+        labels.examples += len(data.labels)
+        labels.labelled_examples += sum(label is not None for label in data.labels)
         labels.given.update(data.labels)
         labels.dropped.update(image.reason for image in data.dropped)
         labels.prompt_tokens += data.prompt_tokens
@@ -457,7 +457,7 @@ class RunView(RunPhase):
         client.kind = data.client_kind
         client.last_at = stored.time
         client.updates += 1
-        client.trained_images += data.metrics.trained_images
+        client.trained_examples += data.metrics.trained_images
         client.train_s += data.metrics.train_s
         if user := self.real_users.get(data.user):
             if not user.examples:

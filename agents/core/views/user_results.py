@@ -155,18 +155,18 @@ def _by_class(labelled: LabelledUsers, details: EvaluationDetails, newest: int) 
 
     ``details`` has the accuracy of each class for the ``base`` model and for the newest one, which is ``updated``.
     """
-    owners, classes = _flat(labelled.labels)
+    user_indices, classes = _flat(labelled.labels)
     base, updated = (_accuracies(scores.per_class) for scores in (details.base, details.updated))
     # An example counts if both models have an accuracy for its class.
     has_accuracy = np.isfinite(base) & np.isfinite(updated)
     is_known_class = classes < len(has_accuracy)
     counted = is_known_class.copy()
     counted[is_known_class] = has_accuracy[classes[is_known_class]]
-    owners_counted = owners[counted]
+    users_counted = user_indices[counted]
     classes_counted = classes[counted]
-    measured = np.bincount(owners_counted, minlength=len(labelled.labels))
+    measured = np.bincount(users_counted, minlength=len(labelled.labels))
     before, after = (
-        np.bincount(owners_counted, weights=accuracy[classes_counted], minlength=len(labelled.labels))
+        np.bincount(users_counted, weights=accuracy[classes_counted], minlength=len(labelled.labels))
         for accuracy in (base, updated)
     )
     return results_of("classes", newest, labelled, measured, before, after)
@@ -257,8 +257,8 @@ def _flat(labels: Mapping[str, Labels]) -> tuple[NDArray[np.int64], NDArray[np.i
     """Return for each labelled example the index of its user, and its class."""
     counts = np.fromiter(map(len, labels.values()), np.int64, len(labels))
     classes = np.fromiter(_numbers(labels.values()), np.int64, int(counts.sum()))
-    owners = np.repeat(np.arange(len(labels)), counts)
-    return owners[classes >= 0], classes[classes >= 0]
+    user_indices = np.repeat(np.arange(len(labels)), counts)
+    return user_indices[classes >= 0], classes[classes >= 0]
 
 
 def _numbers(labels: Iterable[Labels]) -> Iterable[int]:

@@ -325,7 +325,7 @@ class CoreDriver:
                 # Clients want work. The request can wait long for a task, so a shutdown cancels it.
                 self._start_cancellable(self._fetch(count, wait_s))
             case effects.AckTask() | effects.ReturnTask() | effects.ExtendAckWait():
-                self._group.create_task(_answer_broker(effect))
+                self._group.create_task(_reply_to_broker(effect))
             case effects.AwaitSequence():
                 # An update has arrived before this gateway has read its round's plan, and waits for that event.
                 self._start_cancellable(self._perform(effect))
@@ -448,7 +448,7 @@ class CoreDriver:
             state.resumed.set()
 
 
-async def _answer_broker(effect: effects.AckTask | effects.ReturnTask | effects.ExtendAckWait) -> None:
+async def _reply_to_broker(effect: effects.AckTask | effects.ReturnTask | effects.ExtendAckWait) -> None:
     """Report to the broker that a task is done, is to be delivered again, or is still being worked on."""
     match effect:
         case effects.AckTask(EventDelivery() as delivery):

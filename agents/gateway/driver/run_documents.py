@@ -43,7 +43,7 @@ class RunDocuments:
         started = await self.start_of(run)
         return await self._dataset(started) if started else None
 
-    async def owner_of(self, run: str) -> str | None:
+    async def researcher_of(self, run: str) -> str | None:
         """Return the researcher who has started a run, if one has."""
         started = await self.start_of(run)
         return started.owner if started else None

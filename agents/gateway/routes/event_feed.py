@@ -102,7 +102,7 @@ class EventFeed:
         if grant.helper is not None:
             return await run_of_helper(self._bus, run, grant.helper) is None
         if grant.researcher is not None:
-            return await self._driver.documents.owner_of(run) != grant.researcher
+            return await self._driver.documents.researcher_of(run) != grant.researcher
         if grant.site is not None:
             start = await self._bus.find(filter_of(RunStarted, run=run))
             if start is None or not isinstance(start.event.data, RunStarted):

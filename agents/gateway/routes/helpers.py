@@ -141,10 +141,10 @@ class HelperPaths:
         # Without a plan, assume one value for each float32 parameter.
         return started.base_model.size // 4
 
-    async def _closing(self, answer: SealsChecked | MasksSummed) -> Event:
+    async def _closing(self, reply: SealsChecked | MasksSummed) -> Event:
         """Return the ``round.closed`` of the message's round, which becomes the cause of the message's event."""
-        if (closed := await self._bus.find(filter_of(RoundClosed, run=answer.run, round=str(answer.round)))) is None:
-            raise HelperMessageError(f"round {answer.round} of {answer.run} is not closed")
+        if (closed := await self._bus.find(filter_of(RoundClosed, run=reply.run, round=str(reply.round)))) is None:
+            raise HelperMessageError(f"round {reply.round} of {reply.run} is not closed")
         return closed.event
 
     async def _publish(self, message: HelperJoined | SealsChecked | MasksSummed, cause: Event | None) -> Response:

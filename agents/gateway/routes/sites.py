@@ -134,15 +134,15 @@ class SitePaths:
         lacks_sums = started.config.sends_sums and has_first_revision(request.scope)
         lacks_counts = started.config.share_min_count and not (joined.fit or joined.problem)
         if not (lacks_sums or lacks_counts):
-            return await self._publish_answer(joined)
-        response = await self._publish_answer(UserJoined(run=joined.run, user=joined.user, problem="outdated"))
+            return await self._publish_reply(joined)
+        response = await self._publish_reply(UserJoined(run=joined.run, user=joined.user, problem="outdated"))
         if joined.problem is None:
             # Only a consent is refused. The site logs the error and answers again with a problem. That second answer
             # must succeed, because the site's process would end otherwise.
             raise InvalidRequestError("this run needs a later version: upgrade fedbus at this site, and start it again")
         return response
 
-    async def _publish_answer(self, joined: UserJoined) -> Response:
+    async def _publish_reply(self, joined: UserJoined) -> Response:
         """Publish ``user.joined``. Its ``attempt`` numbers the site's answers, and a repeated one keeps its number."""
         latest = await self._newest(UserJoined, run=joined.run, user=joined.user)
         if latest is None:

@@ -28,7 +28,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from fedbus.agents.core.client_protocol.access import AccessTable
 from fedbus.agents.core.client_protocol.grants import AccessRefusedError, Grant, Required
-from fedbus.agents.core.client_protocol.rate_limits import Failures, TokenBucket
+from fedbus.agents.core.client_protocol.rate_limits import TokenBucket, WrongTokens
 from fedbus.agents.core.schemas.events import MAX_PROCESS_ID
 from fedbus.agents.gateway.origins import usable_origins
 from fedbus.agents.gateway.settings import GatewaySettings
@@ -78,7 +78,7 @@ class Access:
         )
         self.origins = OriginRule(usable_origins(settings.origins), is_open=lambda: self.table.is_open)
         self._has_no_join_token = not join_token
-        self._failures = Failures(settings.max_failures)
+        self._failures = WrongTokens(settings.max_failures)
         self._lookups = TokenBucket(LOOKUPS_PER_S)
         self._bus: Bus | None = None
 

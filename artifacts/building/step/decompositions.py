@@ -191,14 +191,14 @@ def _max_in_turn_backward(gradient: Tensor, images: Tensor, kernel: _Extents) ->
     down, across = kernel
     rows, columns = gradient.shape[2:]
     numbers = torch.arange(images.shape[2:].numel())
-    # `places` is [pixels of a window, windows], with the number of each pixel in the image.
-    places = numbers.reshape(rows, down, columns, across).permute(1, 3, 0, 2).reshape(down * across, -1)
+    # `positions` is [pixels of a window, windows], with the number of each pixel in the image.
+    positions = numbers.reshape(rows, down, columns, across).permute(1, 3, 0, 2).reshape(down * across, -1)
     pixels = by_pixel(images)
     largest = by_pixel(aten.max_pool2d_with_indices(images, kernel, kernel)[0])
     left = by_pixel(gradient)
     shares = []
     for turn in range(down * across - 1):
-        is_largest = pixels.index_select(0, places[turn]) == largest
+        is_largest = pixels.index_select(0, positions[turn]) == largest
         shares.append(left * is_largest.to(gradient.dtype))
         left = left - shares[-1]
     image_order = numbers.reshape(down, across, rows, columns).permute(2, 0, 3, 1).flatten()

@@ -15,7 +15,7 @@ from collections.abc import Sequence
 import torch
 
 from fedbus.artifacts.building.losses import Loss
-from fedbus.artifacts.building.not_finite import Origin, find_origin
+from fedbus.artifacts.building.not_finite import NotFiniteOrigin, find_origin
 from fedbus.artifacts.building.step.optimizers import UpdateInputs, apply_update
 from fedbus.artifacts.building.step.trace import FlatLayout
 from fedbus.artifacts.building.trainable_model import TrainableModel
@@ -72,7 +72,9 @@ class TorchReference:
                 origin = find_origin(lambda: [self._call(tensors, inputs)])
                 if origin is None:
                     # `find_origin` has repeated the same call, and its outputs were finite this time.
-                    origin = Origin("the cause is random", "check whether the model computes with random numbers")
+                    origin = NotFiniteOrigin(
+                        "the cause is random", "check whether the model computes with random numbers"
+                    )
                 raise SelfCheckError(f"the model's outputs are not finite: {origin.cause}", hint=origin.hint)
         return outputs
 

@@ -220,7 +220,7 @@ def _lift_constants(graph: GraphModule) -> dict[str, Tensor]:
             with graph.graph.inserting_after(last):
                 last = graph.graph.placeholder(name)
             last.meta = dict(node.meta)
-        argument = next(place for place in graph.graph.find_nodes(op="placeholder") if place.target == name)
+        argument = next(declared for declared in graph.graph.find_nodes(op="placeholder") if declared.target == name)
         node.replace_all_uses_with(argument)
         graph.graph.erase_node(node)
     for name in constants:

@@ -125,8 +125,8 @@ def _rounded(rows: Tensor, largest: int, length: int) -> tuple[Tensor, Tensor]:
     """
     blocks = _filled(rows).unflatten(-1, (-1, BLOCK))
     # Of every four inputs, the kernels add the products of the first two to one sum, and the others to a second one.
-    by_place_in_group = blocks.square().unflatten(-1, (-1, 4)).sum(-2)
-    by_sum = by_place_in_group.unflatten(-1, (2, 2)).sum(-1)
+    by_position_in_group = blocks.square().unflatten(-1, (-1, 4)).sum(-2)
+    by_sum = by_position_in_group.unflatten(-1, (2, 2)).sum(-1)
     lengths = by_sum.amax(-1).sqrt()
     peaks = blocks.abs().amax(-1)
     # The lower limit keeps a block of zeros from dividing by zero.

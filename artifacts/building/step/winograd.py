@@ -102,9 +102,9 @@ def _overlaps(extents: Sequence[int], padding: Sequence[int], tiles: Sequence[in
         for back in range(ceil(_WINDOW / side)):
             tile = pixels // side - back
             within = pixels - tile * side
-            places = within * pixel_strides[axis] + tile * tile_strides[axis]
+            positions = within * pixel_strides[axis] + tile * tile_strides[axis]
             exists = (tile >= 0) & (tile < tiles[axis]) & (within < _WINDOW)
-            yield torch.tensor(np.where(exists, places, nowhere).tolist())
+            yield torch.tensor(np.where(exists, positions, nowhere).tolist())
 
     for rows, columns in product(along(0), along(1)):
         # If the window is missing along either axis, the sum is at least `nowhere`.

@@ -224,12 +224,12 @@ export class Model extends GatewayState {
   async callGateway<T>(request: (api: GatewayApi) => Promise<T>): Promise<T> {
     if (this.api === null)
       throw new GatewayError('unreachable', 'The dashboard was opened from a file and has no gateway.');
-    const answer = await request(this.api);
+    const response = await request(this.api);
     // The request may have started a run. The flag makes the next poll fetch the runs, even if the view shows no list.
     this.isRunListOld = true;
     this.pollSoon();
     this.tick();
-    return answer;
+    return response;
   }
 
   /** Schedule a drawing after a change. */

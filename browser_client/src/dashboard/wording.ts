@@ -31,7 +31,7 @@ const OF_USERS = {
   /** Complete the sentence "It learns from the data of …". */
   learnsFrom: (users: number) => quantity(users, 'users'),
   /** Say whose the examples are, after a noun such as "Images". */
-  owners: (users: number) => `of ${quantity(users, 'users')}`,
+  whose: (users: number) => `of ${quantity(users, 'users')}`,
   /** Summarise the event that starts the run. */
   plan: ({ users, config }: Started) => `${quantity(users, 'users')}, ${quantity(config.rounds, 'rounds')}`,
   /** Say what the run does while a round accepts updates. */
@@ -61,7 +61,7 @@ const OF_SITES: Wording = {
   deadline: 'a longest absence',
   deadlineLabel: 'Absence after which a site is excused',
   participants: (users) => quantity(users, 'sites'),
-  owners: (users) => `that stay at ${quantity(users, 'sites')}`,
+  whose: (users) => `that stay at ${quantity(users, 'sites')}`,
   processed: () => 'training examples',
   trainedModel: () => 'together',
 };
@@ -74,7 +74,7 @@ const OF_VISITORS: Wording = {
   deadline: 'a longest absence',
   participants: (places) => `${quantity(places, 'visitors')} a round`,
   learnsFrom: () => 'visitors',
-  owners: () => 'that visitors keep',
+  whose: () => 'that visitors keep',
   plan: ({ users }) => `rounds of ${quantity(users, 'visitors')}`,
   collecting: (round) =>
     `learning from visitors: round ${round.round} has ${countedUpdates(round)} of ${quantity(round.users, 'updates')}`,

@@ -3,7 +3,7 @@ import { authorizedFetch } from '../objects/requests';
 import { receive } from '../objects/stalls';
 import { anything, type Check, type Checked, integer, list, record, text } from '../schemas/checks';
 import { RunLine, SiteState } from '../schemas/generated/gateway';
-import { GatewayError, isOpen, Me, readAnswer } from './responses';
+import { GatewayError, isOpen, Me, readResponse } from './responses';
 
 export { GatewayError, type Me } from './responses';
 
@@ -62,8 +62,8 @@ export class GatewayApi {
     };
     const signal = AbortSignal.timeout(FILE_TIMEOUT_MS);
     const response = await this.fetchFrom(new URL(path, this.base), { signal }).catch(lost);
-    // For an error status, `readAnswer` throws a GatewayError with the reason from the response's body.
-    if (!response.ok) await readAnswer(async () => response, anything, path);
+    // For an error status, `readResponse` throws a GatewayError with the reason from the response's body.
+    if (!response.ok) await readResponse(async () => response, anything, path);
     return response.blob().catch(lost);
   }
 
@@ -89,6 +89,6 @@ export class GatewayApi {
       if (date !== null) this.ahead = Date.parse(date) + 500 - Date.now();
       return response.status === 413 ? new Response(TOO_LARGE, { status: 413 }) : response;
     };
-    return readAnswer(request, check, path);
+    return readResponse(request, check, path);
   }
 }

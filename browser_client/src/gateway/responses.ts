@@ -36,7 +36,7 @@ export class GatewayError extends Error {
 }
 
 /** Send a request, and return the checked JSON of its response, which `path` names in errors. Throws GatewayError. */
-export async function readAnswer<T>(request: () => Promise<Response>, check: Check<T>, path: string): Promise<T> {
+export async function readResponse<T>(request: () => Promise<Response>, check: Check<T>, path: string): Promise<T> {
   let response: Response;
   let body: string;
   try {

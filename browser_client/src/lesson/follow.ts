@@ -5,7 +5,7 @@
  * A view is the part of that state that one page shows, and its tag changes with it. The server answers when the tag
  * differs from the one in the request, or after `POLL_S` seconds.
  */
-import { GatewayError, readAnswer } from '../gateway/responses';
+import { GatewayError, readResponse } from '../gateway/responses';
 import { REFUSAL_CODES } from '../gateway/api';
 import { authorizedFetch, sleep } from '../objects/requests';
 import type { Check } from '../schemas/checks';
@@ -32,7 +32,7 @@ export async function follow<View extends { readonly tag: string }>(
     try {
       const request = (): Promise<Response> =>
         fetchFrom(`${path}?after=${tag}`, { cache: 'no-store', signal: AbortSignal.timeout(TIMEOUT_MS) });
-      const view = await readAnswer(request, check, path);
+      const view = await readResponse(request, check, path);
       if (view.tag !== tag && !stop?.aborted) handlers.onView(view);
       tag = view.tag;
     } catch (error) {

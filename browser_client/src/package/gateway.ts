@@ -6,7 +6,7 @@
  * only by invited institutions. Each response is validated by a `Check`, such as the `record`s below.
  */
 import { gatewayBase } from '../gateway/address';
-import { type GatewayError, isOpen, Me, readAnswer } from '../gateway/responses';
+import { type GatewayError, isOpen, Me, readResponse } from '../gateway/responses';
 import { authorizedFetch } from '../objects/requests';
 import { receive } from '../objects/stalls';
 import {
@@ -155,7 +155,7 @@ export class Gateway {
 
   #get<T>(path: string, check: Check<T>, token = this.token): Promise<T> {
     const request = () => receive((signal) => authorizedFetch(token)(this.url + path, { signal }));
-    return readAnswer(request, check, path).catch(({ code, message }: GatewayError) => {
+    return readResponse(request, check, path).catch(({ code, message }: GatewayError) => {
       throw new FedbusError(code, message);
     });
   }

@@ -197,7 +197,7 @@ export class Client {
     if (this.#visitor !== null) return this.#visitor;
     const { Visitor } = await imported('client-visitor.js', import('./visitor/visitor'));
     // That script must not import this one, so it receives everything that it needs from here.
-    const owner = {
+    const parent = {
       FedbusError,
       downloadedArtifacts,
       gateway: this.#gateway(),
@@ -207,9 +207,9 @@ export class Client {
       show: this.#show.bind(this),
       fail: this.#fail.bind(this),
     };
-    const runState = await owner.gateway.model(run);
+    const runState = await parent.gateway.model(run);
     // Another call may have created it during the awaits.
-    this.#visitor ??= new Visitor(owner, survey, runState);
+    this.#visitor ??= new Visitor(parent, survey, runState);
     return this.#visitor;
   }
 

@@ -44,7 +44,7 @@ export function agreementOf(view: RunView): Agreement | null {
   const own = ownAccuracyByRound(view);
   if (own.has(0) && own.has(round)) {
     // The users of the next round have measured this model.
-    const images = view.rounds.get(round + 1)!.compared_images;
+    const images = view.rounds.get(round + 1)!.compared_examples;
     groups.unshift(['own', { images, base: own.get(0)!, trained: own.get(round)! }]);
   }
   return { round, groups: new Map(groups) };

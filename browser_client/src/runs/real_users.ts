@@ -29,10 +29,10 @@ export interface RealUser {
 const problemTexts = new Map<string, string>(Object.entries(PROBLEMS));
 const obstacleTexts = new Map<string, string>(Object.entries(OBSTACLES));
 
-type Answer = Pick<UserJoined, 'column' | 'fit'>;
+type JoinDetails = Pick<UserJoined, 'column' | 'fit'>;
 
 /** Return an event's problem in words, or an empty text. A code that this version does not know is shown as it is. */
-export function problemOf(data: (Pick<UserEvaluated, 'problem'> & Partial<Answer>) | null | undefined): string {
+export function problemOf(data: (Pick<UserEvaluated, 'problem'> & Partial<JoinDetails>) | null | undefined): string {
   if (!data?.problem) return '';
   const text = problemTexts.get(data.problem) ?? data.problem;
   const causes = data.fit ? obstaclesOf(data.fit) : [];

@@ -35,7 +35,7 @@ export type TaskState = 'assigned' | 'working' | 'submitted' | 'accepted' | 'rej
  */
 export type Phase = 'asked' | 'open' | 'closed' | 'failed' | 'published' | 'evaluated';
 
-/** One user's task. The fields from `images` on are filled when its update is submitted. */
+/** One user's task. The fields from `examples` on are filled when its update is submitted. */
 export interface TaskView {
   readonly user: string;
   state: TaskState;
@@ -47,9 +47,9 @@ export interface TaskView {
   code: string | null;
   reason: string;
   /** Numbers of the user's examples: all of them, the misclassified ones, and those that were trained on. */
-  images: number;
-  mismatched_images: number;
-  trained_images: number;
+  examples: number;
+  mismatched_examples: number;
+  trained_examples: number;
   predict_s: number;
   train_s: number;
   /** L2 norm of the update, if the gateway measured it. */
@@ -58,10 +58,7 @@ export interface TaskView {
   staleness: number;
 }
 
-/**
- * One round. The fields with `images` count examples of any type, and are sums over the updates that count for its
- * model.
- */
+/** One round. Its numbers of examples are sums over the updates that count for its model. */
 export interface RoundView {
   readonly round: number;
   started_at: string | null;
@@ -90,12 +87,12 @@ export interface RoundView {
   rejections: number;
   /** Time of the latest update that counted when it arrived. */
   counted_at: string | null;
-  mismatched_images: number;
-  trained_images: number;
+  mismatched_examples: number;
+  trained_examples: number;
   /** Labelled examples that clients predicted with the round's base model, without those of hostile users. */
-  compared_images: number;
+  compared_examples: number;
   /** Those whose prediction is their label. */
-  agreeing_images: number;
+  agreeing_examples: number;
   /** Why the round closed or failed. Empty until then. */
   ended: string;
   failed: boolean;
@@ -122,7 +119,7 @@ export interface RoundView {
   readonly hostile: ReadonlySet<string>;
   /** The flags of the run's kind, such as whether its tasks are places, and the names of its helpers. */
   readonly has: RunContents;
-  /** Each user's share of `compared_images`, so that it can be subtracted if the update stops counting. */
+  /** Each user's share of `compared_examples`, so that it can be subtracted if the update stops counting. */
   readonly compared: Map<string, number>;
   /** When the round closed. It can still fail after that, which changes `ended_at`. */
   closed_at: string | null;
@@ -158,10 +155,10 @@ export function newRoundView(
     refused: 0,
     rejections: 0,
     counted_at: null,
-    mismatched_images: 0,
-    trained_images: 0,
-    compared_images: 0,
-    agreeing_images: 0,
+    mismatched_examples: 0,
+    trained_examples: 0,
+    compared_examples: 0,
+    agreeing_examples: 0,
     ended: '',
     failed: false,
     isDropped: false,
@@ -195,8 +192,8 @@ export function phaseOf(view: RoundView): Phase {
 
 /** Return the helpers that a closed round waits for: first for their checks of the seals, and then for their sums. */
 export function awaitedHelpers(view: RoundView): readonly string[] {
-  const answered = view.checked_at.size < view.has.helpers.length ? view.checked_at : view.summed_at;
-  return phaseOf(view) === 'closed' ? view.has.helpers.filter((name) => !answered.has(name)) : [];
+  const replied = view.checked_at.size < view.has.helpers.length ? view.checked_at : view.summed_at;
+  return phaseOf(view) === 'closed' ? view.has.helpers.filter((name) => !replied.has(name)) : [];
 }
 
 /**
@@ -217,10 +214,10 @@ export function isReplaced({ has, tasks, sequences }: RoundView, task: TaskView)
 }
 
 /** Return the share of the users' labelled examples whose label the base model predicted, once the round has closed. */
-export function baseAgreement({ missing, compared_images, agreeing_images }: RoundView): number | null {
+export function baseAgreement({ missing, compared_examples, agreeing_examples }: RoundView): number | null {
   // Only `round.closed` sets `missing`.
   const hasClosed = missing !== null;
-  return hasClosed && compared_images !== 0 ? agreeing_images / compared_images : null;
+  return hasClosed && compared_examples !== 0 ? agreeing_examples / compared_examples : null;
 }
 
 /** Return true if the task has an update that counts towards the round's model. */
@@ -334,9 +331,9 @@ function newTask(user: string): TaskView {
     refused_at: null,
     code: null,
     reason: '',
-    images: 0,
-    mismatched_images: 0,
-    trained_images: 0,
+    examples: 0,
+    mismatched_examples: 0,
+    trained_examples: 0,
     predict_s: 0,
     train_s: 0,
     norm: null,
@@ -373,9 +370,9 @@ function applySubmitted(
     // Keep the data of the user's earlier update: this one does not replace it.
     if (task.submitted_at !== null) return;
   }
-  const { mismatched_images, trained_images, predict_s, train_s } = metrics;
+  const { mismatched_images: mismatched_examples, trained_images: trained_examples, predict_s, train_s } = metrics;
   // The list of predictions was replaced by its length when the event was read. That is the number of examples.
-  const results = { images: metrics.predictions, mismatched_images, trained_images, predict_s, train_s, norm };
+  const results = { examples: metrics.predictions, mismatched_examples, trained_examples, predict_s, train_s, norm };
   Object.assign(task, { client, submitted_at: time, staleness, ...results });
   view.sequences.set(user, sequence);
   // The base model's accuracy may count only honest predictions of this round's model on the user's examples. With
@@ -508,10 +505,10 @@ function changeState(view: RoundView, task: TaskView, state: TaskState): void {
   task.state = state;
   if (isCounted(task) === wasCounted) return;
   const change = wasCounted ? -1 : 1;
-  view.mismatched_images += change * task.mismatched_images;
-  view.trained_images += change * task.trained_images;
+  view.mismatched_examples += change * task.mismatched_examples;
+  view.trained_examples += change * task.trained_examples;
   const compared = view.compared.get(task.user) ?? 0;
   if (compared === 0) return;
-  view.compared_images += change * compared;
-  view.agreeing_images += change * (compared - task.mismatched_images);
+  view.compared_examples += change * compared;
+  view.agreeing_examples += change * (compared - task.mismatched_examples);
 }

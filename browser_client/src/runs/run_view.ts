@@ -28,7 +28,7 @@ export interface RunClient {
   engine: string;
   updates: number;
   /** Examples trained on in all updates, and the seconds that this took. */
-  trained_images: number;
+  trained_examples: number;
   train_s: number;
   progress: Progress | null;
 }
@@ -292,7 +292,7 @@ function clientOf(view: RunView, name: string): RunClient {
     client: name,
     engine: '',
     updates: 0,
-    trained_images: 0,
+    trained_examples: 0,
     train_s: 0,
     progress: null,
   };
@@ -324,7 +324,7 @@ function applyToRound(view: RunView, event: RoundEvent, sequence: number, time: 
       const client = clientOf(view, name);
       client.engine = engine;
       client.updates += 1;
-      client.trained_images += metrics.trained_images;
+      client.trained_examples += metrics.trained_images;
       client.train_s += metrics.train_s;
       break;
     }

@@ -29,11 +29,11 @@ export class OwnGuesses {
   }
 
   /** Store the worker's answer with its request. Null, and an answer that was already stored, are ignored. */
-  receive(answer: Guessed | null): void {
-    const request = answer && this.#waiting.get(answer.id);
+  receive(reply: Guessed | null): void {
+    const request = reply && this.#waiting.get(reply.id);
     if (!request) return;
-    request.guesses = answer.guesses;
-    this.#waiting.delete(answer.id);
+    request.guesses = reply.guesses;
+    this.#waiting.delete(reply.id);
   }
 
   /** Return the latest predictions for this run and shard, or null without any. */

@@ -89,12 +89,12 @@ export class FrozenLayers {
   ): Promise<Float32Array<ArrayBuffer>> {
     // Shards from the server have an id, and share one cache of limited size across tasks. A person's own examples have
     // no id, so their shard gets a cache for itself, which needs no limit because it ends with the shard.
-    const owner = shard.id === undefined ? shard : this.results;
-    if (!SHARD_CACHES.has(owner)) {
-      const cache = owner === shard ? new MemoryFeatures(Infinity) : new MemoryFeatures();
-      SHARD_CACHES.set(owner, cache);
+    const cacheKey = shard.id === undefined ? shard : this.results;
+    if (!SHARD_CACHES.has(cacheKey)) {
+      const cache = cacheKey === shard ? new MemoryFeatures(Infinity) : new MemoryFeatures();
+      SHARD_CACHES.set(cacheKey, cache);
     }
-    return remembered(SHARD_CACHES.get(owner)!, `${this.name} ${shard.id} ${key}`, compute);
+    return remembered(SHARD_CACHES.get(cacheKey)!, `${this.name} ${shard.id} ${key}`, compute);
   }
 
   /**

@@ -14,7 +14,7 @@ from fedbus.data.formats.fixed.table_format import TableFormat
 from fedbus.data.formats.fixed.typed_files import read_array_rows, read_parquet_rows, read_sheets
 from fedbus.data.formats.table_files import read_content
 from fedbus.data.tables.table import Table
-from fedbus.data.wording import count_of
+from fedbus.data.wording import number_of
 
 
 def read_fixed(path: Path, table_format: TableFormat) -> Table:
@@ -40,8 +40,9 @@ def read_fixed(path: Path, table_format: TableFormat) -> Table:
     )
     if not rows.broken:
         return table
+    line_count = number_of(len(rows.broken), "lines")
     return table.noting(
-        f"{path.name}: left out {count_of(len(rows.broken), 'line')} with no whole row, such as line {rows.broken[0]}; "
+        f"{path.name}: left out {line_count} with no whole row, such as line {rows.broken[0]}; "
         "look for a line break within a cell, or a separator too many"
     )
 

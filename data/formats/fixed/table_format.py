@@ -13,7 +13,7 @@ from fedbus.data.formats.dialects import BLANKS
 from fedbus.data.formats.layout import unique_names
 from fedbus.data.tables.notation import Decimal
 from fedbus.data.tables.table import as_text
-from fedbus.data.wording import count_of, listed, quoted
+from fedbus.data.wording import listed, number_of, quoted
 
 JsonLayout = Literal["lines", "list", "split", "columns", "index"]
 Kind = Literal["delimited", "ARFF", "JSON", "spreadsheet", "Parquet", "arrays"]
@@ -77,7 +77,7 @@ class TableFormat(Frozen):
         elif self.has_records:
             yield f"keys {listed(map(quoted, self.names), 5)}"
         elif self.names:
-            yield f"no header, {count_of(len(self.names), 'column')}"
+            yield f"no header, {number_of(len(self.names), 'columns')}"
         yield f"decimal sign {self.decimal!r}"
         yield f"05/01/2024 is {'5 January' if self.day_first else 'May 1'}"
 

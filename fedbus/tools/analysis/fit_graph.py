@@ -50,7 +50,7 @@ class _Pieces:
     def __init__(self, model: TableModel) -> None:
         assert model.basis is not None
         # The study describes the table's columns. This list has the slice of positions of each input column.
-        positions = [span for _, span in model.study.positions()]
+        positions = [span for _, span in model.formula.positions()]
         coefficients = _in_output_units(model)
         self.pieces: list[_Piece] = []
         # Without an intercept, the first coefficients belong to a term.
@@ -104,15 +104,15 @@ class _Pieces:
 
 def _in_output_units(model: TableModel) -> Floats:
     """Return the coefficients, with a column for each output: the logits, the label in its unit, or the log-hazard."""
-    study = model.study
-    coefficients = model.vector.reshape(study.outputs, -1).T
-    if study.family == "classes":
+    formula = model.formula
+    coefficients = model.vector.reshape(formula.outputs, -1).T
+    if formula.family == "classes":
         # The first class is the reference, whose logit is 0.
         return np.insert(coefficients, 0, 0.0, axis=1)
-    if study.family == "quantity":
+    if formula.family == "quantity":
         # The label of a regression was standardised for the fit. Undo that; row 0 is the intercept.
-        coefficients *= study.label.spread
-        coefficients[0] += study.label.centre
+        coefficients *= formula.label.spread
+        coefficients[0] += formula.label.centre
     return coefficients
 
 
@@ -152,14 +152,14 @@ def graph_of(model: TableModel) -> ModelProto:
         # A model for estimates, such as odds ratios, was fitted only on complete rows, so the graph returns NaN for
         # others. ``filled`` counts a row's known categories minus its gaps. Only a complete row reaches the number of
         # columns of words.
-        word_columns = sum(bool(variable.levels) for variable in model.study.inputs)
+        word_columns = sum(bool(variable.levels) for variable in model.formula.inputs)
         filled = graph.add("Sub", graph.add("MatMul", values, parts.is_known), graph.add("ReduceSum", gaps, [1]))
         total = graph.add("Where", graph.add("Less", filled, float(word_columns)), np.nan, total)
     shape: list[str | int] = ["n", len(parts.constant)]
-    if model.study.family != "classes":
+    if model.formula.family != "classes":
         total = graph.add("Squeeze", total, [1])
         shape.pop()
-    output = graph.add("Cast", total, to=TensorProto.FLOAT, output=OUTPUT_NAMES[model.study.family])
+    output = graph.add("Cast", total, to=TensorProto.FLOAT, output=OUTPUT_NAMES[model.formula.family])
     inputs = [helper.make_tensor_value_info(INPUTS, TensorProto.FLOAT, ["n", len(parts.fillings)])]
     outputs = [helper.make_tensor_value_info(output, TensorProto.FLOAT, shape)]
     whole = helper.make_graph(graph.nodes, model.fit, inputs, outputs, graph.constants)

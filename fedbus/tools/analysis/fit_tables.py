@@ -15,7 +15,7 @@ from pathlib import Path
 from fedbus.agents.core.schemas.fits import WARNING, Effect, FitResult
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.outputs import check_output
-from fedbus.data.wording import count_of, one_line
+from fedbus.data.wording import number_of, one_line
 from fedbus.tools.analysis.result_table import ResultTable, as_csv
 from fedbus.tools.analysis.text_tables import TextTable
 
@@ -105,5 +105,5 @@ def result_in_words(result: FitResult) -> Iterator[str]:
 
 def title_with_rows(result: FitResult) -> str:
     """Return the title, with the number of rows unless it has that already."""
-    rows = count_of(result.description.rows, "row")
+    rows = number_of(result.description.rows, "rows")
     return one_line(result.title if rows in result.title else f"{result.title}, from {rows}")

@@ -11,13 +11,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.views.photos import Photos
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
 from fedbus.agents.core.views.user_statistics import UserResults
 from fedbus.agents.runtime.bundled_files import missing_page_hint
 from fedbus.bus.interface import EventBus
+from fedbus.data.wording import number_of
 from fedbus.tools.analysis.fit_tables import write_coefficients
 from fedbus.tools.analysis.report import (
     RunReport,
@@ -78,7 +78,7 @@ def _contained(photos: Photos) -> str:
         of_users.append(photos.correction.photo.image)
     parts = []
     if held_out:
-        parts.append(number_of(held_out, "held-out photos"))
+        parts.append(number_of(held_out, "held-out photos", commas=False))
     if of_users:
         parts.append(f"{len(of_users)} of the users' photos")
     return " and ".join(parts)

@@ -218,9 +218,9 @@ def user_rows(view: RunView) -> list[UserRow]:
 
     def row(number: int, task: TaskView) -> UserRow:
         fields_of_task = [name for name in UserRow._fields if name != "round"]
-        full = UserRow(number, **{name: getattr(task, name) for name in fields_of_task})
+        full = UserRow(number, **{name: getattr(task, name.replace("images", "examples")) for name in fields_of_task})
         # If clients do not predict before they train, only the number of assigned examples is known.
-        return full if view.has.predictions else full._replace(images=task.assigned_images, mismatched_images=None)
+        return full if view.has.predictions else full._replace(images=task.assigned_examples, mismatched_images=None)
 
     return [
         row(number, task) for number, round_view in sorted(view.rounds.items()) for task in round_view.tasks.values()
@@ -241,7 +241,7 @@ def client_rows(view: RunView) -> list[ClientRow]:
             kind=client.kind,
             engine=client.engine,
             updates=client.updates,
-            trained_images=sum(task.trained_images for task in counted[name]),
+            trained_images=sum(task.trained_examples for task in counted[name]),
             predict_s=sum(task.predict_s for task in counted[name]),
             train_s=sum(task.train_s for task in counted[name]),
             last_at=client.last_at,

@@ -156,7 +156,7 @@ class Verification:
     events: int = 0
     updates: int = 0
     models: int = 0
-    images: int = 0
+    examples: int = 0
     problems: list[Problem] = field(default_factory=list)
     has_updates: bool = True
     privacy: str = ""
@@ -375,7 +375,7 @@ async def _check_round(
         return
     accepted = state.accepted().values()
     result.updates += len(accepted)
-    result.images += sum(len(pending.update.metrics.predictions) for pending in accepted)
+    result.examples += sum(len(pending.update.metrics.predictions) for pending in accepted)
     if state.round < result.first_round:
         return
     spec = await _document(objects, result, f"{where}: the spec", state.plan.spec, TaskSpec)
@@ -390,9 +390,10 @@ async def _check_round(
     if not has_read_updates:
         for pending in accepted:
             needed.append((f"update of {pending.update.user}", pending.update.update, pending.sequence))
-        # Only a protected round has ``answers``: the events in which its helpers publish the sums of their masks.
-        sums = state.answers.sums if state.answers else {}
-        needed += [(f"sum of the helper {name}", answer.sum, None) for name, answer in sums.items()]
+        # Only a protected round has ``helper_replies``: the events in which its helpers publish the sums of their
+        # masks.
+        sums = state.helper_replies.sums if state.helper_replies else {}
+        needed += [(f"sum of the helper {name}", reply.sum, None) for name, reply in sums.items()]
     if state.failed is not None and state.failed.code in LOST_OBJECT_CODES:
         # The round failed because an object was lost. Check the objects that it started from, to name that one.
         needed += [("base model", state.plan.base_model, None), ("server state", state.plan.server_state, None)]

@@ -42,14 +42,14 @@ class Downloads:
         self._driver = driver
         self._bus = driver.bus
         self._turn = asyncio.Lock()
-        self._places = asyncio.Semaphore(MAX_DOWNLOADS)
+        self._slots = asyncio.Semaphore(MAX_DOWNLOADS)
 
     async def serve(self, name: FileName, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request. Its path parameters are ``run`` and, for a model, ``round``."""
-        if self._places.locked():
+        if self._slots.locked():
             await _unavailable("the gateway is busy with other downloads; try again")(scope, receive, send)
             return
-        async with self._places:
+        async with self._slots:
             with temporary_folder("download") as folder:
                 try:
                     async with asyncio.timeout(WRITING_S), self._turn:

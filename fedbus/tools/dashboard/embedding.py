@@ -31,7 +31,7 @@ MAX_ADDRESS = 2_000
 _POLICY = re.compile(r"(https?://|/)\S+", re.IGNORECASE)
 
 
-class OwnersPage(Body):
+class EmbeddingPage(Body):
     """A page of another website.
 
     Attributes:
@@ -117,9 +117,9 @@ class Embedding:
         }
         return JSONResponse(embedded, 201)
 
-    async def _read(self, request: Request) -> OwnersPage:
+    async def _read(self, request: Request) -> EmbeddingPage:
         """Parse the request's body. Refuse it if the gateway is open, which means that it requires no tokens yet."""
-        page = await read_body(request, OwnersPage)
+        page = await read_body(request, EmbeddingPage)
         if self._driver.access.table.is_open:
             raise InvalidRequestError(
                 "this gateway has no tokens yet, and the first one would lock you out",

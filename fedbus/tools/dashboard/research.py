@@ -42,7 +42,7 @@ class Research:
         self._starting: set[str] = set()
         """The researchers whose upload is under way. Each may have only one, which limits the temporary files."""
 
-    def for_owner(self, handler: Handler) -> Handler:
+    def for_own_run(self, handler: Handler) -> Handler:
         """Wrap a handler so that it serves only researchers. If the path names a run, it must be their own."""
 
         async def handled(request: Request) -> Response:
@@ -50,7 +50,7 @@ class Research:
                 # A gateway without tokens lets everybody get this far, but nobody has a name there.
                 return PlainTextResponse("this gateway has no researchers [role]\n", 403)
             run = request.path_params.get("run")
-            if run is not None and await self._driver.documents.owner_of(run) != researcher:
+            if run is not None and await self._driver.documents.researcher_of(run) != researcher:
                 raise RunUnknownError(f"you have no run {run!r}", hint="fedbus run list")
             try:
                 # After its start, the gateway needs a moment to read the finished runs from the broker.
@@ -113,4 +113,4 @@ async def _begin(study: Study, folder: Path, researcher: str, bus: Bus) -> None:
     for ref in study.objects:
         await bus.objects.put_file(folder / ref.sha256, ref.media_type)
     sources = RunObjects(dataset=study.dataset.name, artifacts=study.artifacts.name, base_model=study.base_model.name)
-    await begin_run(bus, study.run, study.config, sources, starter=Starter(by=researcher, owner=researcher))
+    await begin_run(bus, study.run, study.config, sources, starter=Starter(by=researcher, researcher=researcher))

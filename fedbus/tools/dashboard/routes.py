@@ -60,7 +60,7 @@ async def with_dashboard(driver: CoreDriver, gateway_routes: list[BaseRoute]) ->
 
     def of_researcher(method: str, path: str, handler: Handler) -> Route:
         """Return a route below /research. A run in its path must be one that the same researcher has started."""
-        endpoint = reporting_errors(research.for_owner(handler), not_found=(RunUnknownError,))
+        endpoint = reporting_errors(research.for_own_run(handler), not_found=(RunUnknownError,))
         return Route(
             f"/research/{path}", guard("research", aborted_with_token(request_response(endpoint))), methods=[method]
         )

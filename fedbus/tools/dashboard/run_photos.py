@@ -26,8 +26,8 @@ class RunPhotos:
         self._bus = bus
         self._turn = asyncio.Lock()
         self._sequence = 0
-        """The stream sequence of the run's newest event at the time when ``_answer`` was computed."""
-        self._answer = ""
+        """The stream sequence of the run's newest event at the time when ``_response`` was computed."""
+        self._response = ""
 
     async def __call__(self, request: Request) -> Response:
         """Serve one request. This raises the errors of ``find_run``."""
@@ -37,8 +37,8 @@ class RunPhotos:
                 newest = await self._bus.newest(events_of(started.run))
                 # All runs share one stream, so a sequence also identifies the run.
                 if newest is None or newest.sequence != self._sequence:
-                    self._answer = (await read_photos(self._bus, started)).model_dump_json()
+                    self._response = (await read_photos(self._bus, started)).model_dump_json()
                     self._sequence = newest.sequence if newest else 0
-                return Response(self._answer, media_type=JSON_TYPE)
+                return Response(self._response, media_type=JSON_TYPE)
         except TimeoutError:
             return PlainTextResponse(f"the photos were not ready within {PHOTOS_S:g} s\n", 503, {"Retry-After": "5"})

@@ -35,7 +35,7 @@ from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.errors import PartitionError
 from fedbus.tools.run_control.data_defaults import (
     PARTITION_PATHS,
-    UserExamples,
+    PartitionChoice,
     partition_for,
     partition_of_all,
 )
@@ -277,7 +277,7 @@ def _run_of_form(draft: Draft, basis: RunStarted | RunSources) -> PreparedRun:
     config = run.config
     # Partition the data once, only to raise PartitionError if that fails. ``unused_in`` also caches its result, so the
     # gateway's event loop need not partition them again for the run's notices.
-    unused_in(basis.users, UserExamples(config.users, config.images_per_user, run.files.partition), config.seed)
+    unused_in(basis.users, PartitionChoice(config.users, config.images_per_user, run.files.partition), config.seed)
     return run
 
 

@@ -9,9 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
 
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.views.best import REPORT_HALF
-from fedbus.data.wording import first_of
+from fedbus.data.wording import first_of, number_of
 from fedbus.tools.experiments.measures import RunMeasure
 from fedbus.tools.experiments.run_scores import RunScores
 

@@ -29,7 +29,7 @@ from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.envelope import Stored
-from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
+from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER
 from fedbus.data.user_dataset import MEDIA_TYPE, decode_examples
 from fedbus.tools.experiments.planned_run import PlannedRun, with_digest
 from fedbus.tools.run_control.parsing import RunFileError
@@ -96,7 +96,7 @@ def simulate_central(name: str, run: PlannedRun, options: SimulationOptions) -> 
         # The one user can have more examples than ``images_per_user`` allows as a weight, so give it the weight 1.
         # A fit, which is a regression that is solved from sums, does not take this setting.
         "equal_weights": not run.config.fit,
-        "images_per_user": min(len(pooled.examples), MAX_IMAGES_PER_USER),
+        "images_per_user": min(len(pooled.examples), MAX_EXAMPLES_PER_USER),
     }
     config = run.config.model_copy(update=changes)
     # 3. Simulate that run. ``sources`` names its dataset and model as stored objects, which ``copies`` provides.

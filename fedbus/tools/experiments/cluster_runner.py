@@ -54,7 +54,7 @@ class ClusterRunner:
 
     def share(self, waiting: int) -> int:
         """Return the number of workers for the next run: 1 if a place is free, and 0 if the run has to wait."""
-        return 1 if len(self._paths) < self._cluster.places else 0
+        return 1 if len(self._paths) < self._cluster.slots else 0
 
     def start(self, run: PlannedRun, path: Path, workers: int) -> None:
         """Submit a run with its files, its strategy and its labels. ``steps`` writes its recording to ``path``."""

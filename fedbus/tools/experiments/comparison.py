@@ -21,11 +21,11 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import NamedTuple
 
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, Criterion
 from fedbus.agents.core.schemas.measures import Measure
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.schemas.setting_tables import Settings
+from fedbus.data.wording import number_of
 from fedbus.tools.analysis.text_tables import NONE
 from fedbus.tools.experiments.captions import notes_on, stall_notes
 from fedbus.tools.experiments.measures import BEST, FINAL, POINTS, USERS, RunMeasure, Unit

@@ -21,7 +21,7 @@ import numpy as np
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.artifacts.label_scale import quantity_of
-from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
+from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER
 from fedbus.data.dataset import HELD_OUT, MANIFEST_NAME, USERS, Dataset, load_dataset, write_dataset
 from fedbus.data.errors import PartitionError
 from fedbus.data.examples import Examples, standardise
@@ -127,8 +127,7 @@ def plan_folds(
     _check_classes(counts, groups)
     _check_disk(folder, len(groups), examples)
 
-    # `manifest.images` lists the examples of any kind.
-    original_sizes = list(Counter(entry.user for entry in dataset.manifest.images).values())
+    original_sizes = list(Counter(entry.user for entry in dataset.manifest.entries).values())
     for number, group in enumerate(groups, 1):
         training = examples.at(row for row, owner in enumerate(owners) if owner not in group)
         held_out = examples.at(row for row, owner in enumerate(owners) if owner in group)
@@ -168,7 +167,7 @@ def _size_settings(config: RunConfig, original_sizes: Sequence[int], sizes: Sequ
     uses_all_users = config.users >= len(original_sizes)
     changes = {"users": len(sizes) if uses_all_users else min(config.users, len(sizes))}
     if config.images_per_user >= max(original_sizes):
-        changes["images_per_user"] = min(max(sizes), MAX_IMAGES_PER_USER)
+        changes["images_per_user"] = min(max(sizes), MAX_EXAMPLES_PER_USER)
     return changes
 
 
@@ -199,14 +198,14 @@ def _all_examples(dataset: Dataset, sources: RunSources) -> tuple[Examples, bool
     manifest = dataset.manifest
     parts = _prepared_parts(dataset, sources)
     for part in parts:
-        unowned = [entry.source for entry in part.manifest.images if entry.user is None]
+        unowned = [entry.source for entry in part.manifest.entries if entry.user is None]
         if unowned:
             raise PartitionError(
                 f"cross-validation needs the user of each example; {part.directory} has none for {some_of(unowned, 3)}",
                 hint="use fedbus data prepare --user COLUMN, or give each user a file or a folder",
             )
     # Number the examples anew, because both datasets can have the same ids, such as "row 2".
-    entries = [entry for part in parts for entry in part.manifest.images]
+    entries = [entry for part in parts for entry in part.manifest.entries]
     entries = [entry.model_copy(update={"id": str(number)}) for number, entry in enumerate(entries)]
     values = np.concatenate([part.examples for part in parts])
     scaling = manifest.scaling

@@ -33,7 +33,7 @@ from fedbus.tools.system.chromium import PageMissingError
 HOST = "127.0.0.1"
 """Only programs on this machine reach the server, because it asks for no token."""
 HEADERS = {"Cache-Control": "no-store", "X-Content-Type-Options": "nosniff", "X-Frame-Options": "DENY"}
-END_ANSWER_S = 60.0
+END_REPLY_S = 60.0
 """Seconds after which a waiting request for ``/end`` gets an empty answer. Firefox would give up after 300."""
 _RECORDING = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]*\.jsonl\.gz")
 _POLICY = "default-src 'none';"
@@ -72,7 +72,7 @@ def application(folder: Path, page: str, ending: asyncio.Event) -> Starlette:
 
     async def end(_: Request) -> Response:
         try:
-            await asyncio.wait_for(ending.wait(), END_ANSWER_S)
+            await asyncio.wait_for(ending.wait(), END_REPLY_S)
         except TimeoutError:
             return Response(status_code=204, headers=HEADERS)
         return _file(folder / STATE)

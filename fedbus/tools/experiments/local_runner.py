@@ -107,8 +107,8 @@ def share_of(free: int, waiting: int, fitting: int | None) -> int:
         waiting: the number of runs that have not begun, at least 1.
         fitting: how many further runs fit into the memory, or None if that is not known.
     """
-    places = min(free, waiting) if fitting is None else min(free, waiting, fitting)
-    return free // places if places > 0 else 0
+    slots = min(free, waiting) if fitting is None else min(free, waiting, fitting)
+    return free // slots if slots > 0 else 0
 
 
 def _reason(process: BaseProcess) -> str:

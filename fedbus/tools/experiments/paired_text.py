@@ -11,8 +11,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.measures import Measure
+from fedbus.data.wording import number_of
 from fedbus.tools.experiments.measures import RunMeasure, Unit
 from fedbus.tools.experiments.paired import CONFIDENCE, MIN_PAIRS, PairedDifference, detectable, pairs_to_detect
 

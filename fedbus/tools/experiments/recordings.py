@@ -36,8 +36,8 @@ class RunRecordings:
     def __init__(self, folder: Path, *others: Path) -> None:
         self.folder = folder
         self._by_digest: dict[str, Path] = {}
-        for place in (*others, folder):
-            for path in _by_age(place):
+        for candidate in (*others, folder):
+            for path in _by_age(candidate):
                 digest = path.name.removesuffix(ENDING)[-DIGITS:]
                 self._by_digest[digest] = path
 

@@ -7,9 +7,9 @@ place. It is meant to differ from a federated run in many settings, so it gets n
 
 from __future__ import annotations
 
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.setting_tables import flat
 from fedbus.agents.core.schemas.written_settings import file_names
+from fedbus.data.wording import number_of
 from fedbus.tools.experiments.dimensions import label_of
 from fedbus.tools.experiments.planned_run import PlannedRun, same_evaluation
 from fedbus.tools.experiments.run_scores import size_of
@@ -91,7 +91,7 @@ def _evaluation(side: Side) -> tuple[str, int]:
         run = side.runs[0]
         # ``datasets`` has the training data and then the held-out data, or nothing if custom code reads them.
         held_out_folders = run.sources.datasets[1:]
-        return run.config.kind, sum(len(manifest_in(folder).images) for folder in held_out_folders)
+        return run.config.kind, sum(len(manifest_in(folder).entries) for folder in held_out_folders)
     scores = next(iter(side.finished.values()))
     return scores.task_type, scores.held_out
 
@@ -104,5 +104,5 @@ def _size(side: Side) -> str:
         users, examples, rounds = next(iter(side.finished.values())).size
     text = number_of(users, "users")
     if examples:
-        text += f" with {number_of(examples, 'examples')} each"
+        text += f" with {number_of(examples, 'examples', commas=False)} each"
     return f"{text} and {number_of(rounds, 'rounds')}"

@@ -54,10 +54,10 @@ def _site_metrics(number: int, view: RunView) -> dict[str, float]:
     """Return each site's score of the round's model, and of the model that it trains alone."""
     metrics = {}
     for user in view.real_users.values():
-        answer = user.evaluations.get(number)
-        if answer is None:
+        evaluation = user.evaluations.get(number)
+        if evaluation is None:
             continue
-        for kind, score in (("by_user", answer.score), ("alone", answer.alone)):
+        for kind, score in (("by_user", evaluation.score), ("alone", evaluation.alone)):
             if score is None:
                 continue
             main_measure = score.metric

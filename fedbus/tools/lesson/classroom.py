@@ -88,7 +88,7 @@ class Phone:
 
 
 @dataclass
-class RoundModel:
+class LessonModel:
     """A model of the lesson, and how it was made.
 
     Attributes:
@@ -162,7 +162,7 @@ class Classroom:
     artifacts: Ref | None = None
     step: Step = "join"
     phones: dict[str, Phone] = field(default_factory=dict)
-    models: list[RoundModel] = field(default_factory=list)
+    models: list[LessonModel] = field(default_factory=list)
     test_photos: dict[str, int] = field(default_factory=dict)
     training: Training = "stopped"
     is_in_round: bool = False
@@ -196,7 +196,7 @@ class Classroom:
         # If a changed name is that of another thing, the order has changed, and the photos would get wrong labels.
         return new_names.isdisjoint(self.things)
 
-    def open(self, things: Sequence[str], artifacts: Ref, untrained: RoundModel) -> None:
+    def open(self, things: Sequence[str], artifacts: Ref, untrained: LessonModel) -> None:
         """Open the lesson, or start again with other things. That removes the test photos."""
         self.check_things(things)
         self.things = tuple(things)
@@ -314,7 +314,7 @@ class Classroom:
             phone.progress = "learning" if phone in ready else None
         return ready
 
-    def end_round(self, phones: Sequence[Phone], result: RoundModel | str) -> None:
+    def end_round(self, phones: Sequence[Phone], result: LessonModel | str) -> None:
         """End a round of these phones with its model, or with the reason why it failed. A failed round is repeated."""
         self.is_in_round = False
         self.failure = result if isinstance(result, str) else ""
@@ -328,7 +328,7 @@ class Classroom:
             # and this change ends the poll. A phone that is awake then polls again at once, which renews ``seen``.
             phone.progress = None
             phone.seen = -inf
-        if isinstance(result, RoundModel):
+        if isinstance(result, LessonModel):
             self.models.append(result)
             if self.training == "once":
                 self.training = "stopped"

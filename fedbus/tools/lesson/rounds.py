@@ -27,7 +27,7 @@ from fedbus.bus.interface import EventBus, put_document
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
 from fedbus.bus.schemas.values import Ref
-from fedbus.tools.lesson.classroom import Classroom, Phone, RoundModel, quorum_among, worst
+from fedbus.tools.lesson.classroom import Classroom, LessonModel, Phone, quorum_among, worst
 from fedbus.tools.lesson.kept_model import kept_page
 from fedbus.tools.lesson.messages import Cheating
 from fedbus.tools.lesson.model_folder import ensure_lesson_artifacts
@@ -101,7 +101,7 @@ class Lesson:
             # The artifacts are the files of the model's graph. Their file ``TRAINABLE`` has the untrained weights.
             artifacts = await put_artifacts(self._bus, predictor.manifest, predictor.folder)
             weights = predictor.manifest.files[TRAINABLE].ref
-            untrained = RoundModel(weights, await self._spec(artifacts, weights, len(things)))
+            untrained = LessonModel(weights, await self._spec(artifacts, weights, len(things)))
             self.room.open(things, artifacts, untrained)
             self._predictor = predictor
             self.photos = {}
@@ -146,7 +146,7 @@ class Lesson:
                 # Show the error and repeat the round. Raising it would end the lesson, and delete all photos.
                 result = f"The laptop cannot finish the round, and tries again: {error.message}"
             async with self._predicting:
-                if isinstance(result, RoundModel):
+                if isinstance(result, LessonModel):
                     result.guesses = await self._guesses(result, dict(self._features))
                 self.room.end_round(phones, result)
             self.notify()
@@ -168,7 +168,7 @@ class Lesson:
                 return
             await self.change(left_s)
 
-    async def _round(self, run: str, phones: Sequence[Phone]) -> RoundModel | str:
+    async def _round(self, run: str, phones: Sequence[Phone]) -> LessonModel | str:
         """Run one round, and return its model, or a sentence for the projector on why it has none.
 
         One timeout is moved along three phases: the agents plan the round, a quorum of phones sends updates, and the
@@ -215,7 +215,7 @@ class Lesson:
             # The loop has ended at ``ModelPublished``, which has set ``weights``.
             spec = await self._spec(self._artifacts, weights, len(self.room.things))
             ignored = await self._ignored(config, counted) if is_defended else set()
-            return RoundModel(
+            return LessonModel(
                 weights,
                 spec,
                 # The projector shows the norm of each phone's update, and which updates the defence has left out.
@@ -271,7 +271,7 @@ class Lesson:
         )
         return await put_document(self._bus.objects, spec)
 
-    async def _guesses(self, model: RoundModel, features: dict[str, Tensor]) -> dict[str, int]:
+    async def _guesses(self, model: LessonModel, features: dict[str, Tensor]) -> dict[str, int]:
         """Return the index of the thing that a model predicts for each test photo, by the photo's ID."""
         if not features:
             return {}

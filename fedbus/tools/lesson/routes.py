@@ -24,7 +24,7 @@ from starlette.responses import FileResponse, JSONResponse, PlainTextResponse, R
 from starlette.routing import BaseRoute, Mount, Route, request_response
 
 from fedbus.agents.core.client_protocol.grants import AccessRefusedError, Required
-from fedbus.agents.core.client_protocol.rate_limits import Failures
+from fedbus.agents.core.client_protocol.rate_limits import WrongTokens
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.transport.access import GRANT, address_of, refusal
 from fedbus.agents.gateway.transport.request_body import Handler, read_body, read_bytes, reporting_errors
@@ -54,7 +54,7 @@ class LessonRoutes:
         self._lesson = lesson
         self._room = lesson.room
         self._driver = driver
-        self._wrong_codes = Failures(driver.settings.max_failures)
+        self._wrong_codes = WrongTokens(driver.settings.max_failures)
         self._choice = random.SystemRandom()
 
     def among(self, usual: list[BaseRoute]) -> list[BaseRoute]:

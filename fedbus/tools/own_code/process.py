@@ -17,14 +17,14 @@ from typing import TYPE_CHECKING, cast
 
 from fedbus.bus.process.systems import CONNECT_TO_PARENT, KILL_SIGNAL, VENV_PYTHON, crash_of, start_child
 from fedbus.tools.own_code.child.messages import (
-    Answered,
-    AnswerT,
     Call,
     Import,
     Raised,
+    ResultT,
     ReturnedWrongResult,
     RunFacts,
     Seeds,
+    Succeeded,
     WroteOutside,
 )
 from fedbus.tools.own_code.child.wire import Wire
@@ -130,13 +130,13 @@ class CodeProcess:
         )
         self.call(call, check)
 
-    def call(self, call: Call[AnswerT], check: Check = lambda: None, limit_s: float = TIME_LIMIT_S) -> AnswerT:
+    def call(self, call: Call[ResultT], check: Check = lambda: None, limit_s: float = TIME_LIMIT_S) -> ResultT:
         """Return the answer to a call. Raise OwnCodeError, or the error of ``check``."""
-        return self.timed_call(call, check, limit_s).answer
+        return self.timed_call(call, check, limit_s).result
 
     def timed_call(
-        self, call: Call[AnswerT], check: Check = lambda: None, limit_s: float = TIME_LIMIT_S
-    ) -> Answered[AnswerT]:
+        self, call: Call[ResultT], check: Check = lambda: None, limit_s: float = TIME_LIMIT_S
+    ) -> Succeeded[ResultT]:
         """Do the same as ``call``, but return the child's CPU time with the answer."""
         what = f"{self._source.name}: {call.name}"
         deadline = time.monotonic() + limit_s
@@ -153,7 +153,7 @@ class CodeProcess:
             wire = Wire(self._socket, watch)
             wire.send(call)
             # mypy checks in `child/main.py` that each call gets an answer of its type.
-            reply = cast("Answered[AnswerT] | Failure", wire.receive())
+            reply = cast("Succeeded[ResultT] | Failure", wire.receive())
         except ConnectionError:
             self.close()
             raise self._ended(what) from None
@@ -161,7 +161,7 @@ class CodeProcess:
             # After a timeout or a cancellation, the child is still busy, so it is killed without time to flush.
             self._running.close()
             raise
-        if isinstance(reply, Answered):
+        if isinstance(reply, Succeeded):
             return reply
         self.close()
         raise self._error_for(reply, what)

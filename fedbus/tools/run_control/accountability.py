@@ -19,7 +19,7 @@ from fedbus.bus.interface import stored_events
 from fedbus.bus.schemas.audit import MAX_PERSON, Action, AuditEntry
 from fedbus.bus.schemas.subjects import events_of_type, filter_of
 from fedbus.bus.schemas.tokens import TokenRecord
-from fedbus.tools.run_control.removals import Removal, note_removal
+from fedbus.tools.run_control.removals import RemovalNote, note_removal
 
 
 def local_user() -> str:
@@ -80,7 +80,7 @@ async def _record_removal(bus: Bus, entry: AuditEntry, anchor: str) -> None:
     That file shows if restoring the broker from a backup has undone the removal. It serves all brokers of the operator,
     so ``anchor`` is the random ID of a token or an event that only this broker has.
     """
-    note_removal(Removal(entry=entry, anchor=anchor))
+    note_removal(RemovalNote(entry=entry, anchor=anchor))
     await AuditTrail(bus.connection).add(entry)
 
 

@@ -15,9 +15,9 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from fedbus.agents.core.learning.limits import value_bound
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.real_users import MAX_WEIGHT
 from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.data.wording import number_of
 from fedbus.tools.own_code.server_app import COMPUTED, ServerPlan, read_server
 from fedbus.tools.own_code.source import Source
 

@@ -179,9 +179,8 @@ def check_classes_trained(users: Dataset, folder: Path, held_out: Dataset, evalu
     is_running_text = users.manifest.has_windows
     if is_running_text or users.manifest.quantity:
         return
-    # ``images`` lists the examples of any kind of data. An unlabelled one has the label None.
-    trained = {entry.label for entry in users.manifest.images}
-    evaluated = Counter(entry.label for entry in held_out.manifest.images if entry.label is not None)
+    trained = {entry.label for entry in users.manifest.entries}
+    evaluated = Counter(entry.label for entry in held_out.manifest.entries if entry.label is not None)
     unknown = sorted(evaluated.keys() - trained)
     if None in trained or not unknown:
         return

@@ -22,10 +22,10 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_HELD_OUT_DATA, is_sample
 from fedbus.agents.runtime.location import SEEN_BY_EDGES, read_edge
 from fedbus.artifacts.task_type_names import OWN_CODE
 from fedbus.bus.errors import FedbusError
-from fedbus.data.wording import count_of, listed
+from fedbus.data.wording import listed, number_of
 from fedbus.tools.own_code.source import Source
 from fedbus.tools.run_control.code_notices import code_notices
-from fedbus.tools.run_control.data_defaults import UserExamples
+from fedbus.tools.run_control.data_defaults import PartitionChoice
 from fedbus.tools.run_control.manifest_cache import manifest_in
 from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.run_control.unused_examples import unused_in
@@ -91,7 +91,7 @@ def _file_notices(config: RunConfig, sources: RunSources) -> list[Notice]:
             if edge.unused
         ]
         if not is_sample(sources.users):
-            chosen = UserExamples(local_users, config.images_per_user, sources.partition)
+            chosen = PartitionChoice(local_users, config.images_per_user, sources.partition)
             about_unused = unused_in(sources.users, chosen, config.seed)
             lines += [_skipped_in(sources), about_unused]
             if config.labelling.provider == "openai":
@@ -100,7 +100,7 @@ def _file_notices(config: RunConfig, sources: RunSources) -> list[Notice]:
             return []
         elif local_users > 0:
             lines.append(
-                f"The bundled sample adds {count_of(local_users, 'user')} to those of the sites; --users 0 "
+                f"The bundled sample adds {number_of(local_users, 'users')} to those of the sites; --users 0 "
                 f"(users = {config.users - local_users} in files and programs) trains only at the sites."
             )
         if sources.evaluated_on.resolve() == DEFAULT_HELD_OUT_DATA.resolve():

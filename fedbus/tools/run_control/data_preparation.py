@@ -153,10 +153,9 @@ def _prepare(request: Preparation, progress: Progress) -> PreparedData:
     # A user in both parts makes the scores too good. Add a note, unless a warning of the data check (a finding) has
     # reported that already.
     if len(contents) > 1 and all(finding.kind != "users" for finding in prepared.manifests[0].findings):
-        # Despite its name, ``images`` lists examples of any type.
         training_manifest, held_out_manifest = prepared.manifests
-        training = (entry.user for entry in training_manifest.images)
-        held_out = (entry.user for entry in held_out_manifest.images)
+        training = (entry.user for entry in training_manifest.entries)
+        held_out = (entry.user for entry in held_out_manifest.entries)
         note_common_users(training, held_out, notes.setdefault)
     return replace(prepared, notes=(*notes, *prepared.notes))
 
@@ -219,9 +218,9 @@ def _prepare_examples(
     has_schema = earlier is not None and earlier.table is not None
     # The schema of an earlier table may have been edited since. It then overrides the form of that dataset's manifest.
     if expected not in (None, parts[0].form) and not has_schema:
-        owner = "the model takes" if model is not None else "the earlier dataset has"
+        subject = "the model takes" if model is not None else "the earlier dataset has"
         raise PreparationError(
-            f"{request.name} has {parts[0].form}, but {owner} {expected}",
+            f"{request.name} has {parts[0].form}, but {subject} {expected}",
             hint="choose the columns with --column, repeated for each" if parts[0].columns else "",
         )
 

@@ -205,7 +205,7 @@ def summarise(name: str, users: Dataset, held_out: Dataset | None = None, notes:
         form=str(manifest.form),
         examples=len(users),
         held_out=0 if held_out is None else len(held_out),
-        owners=len({entry.user for entry in manifest.images if entry.user is not None}),
+        owners=len({entry.user for entry in manifest.entries if entry.user is not None}),
         class_count=len(manifest.classes),
         skipped=skipped[:SHOWN_SKIPPED],
         skipped_count=len(skipped),
@@ -240,7 +240,7 @@ def _kind(manifest: DatasetManifest) -> Literal["images", "vectors", "windows", 
 
 def _counts(manifest: DatasetManifest | None) -> Counter[str]:
     """Count the examples with each label."""
-    entries = () if manifest is None else manifest.images
+    entries = () if manifest is None else manifest.entries
     return Counter(entry.label for entry in entries if entry.label is not None)
 
 
@@ -255,7 +255,7 @@ def _examples(dataset: Dataset) -> dict[str, Any]:
     """Return the first examples in a readable form. They are a random sample, because preparing shuffles them."""
     manifest = dataset.manifest
     shown = dataset.examples[: SHOWN_EXAMPLES[_kind(manifest)]]
-    labels = tuple(entry.label or "" for entry in manifest.images[: len(shown)])
+    labels = tuple(entry.label or "" for entry in manifest.entries[: len(shown)])
     match _kind(manifest):
         case "images":
             _, height, width, channels = shown.shape

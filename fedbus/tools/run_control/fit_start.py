@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 from pathlib import Path
 
-from fedbus.agents.core.fits.formula import Study, study_of
+from fedbus.agents.core.fits.formula import Formula, formula_of
 from fedbus.agents.core.fits.interface import Solved
 from fedbus.agents.core.fits.registry import fit_named
 from fedbus.agents.core.schemas.fits import FitName
@@ -23,7 +23,7 @@ from fedbus.data.dataset import DatasetManifest
 from fedbus.tools.run_control.data_checks import DataMismatchError
 
 
-def planned_fit(name: FitName, dataset: DatasetManifest) -> tuple[Study, Solved]:
+def planned_fit(name: FitName, dataset: DatasetManifest) -> tuple[Formula, Solved]:
     """Return the study of a dataset and its base model. Raise FedbusError if the fit cannot take such data.
 
     ``Solved`` contains the model as JSON (``model``), and the number of values that each user sends for it (``sums``).
@@ -33,16 +33,16 @@ def planned_fit(name: FitName, dataset: DatasetManifest) -> tuple[Study, Solved]
             f"the {name} model needs a table, and the data are {dataset.form}",
             hint="name a table, or leave `sources.model` out",
         )
-    study = study_of(dataset.table, dataset.scaling)
-    return study, fit_named(name).start(study)
+    formula = formula_of(dataset.table, dataset.scaling)
+    return formula, fit_named(name).start(formula)
 
 
 def write_fit(name: FitName, dataset: DatasetManifest, folder: Path) -> FitManifest:
     """Write the base model into a folder, and return its manifest. Raise as ``planned_fit`` does."""
     fit = fit_named(name)
-    study, base = planned_fit(name, dataset)
+    formula, base = planned_fit(name, dataset)
     # The rows can add coefficients, such as the knots of curves. So the manifest has those that the schema demands.
-    coefficients = fit.fewest_coefficients(study)
+    coefficients = fit.fewest_coefficients(formula)
     digest = hashlib.sha256(base.model).hexdigest()
     file = ArtifactFile(path="model.json", size=len(base.model), sha256=digest, media_type=JSON_TYPE)
     folder.mkdir(parents=True, exist_ok=True)
@@ -56,8 +56,8 @@ def write_fit(name: FitName, dataset: DatasetManifest, folder: Path) -> FitManif
         quantity=quantity_of(dataset),
     )
     return FitManifest(
-        name=fit.title(study),
-        kind=TASK_TYPES_OF_FITS[study.family],
+        name=fit.title(formula),
+        kind=TASK_TYPES_OF_FITS[formula.family],
         model=model,
         sums=base.sums,
         trainable_count=coefficients,

@@ -59,13 +59,13 @@ class Fork:
     @property
     def config(self) -> RunConfig:
         """The settings of the new run."""
-        return self.successor.file.config
+        return self.successor.prepared.config
 
     @property
     def sources(self) -> RunObjects:
         """The data and the model of the new run, without ``states``."""
-        assert isinstance(self.successor.file.sources, RunObjects)
-        return self.successor.file.sources
+        assert isinstance(self.successor.prepared.sources, RunObjects)
+        return self.successor.prepared.sources
 
 
 async def fork_of(bus: EventBus, started: RunStarted, choice: RoundChoice, changes: Settings) -> Fork:
@@ -100,7 +100,7 @@ async def fork_of(bus: EventBus, started: RunStarted, choice: RoundChoice, chang
     successor = await successor_with(bus, started, choice, draft_with_sites)
     config = _config_of_fork(successor, draft)
 
-    sources = successor.file.sources
+    sources = successor.prepared.sources
     assert isinstance(sources, RunObjects)
     origin = await _origin(bus, started, successor.round, config)
     file = PreparedRun(config, sources.model_copy(update={"forked_from": origin}), earlier=started.config)
@@ -130,7 +130,7 @@ def _check_changes(started: RunStarted, changes: Draft) -> None:
 
 def _config_of_fork(successor: Successor, changes: Draft) -> RunConfig:
     """Return the successor's config with only the remaining rounds, unless the changes name a number of rounds."""
-    config = successor.file.config
+    config = successor.prepared.config
     number = successor.round
     if config.asynchronous is not None:
         raise RunFileError(

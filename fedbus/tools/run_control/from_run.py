@@ -48,7 +48,7 @@ class Successor:
     Attributes:
         scored: that model's round with its score, or ``None`` if it was not evaluated.
         warning: a sentence if no round was chosen and the newest model is clearly worse than the best, else empty.
-        file: settings of the new run, and the sources of its data and model.
+        prepared: settings of the new run, and the sources of its data and model.
         notes: sentences on what the sites do not take over, and on sites that have trained the model but withdrawn.
     """
 
@@ -56,7 +56,7 @@ class Successor:
     round: int
     scored: ScoredRound | None
     warning: str
-    file: PreparedRun
+    prepared: PreparedRun
     notes: tuple[str, ...] = ()
 
     def __str__(self) -> str:

@@ -70,8 +70,10 @@ class _Requests(GatewayConnection):
     async def send(self, path: str, media_type: str, *parts: bytes) -> bool:
         """Post the parts as one body. Return whether the gateway reports a new event (status 201)."""
         headers = {"Content-Type": media_type, "Content-Length": str(sum(map(len, parts)))}
-        async with self._request("POST", path, {}, content=_blocks(parts), headers=headers, timeout=UPLOAD_S) as answer:
-            return answer.status_code == HTTPStatus.CREATED
+        async with self._request(
+            "POST", path, {}, content=_blocks(parts), headers=headers, timeout=UPLOAD_S
+        ) as response:
+            return response.status_code == HTTPStatus.CREATED
 
     async def order(self, path: str, fields: Mapping[str, Any]) -> bool:
         """Post a request as JSON. Return whether the gateway reports a new event (status 201)."""

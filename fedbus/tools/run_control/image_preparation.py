@@ -184,7 +184,7 @@ def _write_images(
         notes += _image_notes(manifest.grey_range, unclear)
         origin = origin_of(sources, manifest)
         pixels = Dataset(folder, manifest).thumbnails(_CHECKED_SIDE)
-        thumbnails.append(Examples(pixels, manifest.images, origin=origin))
+        thumbnails.append(Examples(pixels, manifest.entries, origin=origin))
     # ``are_files`` says that each example is an image file. The check needs the written pixels of all parts, so its
     # warnings are added to the manifests afterwards.
     if findings := check_examples(thumbnails, request, are_files=True):

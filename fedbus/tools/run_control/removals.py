@@ -29,7 +29,7 @@ from fedbus.bus.schemas.values import Frozen
 log = logging.getLogger(__name__)
 
 
-class Removal(Frozen):
+class RemovalNote(Frozen):
     """A note. Its anchor is the ID of the revoked token, of the site's first token, or of the run's first event."""
 
     entry: AuditEntry
@@ -42,7 +42,7 @@ def removals_file() -> Path:
     return Path(state) / "fedbus" / "removals.jsonl"
 
 
-def note_removal(removal: Removal) -> None:
+def note_removal(removal: RemovalNote) -> None:
     """Append a note. Only warn if that fails, because the removal itself matters more."""
     path = removals_file()
     try:
@@ -71,17 +71,17 @@ async def restore_warning(bus: Bus) -> str:
     return "\n".join(["warning: a restore from a backup has undone these commands. Repeat them:", *lines])
 
 
-def _noted() -> list[Removal]:
+def _noted() -> list[RemovalNote]:
     """Read all notes. Skip damaged lines, and return none if the file cannot be read."""
     removals = []
     with contextlib.suppress(OSError):
         for line in removals_file().read_bytes().splitlines():
             with contextlib.suppress(ValidationError):
-                removals.append(Removal.model_validate_json(line))
+                removals.append(RemovalNote.model_validate_json(line))
     return removals
 
 
-async def _to_repeat(bus: Bus, removal: Removal, tokens: dict[str, TokenRecord]) -> str:
+async def _to_repeat(bus: Bus, removal: RemovalNote, tokens: dict[str, TokenRecord]) -> str:
     """Return the command that repeats a removal. It is empty if the removal holds, or concerns another broker."""
     entry = removal.entry
     if entry.run is not None:

@@ -159,7 +159,7 @@ def read_data(
         # This labeller passes on the dataset's own labels.
         check_labelled(users, sources.users, used, "the labeller 'truth' needs")
     elif not at_edges:
-        unseen = unseen_photos((users.manifest.images[index] for index in used), held_out.manifest.images)
+        unseen = unseen_photos((users.manifest.entries[index] for index in used), held_out.manifest.entries)
     findings = doubtful_findings(config, users.manifest, held_out.manifest)
     # An own labeller never sees the held-out examples, so their labels cannot be its own.
     is_own_labeller = config.labelling.provider == OWN_LABELLER

@@ -43,10 +43,10 @@ from fedbus.tools.run_control.stored_sources import store_sources
 
 
 class Starter(NamedTuple):
-    """The person who starts a run (``by``). If that is a researcher, ``owner`` names whose tokens may open the run."""
+    """The person who starts a run (``by``), and the ``researcher`` whose tokens may open it, if there is one."""
 
     by: str = ""
-    owner: str | None = None
+    researcher: str | None = None
 
 
 NOBODY = Starter()
@@ -113,7 +113,7 @@ async def publish_start(
         partition=sources.partition,
         simulated=simulated,
         by=starter.by,
-        owner=starter.owner,
+        owner=starter.researcher,
         forked_from=sources.forked_from,
         batch_norms=batch_norms,
         findings=sources.findings,
@@ -167,8 +167,8 @@ async def _first_sums(bus: EventBus, config: RunConfig, sources: StoredSources) 
         manifest = FitManifest.model_validate_json(await bus.objects.get(sources.artifacts))
         if sources.base_model.sha256 == manifest.files[TRAINABLE].sha256:
             # The settings can add noise or a round of counts, which ask for other sums than the manifest names.
-            study = read_model(await bus.objects.get(sources.base_model)).study
-            return FitProgress(sums=fit_of(config).start(study).sums)
+            formula = read_model(await bus.objects.get(sources.base_model)).formula
+            return FitProgress(sums=fit_of(config).start(formula).sums)
     raise SettingsConflictError(
         "a fit cannot start from a trained model, because its result depends only on the rows",
         hint="start another run with `sources.model`",

@@ -16,7 +16,7 @@ from statistics import mean, median
 
 from pydantic import ValidationError
 
-from fedbus.agents.core.fits.formula import Study, study_of
+from fedbus.agents.core.fits.formula import Formula, formula_of
 from fedbus.agents.core.fits.model import read_model
 from fedbus.agents.core.fits.noisy.fit import NoisyFit, noisy_fit_of
 from fedbus.agents.core.fits.noisy.forecast import HELD_OUT_SHARE, cost_in_words, exact_rows, roughly
@@ -100,13 +100,13 @@ class SiteBudgets:
         sharing = min(agreed, config.share_noise or agreed)
         return config.model_copy(update={"row_epsilon": epsilon, "share_noise": sharing if sharing > 1 else None})
 
-    def notices(self, fit: NoisyFit, study: Study) -> Iterator[Notice]:
+    def notices(self, fit: NoisyFit, formula: Formula) -> Iterator[Notice]:
         """Yield how much budget a fit spends, and how much precision its noise takes away.
 
-        ``study`` describes the input columns and the label. Raise FedbusError if the fit would fail.
+        ``formula`` describes the input columns and the label. Raise FedbusError if the fit would fail.
         """
         # This call only checks the study, and raises an error if the fit cannot take it.
-        fit.start(study)
+        fit.start(formula)
         who = f"{fit.sharing} sites together add" if fit.sharing > 1 else "Each site adds"
         yield Notice(f"{who} noise for ε = {fit.epsilon:g}, in {len(fit.stages)} rounds. Only the last gets scores.")
         if self._budgets:
@@ -124,14 +124,14 @@ class SiteBudgets:
             yield Notice("No site has sent a summary, so the cost of the noise is unknown.", is_warning=True)
             return
         # This "cost" is the loss of precision, as in "9,000 rows with this noise tell roughly as much as 800".
-        forecast = cost_in_words(fit, study, self._all_rows)
+        forecast = cost_in_words(fit, formula, self._all_rows)
         # Refuse a fit whose training rows are so few that the noise would drown them.
-        if self._all_rows * (1 - HELD_OUT_SHARE) < fit.fewest_rows(study):
+        if self._all_rows * (1 - HELD_OUT_SHARE) < fit.fewest_rows(formula):
             raise WrongUsageError(forecast, hint="use fewer columns, a larger `row_epsilon`, or shared noise")
         yield Notice(f"About {forecast}.")
         usual = median(self._rows)
         # ``exact_rows`` is the number of rows that would give the same precision without any noise.
-        if exact_rows(fit, study, self._all_rows) < usual:
+        if exact_rows(fit, formula, self._all_rows) < usual:
             yield Notice(
                 f"A site with {roughly(usual)} rows may do as well alone. Fewer columns need less noise.",
                 is_warning=True,
@@ -148,11 +148,11 @@ class SiteBudgets:
         )
         if dataset.table is None or not self._rows or self._left < MIN_ROW_EPSILON:
             return
-        study = study_of(dataset.table, dataset.scaling)
+        formula = formula_of(dataset.table, dataset.scaling)
         half = epsilon_affordable(cost_of(self._left) / 2)
         for epsilon, part in ((self._left, "all the budget that is left, and is the default"), (half, "half of it")):
             if epsilon >= MIN_ROW_EPSILON:
-                forecast = cost_in_words(NoisyFit(fit_named("additive"), epsilon, self._sites), study, self._all_rows)
+                forecast = cost_in_words(NoisyFit(fit_named("additive"), epsilon, self._sites), formula, self._all_rows)
                 yield f"--row-epsilon {epsilon:g} spends {part}: {forecast}"
 
 
@@ -168,7 +168,7 @@ async def within_budgets(
     base_model = await base_model_of(run, objects)
     if not base_model:
         return run, []
-    return run, [*budgets.notices(fit, read_model(base_model).study)]
+    return run, [*budgets.notices(fit, read_model(base_model).formula)]
 
 
 async def base_model_of(run: PreparedRun, objects: Objects) -> bytes | None:

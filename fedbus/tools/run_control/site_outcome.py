@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from pydantic import ValidationError
 
-from fedbus.agents.core.fits.formula import Study
+from fedbus.agents.core.fits.formula import Formula
 from fedbus.agents.core.fits.model import read_model
 from fedbus.agents.core.rounds.protection_notices import Notice
 from fedbus.agents.core.schemas.real_users import SiteState
@@ -16,7 +16,7 @@ from fedbus.data.class_names import as_classes
 from fedbus.data.sites.summary import Summary
 from fedbus.data.tables.marks import YES
 from fedbus.data.tables.spellings import folded
-from fedbus.data.wording import count_of, one_line, quoted
+from fedbus.data.wording import number_of, one_line, quoted
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.site_budgets import base_model_of
 
@@ -30,17 +30,17 @@ async def outcome_notices(run: PreparedRun, states: Sequence[SiteState], objects
     for ref in filter(None, (state.summary for state in states if not state.budget)):
         with suppress(ValidationError):
             summaries.append(Summary.model_validate_json(await objects.get(ref)))
-    sentences = [*_on_outcome(read_model(base_model).study, summaries)]
+    sentences = [*_on_outcome(read_model(base_model).formula, summaries)]
     if run.config.uses_all_rows:
         sentences.append("It uses all complete rows, also those that sites hold out or pass as --held-out.")
     return [Notice(one_line(sentence)) for sentence in sentences]
 
 
-def _on_outcome(study: Study, summaries: Sequence[Summary]) -> Iterator[str]:
-    label = study.label
-    if study.event:
-        frequency = _frequency(study.event.name, summaries, lambda word: word == "1" or word.lower() in YES)
-        yield f"The fit models the time until {quoted(study.event.name)} is 1 or yes{frequency}."
+def _on_outcome(formula: Formula, summaries: Sequence[Summary]) -> Iterator[str]:
+    label = formula.label
+    if formula.event:
+        frequency = _frequency(formula.event.name, summaries, lambda word: word == "1" or word.lower() in YES)
+        yield f"The fit models the time until {quoted(formula.event.name)} is 1 or yes{frequency}."
     elif len(label.levels) == 2:
         reference, modelled = label.levels
         frequency = _frequency(label.name, summaries, lambda word: as_classes([word], label.levels) == [modelled])
@@ -62,4 +62,4 @@ def _frequency(name: str, summaries: Sequence[Summary], is_modelled: Callable[[s
     shown = sum(count for word, count in counts if is_modelled(word))
     if not shown:
         return ", which is too rare for any site's summary"
-    return f", which the summaries show in at least {shown:,} of {count_of(filled, 'row')} ({shown / filled:.1%})"
+    return f", which the summaries show in at least {shown:,} of {number_of(filled, 'rows')} ({shown / filled:.1%})"

@@ -9,11 +9,11 @@ from __future__ import annotations
 from functools import lru_cache
 from pathlib import Path
 
-from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
+from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER
 from fedbus.data.dataset import MANIFEST_NAME, Dataset
 from fedbus.data.partition import Partition, by_user, partition
 from fedbus.data.wording import listed
-from fedbus.tools.run_control.data_defaults import BY_USER, UserExamples, partition_for, users_in
+from fedbus.tools.run_control.data_defaults import BY_USER, PartitionChoice, partition_for, users_in
 from fedbus.tools.run_control.manifest_cache import manifest_in
 
 _MANY_OWNERS = 1_000
@@ -22,7 +22,7 @@ _SHOWN_LABELS = 3
 """Labels that a sentence names, so that it stays short."""
 
 
-def unused_in(folder: Path, chosen: UserExamples, seed: int) -> str:
+def unused_in(folder: Path, chosen: PartitionChoice, seed: int) -> str:
     """Return ``describe_unused`` for a run's partition. The result is cached, because forms and sweeps ask repeatedly.
 
     Raises:
@@ -32,14 +32,14 @@ def unused_in(folder: Path, chosen: UserExamples, seed: int) -> str:
 
 
 @lru_cache(maxsize=256)
-def _unused_in(folder: Path, changed_ns: int, chosen: UserExamples, seed: int) -> str:
+def _unused_in(folder: Path, changed_ns: int, chosen: PartitionChoice, seed: int) -> str:
     """Partition the dataset, and describe the rest. ``changed_ns`` only renews the cache after a change of the data."""
     dataset = Dataset(folder, manifest_in(folder))
     owned = partition(dataset, *chosen, seed=seed) if chosen.users else []
     return describe_unused(dataset, owned, chosen, "The run")
 
 
-def describe_unused(dataset: Dataset, owned: Partition, chosen: UserExamples, subject: str) -> str:
+def describe_unused(dataset: Dataset, owned: Partition, chosen: PartitionChoice, subject: str) -> str:
     """Return a sentence on the examples and classes that no user gets, or an empty text if all are used.
 
     Args:
@@ -52,7 +52,7 @@ def describe_unused(dataset: Dataset, owned: Partition, chosen: UserExamples, su
     if len(used) == len(dataset):
         return ""
     text = f"{subject} uses {len(used):,} of the {len(dataset):,} training examples of {manifest.name}"
-    lost = {entry.label for entry in manifest.images} - {manifest.images[index].label for index in used}
+    lost = {entry.label for entry in manifest.entries} - {manifest.entries[index].label for index in used}
     lost_labels = sorted(filter(None, lost))
     # The labels of running text (windows) are tokens, and those of a regression (quantity) are numbers.
     labels_are_classes = not (manifest.has_windows or manifest.quantity)
@@ -61,7 +61,7 @@ def describe_unused(dataset: Dataset, owned: Partition, chosen: UserExamples, su
     return f"{text}; to use more, {_remedy(dataset, chosen, uses_any=bool(used))}."
 
 
-def _remedy(dataset: Dataset, chosen: UserExamples, *, uses_any: bool) -> str:
+def _remedy(dataset: Dataset, chosen: PartitionChoice, *, uses_any: bool) -> str:
     """Return advice on settings that use more examples. ``uses_any`` is false if the users get none at all."""
     if chosen.partition == BY_USER:
         owners = len(users_in(dataset.manifest))
@@ -74,7 +74,7 @@ def _remedy(dataset: Dataset, chosen: UserExamples, *, uses_any: bool) -> str:
         # advice names no numbers.
         larger = chosen
     else:
-        larger = chosen._replace(examples=min(len(dataset) // chosen.users, MAX_IMAGES_PER_USER))
+        larger = chosen._replace(examples=min(len(dataset) // chosen.users, MAX_EXAMPLES_PER_USER))
     settings = []
     if larger.users > chosen.users:
         settings.append(f"`users={larger.users}`")
@@ -86,6 +86,6 @@ def _remedy(dataset: Dataset, chosen: UserExamples, *, uses_any: bool) -> str:
 def _group_owners(dataset: Dataset, users: int, owners_per_user: int) -> str:
     """Return the advice to give each user the examples of several owners."""
     groups = by_user(dataset, owners_per_user=owners_per_user)
-    largest = min(max(map(len, groups)), MAX_IMAGES_PER_USER)
+    largest = min(max(map(len, groups)), MAX_EXAMPLES_PER_USER)
     settings = f"`sources.partition={BY_USER}:{owners_per_user}`, `users={users}` and `examples_per_user={largest}`"
     return f"give each user those of {owners_per_user:,} owners: set {settings}"

@@ -14,10 +14,9 @@ from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.bus.errors import FedbusError
-from fedbus.data.dataset import DatasetManifest, ImageEntry
+from fedbus.data.dataset import DatasetManifest, ExampleEntry
 from fedbus.data.errors import PreparationError
 from fedbus.data.file_access import files_below
 from fedbus.data.formats.part_names import TEST, TRAIN, VALIDATION, WHOLE
@@ -26,7 +25,7 @@ from fedbus.data.images.decoding import read_shape
 from fedbus.data.images.recognising import image_suffixes
 from fedbus.data.preparing.folder_layout import find_parts
 from fedbus.data.true_classes import classes_of_folders
-from fedbus.data.wording import some_of
+from fedbus.data.wording import number_of, some_of
 from fedbus.tools.cli.shared.console import print_progress
 from fedbus.tools.run_control.data_defaults import DEFAULT_EXAMPLES, DEFAULT_USERS
 
@@ -79,8 +78,9 @@ def own_photos(folder: Path, size: JobSize, classes: Sequence[str] = ()) -> tupl
             raise PreparationError(f"{folder} needs photos in both {TRAIN}/ and {TEST}/", hint="remove the empty one")
         trained, held_out = _divide(root, photos, size, classes)
     if len(trained) < size.examples or not held_out:
+        photo_count = number_of(len(trained), "photos", commas=False)
         raise PreparationError(
-            f"{folder} has {number_of(len(trained), 'photos')} for training, and {len(held_out)} to hold out",
+            f"{folder} has {photo_count} for training, and {len(held_out)} to hold out",
             hint=f"a user needs {size.examples}, and some more are held out; without PHOTOS=, you get examples",
         )
     if size.users and len(trained) < size.trained:
@@ -142,9 +142,9 @@ def _divide(root: Path, photos: list[Path], size: JobSize, classes: Sequence[str
 def _scored(photos: list[Path], classes: Sequence[str]) -> list[Path]:
     """Return the photos whose folders give their true class, or all if the folders do not name classes."""
     # Nothing is decoded yet, so the manifest has only what is needed to judge the folders.
-    entries = tuple(ImageEntry.model_construct(id=str(photo), source=photo.as_posix()) for photo in photos)
+    entries = tuple(ExampleEntry.model_construct(id=str(photo), source=photo.as_posix()) for photo in photos)
     listing = DatasetManifest.model_construct(
-        name="", licence="", notice="", image=ImageFormat(size=1, channels=3), classes=tuple(classes), images=entries
+        name="", licence="", notice="", image=ImageFormat(size=1, channels=3), classes=tuple(classes), entries=entries
     )
     folders = classes_of_folders(listing)
     if not folders.labels:

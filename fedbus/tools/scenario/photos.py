@@ -51,7 +51,7 @@ class Shot(NamedTuple):
         return Path(self.class_name, f"{self.thing.stem}-{self.number}.jpg")
 
 
-class Split(NamedTuple):
+class PhotoSplit(NamedTuple):
     """The users' photos, further photos of their classes, and photos of classes that no user has."""
 
     users: list[Shot]
@@ -59,7 +59,7 @@ class Split(NamedTuple):
     unseen_classes: list[Shot]
 
 
-def split_photos(count: int, seed: int = 0) -> Split:
+def split_photos(count: int, seed: int = 0) -> PhotoSplit:
     """Choose ``count`` photos, at least two. The seed decides which classes are held out whole."""
     classes = sorted(set(things().values()))
     np.random.default_rng(seed).shuffle(classes)
@@ -68,7 +68,7 @@ def split_photos(count: int, seed: int = 0) -> Split:
     held_out_photos = count - int(count * (1 - HELD_OUT_SHARE))
     unseen_photos = int(held_out_photos * UNSEEN_SHARE)
     of_seen = _in_turns(shown[unseen_classes:])
-    return Split(
+    return PhotoSplit(
         users=list(islice(of_seen, count - held_out_photos)),
         same_classes=list(islice(of_seen, held_out_photos - unseen_photos)),
         unseen_classes=list(islice(_in_turns(shown[:unseen_classes]), unseen_photos)),
@@ -86,7 +86,7 @@ def _in_turns(classes: Sequence[str]) -> Iterator[Shot]:
             yield Shot(choices[number % len(choices)], name, number)
 
 
-def write_photos(folder: Path, split: Split, *, series: int = 0) -> None:
+def write_photos(folder: Path, split: PhotoSplit, *, series: int = 0) -> None:
     """Write the photos into a folder. Another ``series`` shows the things in other places, sizes and angles."""
     shots = {folder / TRAIN / shot.path: shot for shot in split.users}
     shots |= {folder / TEST / shot.path: shot for shot in split.same_classes + split.unseen_classes}

@@ -31,12 +31,12 @@ from fedbus.bus.memory.objects import find
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.user_dataset import decode_examples
 from fedbus.tools.own_code.child.messages import (
-    AnswerT,
     Call,
     Evaluate,
     Load,
     Loaded,
     Measured,
+    ResultT,
     Seeds,
     Select,
     Take,
@@ -241,14 +241,14 @@ class SimulatedCodeLearner(SimulatedLearner):
         """Decode a stored set of examples. The argument None accepts any form: images, vectors or tokens."""
         return DecodedDataset(*decode_examples(find(self._data.contents, on_server(shard)), None))
 
-    def _call_for(self, user: str, call: Call[AnswerT]) -> AnswerT:
+    def _call_for(self, user: str, call: Call[ResultT]) -> ResultT:
         """Run a function of the code, and count its CPU time. An error names the user."""
         try:
             reply = self._process.timed_call(call)
         except OwnCodeError as error:
             raise OwnCodeError(f"{user}: {error.message}", hint=error.hint, problem=error.problem) from None
         self.child_seconds += reply.cpu_s
-        return reply.answer
+        return reply.result
 
 
 def _labelled(dataset: DecodedDataset, task_labels: Sequence[int | None] = ()) -> tuple[NDArray[Any], list[int | None]]:

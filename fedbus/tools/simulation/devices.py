@@ -216,17 +216,17 @@ class SimulatedFleet:
         cycle_s = self._cycle_s
         share = self._share
         # These draws decide when the device's cycles begin, how long its period is, and where that lies in a cycle.
-        _, _, _, offset, length, place, _, _ = self._drawn(user)
+        _, _, _, offset, length, position, _, _ = self._drawn(user)
         number = floor((at_s + EARLY_S) / cycle_s + offset * _UNIT) + later
         begin = (number - offset * _UNIT) * cycle_s
         if self._swing:
             share *= 1 + self._swing * cos((begin + cycle_s / 2) * _DAILY)
         length_fraction = (length * _UNIT + number * _GOLDEN_STEP) % 1
-        place_fraction = (place * _UNIT + number * _ROOT_STEP) % 1
+        position_fraction = (position * _UNIT + number * _ROOT_STEP) % 1
         # The available part of the cycle is uniform, with the share as its mean, and stays between 0 and 1.
         widest = share if share < 0.5 else 1 - share
         part = share + widest * (2 * length_fraction - 1)
-        start = begin + place_fraction * (1 - part) * cycle_s
+        start = begin + position_fraction * (1 - part) * cycle_s
         return start, start + part * cycle_s
 
 

@@ -1,6 +1,6 @@
 """Do the work of simulated users in a fit: a linear or additive model that the server solves from sums.
 
-In each round, every user (an ``Owner`` of rows) returns the gradient and the Hessian at the server's model, summed over
+In each round, every user returns the gradient and the Hessian at the server's model, summed over
 the user's rows. Real sites first merge rare values with frequent ones, for privacy. Simulated users do not, so every
 partition of the rows gives the same model.
 """
@@ -12,7 +12,7 @@ from functools import cached_property
 
 import numpy as np
 
-from fedbus.agents.core.fits.contributor import Owner
+from fedbus.agents.core.fits.contributor import Contributor
 from fedbus.agents.core.fits.interface import SumsTooLargeError, as_integers
 from fedbus.agents.core.fits.registry import fit_named
 from fedbus.agents.core.learning.task import NO_DELTA, TaskResult
@@ -38,7 +38,7 @@ from fedbus.tools.simulation.round_data import (
 )
 
 
-class SimulatedOwners(SimulatedLearner):
+class SimulatedContributors(SimulatedLearner):
     """Computes the sums of all users. The simulation calls ``train`` for each round, and ``scores`` for its model."""
 
     engine = "sums native"
@@ -51,7 +51,7 @@ class SimulatedOwners(SimulatedLearner):
         """Converts the dataset's encoded examples back into the rows of a table."""
 
     @cached_property
-    def _owners(self) -> dict[str, Owner]:
+    def _contributors(self) -> dict[str, Contributor]:
         """A cache of each user's decoded rows. The base class omits cached properties when it is pickled."""
         return {}
 
@@ -65,11 +65,11 @@ class SimulatedOwners(SimulatedLearner):
         """Yield the sums of each task's user."""
         model = shared.base.tobytes()
         for task in tasks:
-            if task.user not in self._owners:
-                self._owners[task.user] = self._owner_of(task)
+            if task.user not in self._contributors:
+                self._contributors[task.user] = self._contributor_of(task)
             try:
                 # Sums are sent in fixed point. They must be so small that the total of all users cannot overflow.
-                sums = as_integers(self._fit.sums(self._owners[task.user], model), len(self._data.dataset.users))
+                sums = as_integers(self._fit.sums(self._contributors[task.user], model), len(self._data.dataset.users))
             except SumsTooLargeError as error:
                 yield failed_update(task.user, error)
             else:
@@ -78,7 +78,7 @@ class SimulatedOwners(SimulatedLearner):
                 # The update consists of the sums alone, without a change of weights.
                 yield checked_update(task.user, TaskResult(NO_DELTA, metrics, sums=sums), shared)
 
-    def _owner_of(self, task: TaskAssigned) -> Owner:
+    def _contributor_of(self, task: TaskAssigned) -> Contributor:
         """Decode the labelled rows of a task's user."""
         if self._data.pooled:
             # A central baseline has a single user with all examples, which are passed beside the task.
@@ -89,7 +89,7 @@ class SimulatedOwners(SimulatedLearner):
             # A user's stored examples (the shard) have no labels. The task has them, with None for an unlabelled row.
             examples = examples[[label is not None for label in task.labels]]
             labels = np.array([label for label in task.labels if label is not None], np.int64)
-        return self._fit.owner_of(self._prepared.rows(examples, labels))
+        return self._fit.contributor_of(self._prepared.rows(examples, labels))
 
     def scores(self, model: Vector, end: RoundEnd = BEFORE_TRAINING) -> Scores:
         """Return the scores of a model on the held-out examples. Only learners with custom code need ``end``."""

@@ -21,7 +21,7 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 from fedbus.agents.core.privacy.masks import RandomBytes, key_stream
 from fedbus.agents.core.privacy.seals import SealContext, public_key_of
 from fedbus.agents.core.privacy.signed_statements import sign
-from fedbus.agents.core.rounds.helper_rules import HelperRun, NewAnswer, ReadSpec, statement_for
+from fedbus.agents.core.rounds.helper_rules import HelperRun, NewSum, ReadSpec, statement_for
 from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.rounds.user_selection import round_since_origin
 from fedbus.agents.core.schemas.events import HelperJoined, RunStarted, SealsChecked, UpdateSubmitted
@@ -97,7 +97,7 @@ class SimulatedHelpers:
             if isinstance(action, SealsChecked):
                 # The helper reports whether it can decrypt the seeds of the submitted updates.
                 return action
-            if isinstance(action, NewAnswer):
+            if isinstance(action, NewSum):
                 # The answer is the helper's sum for a round. Its event refers to the stored bytes.
                 self._forget_sum(statement.helper)
                 total = self._objects.add(action.sum, DEFAULT_TYPE)

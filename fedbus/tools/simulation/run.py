@@ -238,9 +238,9 @@ class SimulatedRun(Driver):
 
         A helper answers, an update arrives, the time of a decision comes, or a model has its scores.
         """
-        answer = self._helpers.next()
-        if answer is not None:
-            self._publish(answer)
+        reply = self._helpers.next()
+        if reply is not None:
+            self._publish(reply)
         elif not self._arrivals.is_virtual:
             # Without devices, no round closes before its last update, so several can be handled together.
             self._take_arrivals(UPDATES_AT_ONCE, until=None)

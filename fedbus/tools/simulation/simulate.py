@@ -51,7 +51,7 @@ from fedbus.tools.simulation.dataless_users import start_population
 from fedbus.tools.simulation.devices import SimulatedFleet
 from fedbus.tools.simulation.devices_by_name import open_fleet, with_files
 from fedbus.tools.simulation.engine_choice import named_device, torch_device
-from fedbus.tools.simulation.fit_learner import SimulatedOwners
+from fedbus.tools.simulation.fit_learner import SimulatedContributors
 from fedbus.tools.simulation.fleet import Fleet
 from fedbus.tools.simulation.held_out_evaluations import HeldOutEvaluations
 from fedbus.tools.simulation.learner import EngineLearner, RunData, SimulatedLearner
@@ -215,7 +215,7 @@ def _learner(
     """Return the learner for the run's way of training. On a cluster, each worker calls this."""
     if config.fit:
         # The users send the sums from which the server solves a regression.
-        return SimulatedOwners(data, config.fit)
+        return SimulatedContributors(data, config.fit)
     if code:
         # A file or Flower app trains in a child process.
         return SimulatedCodeLearner(data, code, config)

@@ -284,8 +284,8 @@ class _Columns:
         return content
 
     def _error(self, problem: str, row: int | None = None, *, hint: str = "") -> FedbusError:
-        place = "" if row is None else f", {self._table.row(row)}:"
-        return FleetError(f"{self._table.source}{place} {problem}", hint=hint or "correct the file")
+        location = "" if row is None else f", {self._table.row(row)}:"
+        return FleetError(f"{self._table.source}{location} {problem}", hint=hint or "correct the file")
 
 
 class _MixedTimesError(ValueError):

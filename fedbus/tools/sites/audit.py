@@ -101,7 +101,7 @@ def check_site_folder(folder: Path) -> None:
         raise WrongUsageError(f"no site has run in {folder.absolute()}", hint=hint)
 
 
-def has_answered(folder: Path) -> bool:
+def has_released(folder: Path) -> bool:
     """Return whether the site has ever sent a summary of its data or an evaluation."""
     with (folder / SENT_LOG).open(encoding="utf-8", errors="replace") as lines:
         return any('"/site/summary"' in line or '"/site/evaluations"' in line for line in lines)

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from fedbus.agents.core.schemas.real_users import PROBLEMS, WITHHELD
-from fedbus.data.wording import count_of, one_line
+from fedbus.data.wording import number_of, one_line
 from fedbus.tools.sites.audit import SENT_LOG, SHOWN_DIGEST, NoteKind, check_site_folder
 from fedbus.tools.sites.budget import Ledger
 
@@ -94,7 +94,7 @@ def _scores_text(event: dict[str, Any]) -> str:
     if event.get("problem"):
         what = f"no scores, because {PROBLEMS[event['problem']]}"
     else:
-        what = f"scores on {count_of(event.get('examples') or 0, 'example')}"
+        what = f"scores on {number_of(event.get('examples') or 0, 'examples')}"
     description = "; sent a description of its rows" if event.get("description") else ""
     return f"{event['run']}: round {event['round']}: sent {what}{description}"
 

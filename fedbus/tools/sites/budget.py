@@ -157,7 +157,7 @@ def _had_budget(folder: Path) -> bool:
     return summary is not None and any(line.startswith("budget:") for line in summary.lines)
 
 
-class Budget:
+class RowBudget:
     """The budget of a running site. Several threads may use it, but only the process that has locked the folder.
 
     A study calls ``reserve`` before it begins, ``pay`` for each answer, and ``release`` at its end. Their ``key``

@@ -21,13 +21,13 @@ from pathlib import Path
 from fedbus.agents.core.learning.task_type import DecodedDataset
 from fedbus.agents.core.schemas.real_users import Problem, UserSums
 from fedbus.tools.own_code.child.messages import (
-    AnswerT,
     Call,
     Confine,
     Describe,
     Evaluate,
     Load,
     Loaded,
+    ResultT,
     RunFacts,
     Save,
     Seeds,
@@ -160,8 +160,8 @@ class SiteCodeLearner:
         return seeds_for(self._setup.secret, seed, run.site, run.folder.name, run.started.model_dump_json(), *facts)
 
     def _call(
-        self, call: Call[AnswerT], check: Check, *, is_alone: bool = False, limit_s: float = TIME_LIMIT_S
-    ) -> AnswerT:
+        self, call: Call[ResultT], check: Check, *, is_alone: bool = False, limit_s: float = TIME_LIMIT_S
+    ) -> ResultT:
         """Send one call at a time to a child process. Give up if the task or the run ends, or the learner is closed."""
 
         def watch() -> None:
@@ -187,7 +187,7 @@ class SiteCodeLearner:
             raise SiteProblemError("unfit_data", "the data have changed", hint="start the site again")
         return process
 
-    def _run_task(self, call_type: type[TaskCall[AnswerT]], parameters: Vector, task: LocalTask) -> AnswerT:
+    def _run_task(self, call_type: type[TaskCall[ResultT]], parameters: Vector, task: LocalTask) -> ResultT:
         """Send ``Train`` or ``Evaluate``, with seeds that depend on all that the coordinator has chosen for it."""
         state_digest = hashlib.sha256(task.state or b"").hexdigest()
         # The spec names the model, the control variate, the round and its settings.

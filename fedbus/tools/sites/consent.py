@@ -26,7 +26,7 @@ from fedbus.agents.core.views.contents import contents_of
 from fedbus.bus.schemas.values import Ref
 from fedbus.tools.sites.learner import SiteProblemError
 from fedbus.tools.sites.participant import OwnCells
-from fedbus.tools.sites.study_book import Answers, Request, StudyBook
+from fedbus.tools.sites.study_book import ApprovalUse, Request, StudyBook
 
 DECISION_EVERY_S = 0.25
 """Seconds between two looks for a new decision. The site also looks just before it sends anything."""
@@ -142,18 +142,18 @@ class Consent:
         coordinator that was restored from a backup repeats rounds with other models.
         """
         request = self._request
-        # ``Answers`` stores the hashes of the tasks and models that the site has admitted, so a restart keeps them.
-        answers = self._book.load(request.name, Answers)
+        # ``ApprovalUse`` stores the hashes of the tasks and models that the site has admitted, so a restart keeps them.
+        use = self._book.load(request.name, ApprovalUse)
         # A changed or renewed request has another identity, and its count begins again.
-        if answers is None or answers.identity != request.identity:
-            answers = Answers(identity=request.identity)
-        answered = answers.given.setdefault(kind, set())
-        answered.add(hashlib.sha256(question.encode()).hexdigest())
-        if len(answered) > most:
+        if use is None or use.identity != request.identity:
+            use = ApprovalUse(identity=request.identity)
+        released = use.given.setdefault(kind, set())
+        released.add(hashlib.sha256(question.encode()).hexdigest())
+        if len(released) > most:
             log.warning("%s: the coordinator asks for more than the %d %s that you approved", request.name, most, kind)
             self._request = self._book.ask_again(request)
             raise PausedError("the study needs a new approval")
-        self._book.save(request.name, answers)
+        self._book.save(request.name, use)
 
 
 def _unapproved(message: str) -> SiteProblemError:

@@ -185,7 +185,7 @@ class DataWatch:
             # Own code reads this folder, so fedbus cannot tell what its rows are.
             return DataVersion(summary=None, rows=None)
         # Imported here, because code that reads a folder needs no reader of files.
-        from fedbus.tools.sites.released_data import ANSWERED, compare_rows
+        from fedbus.tools.sites.released_data import RELEASED, compare_rows
 
         try:
             return DataVersion(summary, compare_rows(self._setup, self._folder))
@@ -197,7 +197,7 @@ class DataWatch:
                 raise
             if isinstance(error, ModuleNotFoundError | SourceMissingError):
                 # A site that has been comparing its rows must not lose that by moving to the small install.
-                if is_site_install() and (self._folder / ANSWERED).exists():
+                if is_site_install() and (self._folder / RELEASED).exists():
                     raise
                 _warn_of_missing_reader(error)
             return DataVersion(summary=None, rows=None)

@@ -18,7 +18,7 @@ from fedbus.agents.core.privacy.client_rules import ClientPolicy
 from fedbus.agents.core.schemas.site_limits import MIN_COUNT
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.tools.sites.audit import entries_in
-from fedbus.tools.sites.protections import Protection, Protections
+from fedbus.tools.sites.protections import Protections, ProtectionUse
 from fedbus.tools.sites.seed_secret import SECRET_FILE
 from fedbus.tools.sites.study_book import STUDIES, SUMMARY, Request, StudyBook
 
@@ -43,11 +43,11 @@ def earlier_protections(folder: Path, data: Path, given: Protections) -> Protect
         raise WrongUsageError(f"cannot tell from {folder.absolute()} which options the site had", hint=hint) from None
     if records.last_problem == "unprotected" and not _demands_masks([*found, *given]):
         # The site has refused a run for its lack of masks or noise, and no record says what it demanded.
-        found.append(Protection(option="helper", subject="NAME", value=None))
+        found.append(ProtectionUse(option="helper", subject="NAME", value=None))
     return Protections(found)
 
 
-def _demands_masks(protections: list[Protection]) -> bool:
+def _demands_masks(protections: list[ProtectionUse]) -> bool:
     return not Protections(protections).policy.accepts_plain_runs
 
 
@@ -63,7 +63,7 @@ class _Records:
         """The newest message to each path of the gateway."""
         self._options: Record = self._studies[-1]["site"] if self._studies else {}
 
-    def protections(self, data: Path) -> Iterator[Protection]:
+    def protections(self, data: Path) -> Iterator[ProtectionUse]:
         limits = self._folder / STUDIES / "limits"
         if limits.exists():
             yield from map(self._limit, limits.read_text("utf-8").splitlines())
@@ -78,24 +78,24 @@ class _Records:
             policy=ClientPolicy(**demands),
         )
         if self.last_problem == "other_run":
-            yield Protection(option="run", value=None)
+            yield ProtectionUse(option="run", value=None)
 
     @property
     def last_problem(self) -> str | None:
         """Why the site stayed out of the last run that asked for it."""
         return self._last_sent.get("/site/joined", {}).get("problem")
 
-    def _limit(self, line: str) -> Protection:
+    def _limit(self, line: str) -> ProtectionUse:
         """Read a line of ``limits``."""
         option, _, argument = line.partition(" ")
         match option:
             case "--without":
                 column = ast.literal_eval(argument)
-                return Protection(option="without", subject=column, value=column)
+                return ProtectionUse(option="without", subject=column, value=column)
             case "--helper":
-                return Protection(option="helper", subject=argument, value=self._pin_of(argument))
+                return ProtectionUse(option="helper", subject=argument, value=self._pin_of(argument))
             case "--keep-scores":
-                return Protection(option="keep-scores")
+                return ProtectionUse(option="keep-scores")
         raise ValueError(line)
 
     def _pin_of(self, helper: str) -> str | None:
@@ -104,7 +104,7 @@ class _Records:
                 return f"{helper}:{key}"
         return None
 
-    def _shown_by_messages(self, data: Path) -> Iterator[Protection]:
+    def _shown_by_messages(self, data: Path) -> Iterator[ProtectionUse]:
         """Yield the protections that explain what the site has not sent."""
         evaluation = self._last_sent.get("/site/evaluations")
         yield from Protections.of_options(

@@ -40,7 +40,7 @@ from fedbus.data.tables.origin import Origin
 from fedbus.data.tables.schema import TableSchema
 from fedbus.data.tables.table import Table
 from fedbus.data.tokens import Tokenizer, open_tokenizer
-from fedbus.data.wording import Note, count_of, listed, quoted
+from fedbus.data.wording import Note, listed, number_of, quoted
 from fedbus.tools.sites import table_fit
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
 from fedbus.tools.sites.own_schema import note_mapped_values, write_own_schema
@@ -176,8 +176,10 @@ class Encoder:
             self._target = replace(target, grey_range=written.grey_range)
             if written.skipped:
                 first = written.skipped[0]
-                self._note(f"skipped {count_of(len(written.skipped), 'file')}, such as {first.source}: {first.reason}")
-            return Examples(Dataset(Path(folder), written).examples, written.images, origin=origin_of(images, written))
+                self._note(
+                    f"skipped {number_of(len(written.skipped), 'files')}, such as {first.source}: {first.reason}"
+                )
+            return Examples(Dataset(Path(folder), written).examples, written.entries, origin=origin_of(images, written))
 
     def _windows(self, part: Table | Texts, schema: ExampleSchema) -> Examples:
         """Cut running text into overlapping windows, for a model that predicts the next token."""

@@ -22,7 +22,7 @@ from fedbus.data.sites.source import SiteSource
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note
-from fedbus.tools.sites.budget import BUDGET, Budget
+from fedbus.tools.sites.budget import BUDGET, RowBudget
 from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
 
 _FILE = "formats.json"
@@ -41,7 +41,7 @@ class Formats(BaseModel):
     has_other_rows: bool = False
 
 
-def read_formats(budget: Budget) -> Formats:
+def read_formats(budget: RowBudget) -> Formats:
     """Return the formats that are fixed so far. Raise WrongUsageError if their file is damaged."""
     path = _file_of(budget)
     try:
@@ -53,7 +53,7 @@ def read_formats(budget: Budget) -> Formats:
         raise WrongUsageError(f"cannot read {path.absolute()}", hint=hint) from None
 
 
-def format_lines(budget: Budget) -> Iterator[str]:
+def format_lines(budget: RowBudget) -> Iterator[str]:
     """Describe the fixed formats for the site's operator."""
     formats = read_formats(budget)
     for name, table_format in ("--data", formats.data), ("--held-out", formats.held_out):
@@ -62,7 +62,7 @@ def format_lines(budget: Budget) -> Iterator[str]:
     yield f"the site keeps that for all later files; if it is wrong, correct {_file_of(budget)}"
 
 
-def read_in_fixed_formats(setup: SiteSetup, budget: Budget, note: Note) -> SiteSource:
+def read_in_fixed_formats(setup: SiteSetup, budget: RowBudget, note: Note) -> SiteSource:
     """Read the site's files, and fix the format of each that has none yet.
 
     Raises:
@@ -90,7 +90,7 @@ def read_in_fixed_formats(setup: SiteSetup, budget: Budget, note: Note) -> SiteS
 
 
 def _read(
-    path: Path, fixed: TableFormat | None, setup: SiteSetup, budget: Budget, usual: Notation | None = None
+    path: Path, fixed: TableFormat | None, setup: SiteSetup, budget: RowBudget, usual: Notation | None = None
 ) -> tuple[TableFormat, Table]:
     with ExitStack() as stack:
         file = unpacked(path, stack)
@@ -116,5 +116,5 @@ def _guessed_rows(setup: SiteSetup) -> int | None:
     return None
 
 
-def _file_of(budget: Budget) -> Path:
+def _file_of(budget: RowBudget) -> Path:
     return budget.folder / BUDGET / _FILE

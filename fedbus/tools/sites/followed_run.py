@@ -62,9 +62,9 @@ from fedbus.tools.sites.learner import SiteProblemError, SiteRun
 from fedbus.tools.sites.memory import memory_problem
 from fedbus.tools.sites.opening import cells_to_approve, check_noise, participant_with
 from fedbus.tools.sites.outdated import outdated_error, unreadable_error
-from fedbus.tools.sites.participant import Measured, OwnCells, Participant
+from fedbus.tools.sites.participant import OwnCells, Participant, SiteScores
 from fedbus.tools.sites.run_feed import RunFeed, RunRewoundError
-from fedbus.tools.sites.run_objects import RunObjects
+from fedbus.tools.sites.run_objects import ObjectDownloader
 from fedbus.tools.sites.split_history import choose_split
 from fedbus.tools.sites.study import describe_study
 from fedbus.tools.sites.study_book import INEXACT, OPEN
@@ -111,7 +111,7 @@ class FollowedRun:
     def __init__(self, site: SiteContext, run: str) -> None:
         self._site = site
         self._run = run
-        self._objects = RunObjects(site, self._check_active)
+        self._objects = ObjectDownloader(site, self._check_active)
         self._stage = _Stage.PREPARING
         self._busy = asyncio.Lock()
         """Lets only one thread at a time work for this run."""
@@ -405,7 +405,7 @@ class FollowedRun:
             if self.feed.finished is not None:
                 raise TaskGivenUpError("the run is over")
 
-        def work() -> Measured:
+        def work() -> SiteScores:
             assert self._consent is not None
             # This counts the model against the number that the operator has approved, and raises beyond it.
             self._consent.admit_model(participant.run.started, number, model)
@@ -541,10 +541,10 @@ class FollowedRun:
 
     async def _compute(self, step: str, work: Callable[[], T]) -> T:
         """Return an answer for the coordinator. Raise PausedError if own code may have read a changed file for it."""
-        answer = await self._in_thread(step, work)
+        result = await self._in_thread(step, work)
         if self._version and self._version.is_read_by_code:
             await self._check_unchanged(self._version)
-        return answer
+        return result
 
     async def _in_thread(self, step: str, work: Callable[[], T]) -> T:
         """Do slow work outside of the event loop. The log names ``step`` if it takes minutes."""
@@ -578,7 +578,7 @@ def _as_problem(error: Exception) -> SiteProblemError:
     return SiteProblemError("failed", f"{type(error).__name__}: {error}")
 
 
-def _round_in_words(measured: Measured) -> str:
+def _round_in_words(measured: SiteScores) -> str:
     """Describe a round's scores for the log. ``alone`` is that of a baseline trained only on this site's data."""
     parts = []
     if measured.score:

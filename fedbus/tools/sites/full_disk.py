@@ -36,9 +36,9 @@ def is_from_full_disk(error: BaseException, folder: Path) -> bool:
 
 async def wait_for_space(folder: Path) -> None:
     """Log that the site waits, and return when it is worth starting again."""
-    places = [_nearest_folder(place) for place in (folder, default_cache(), Path(tempfile.gettempdir()))]
-    full = [place for place in places if refuses_writes(place)]
-    free_before = _free_bytes(places)
+    paths = [_nearest_folder(path) for path in (folder, default_cache(), Path(tempfile.gettempdir()))]
+    full = [path for path in paths if refuses_writes(path)]
+    free_before = _free_bytes(paths)
     named = full[0] if full else min(free_before, key=free_before.__getitem__)
     log.warning("the disk of %s is full; the site sends nothing, and goes on when there is space", named)
     if full:
@@ -49,7 +49,7 @@ async def wait_for_space(folder: Path) -> None:
     deadline = time.monotonic() + RETRY_S
     while time.monotonic() < deadline:
         await asyncio.sleep(POLL_S)
-        if any(free - free_before.get(place, 0) >= _GAIN_BYTES for place, free in _free_bytes(places).items()):
+        if any(free - free_before.get(path, 0) >= _GAIN_BYTES for path, free in _free_bytes(paths).items()):
             return
 
 
@@ -59,9 +59,9 @@ def _nearest_folder(path: Path) -> Path:
     return next((folder for folder in (path, *path.parents) if folder.is_dir()), path)
 
 
-def _free_bytes(places: list[Path]) -> dict[Path, int]:
+def _free_bytes(paths: list[Path]) -> dict[Path, int]:
     free = {}
-    for place in places:
+    for path in paths:
         with contextlib.suppress(OSError):
-            free[place] = free_bytes(place)
+            free[path] = free_bytes(path)
     return free

@@ -25,7 +25,7 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.artifacts.code_manifest import AnyManifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.values import Ref
-from fedbus.tools.sites.budget import Budget
+from fedbus.tools.sites.budget import RowBudget
 from fedbus.tools.sites.file_versions import ParsedTables
 
 Vector = NDArray[np.float32]
@@ -82,7 +82,7 @@ class SiteSetup:
     secret: bytes = field(default=b"", repr=False)
     allowed: tuple[str, ...] = ()
     mapping: tuple[str, ...] = ()
-    budget: Budget | None = None
+    budget: RowBudget | None = None
     shares_min_count: bool = False
     parsed: ParsedTables | None = field(default=None, compare=False, repr=False)
 

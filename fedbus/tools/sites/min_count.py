@@ -27,7 +27,7 @@ from fedbus.data.examples import Examples
 from fedbus.data.sites.content_keys import Keys, text_keys, value_keys
 from fedbus.data.sites.rare_values import merge_rare_inputs, merge_rare_quantities
 from fedbus.data.tables.schema import QuantityLabel, TableSchema
-from fedbus.data.wording import Note, count_of, listed
+from fedbus.data.wording import Note, listed, number_of
 from fedbus.tools.sites.learner import SiteRun, SiteSetup
 
 _UNKNOWN = -1
@@ -96,7 +96,7 @@ def guarded(parts: Sequence[Examples], setup: SiteSetup, run: SiteRun, note: Not
     kept_held_out = _of_classes(held_out, is_scored)
     if rare := len(training.labels) - len(kept_training.labels):
         note(
-            f"{count_of(rare, 'training example')} of classes with fewer than {setup.min_count} examples "
+            f"{number_of(rare, 'training examples')} of classes with fewer than {setup.min_count} examples "
             "(--min-count) are replaced by copies of other examples"
         )
 
@@ -138,7 +138,7 @@ def _labelled(examples: Examples, classes: Sequence[str], setup: SiteSetup, note
     if not labels:
         raise PreparationError(f"{setup.data} has no labels", hint="use a folder for each class")
     if len(labels) < len(examples):
-        note(f"skipped {count_of(len(examples) - len(labels), 'example')} without a label")
+        note(f"skipped {number_of(len(examples) - len(labels), 'examples')} without a label")
     index_of = {name: index for index, name in enumerate(classes)}
     names = as_classes([*labels.values()], classes)
     values = examples.values[[*labels]]

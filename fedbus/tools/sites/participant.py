@@ -39,7 +39,7 @@ from fedbus.tools.sites.round_files import RoundFiles
 log = logging.getLogger(__name__)
 
 
-class Measured(NamedTuple):
+class SiteScores(NamedTuple):
     """The message for the gateway, and the scores that the site itself sees, even if the message omits them.
 
     ``alone`` scores a model trained on this site's data only, which shows what the site gains from the others.
@@ -157,7 +157,7 @@ class Participant:
         with as_site_problem():
             check_update(delta, self.run.manifest.trainable, value_bound(sites, MAX_WEIGHT), sites)
 
-    def evaluate(self, number: int, model: Ref, check: Callable[[], None]) -> Measured:
+    def evaluate(self, number: int, model: Ref, check: Callable[[], None]) -> SiteScores:
         """Measure the model of a round, and one that the site has trained alone for as many rounds."""
         event = UserEvaluated(run=self.run.started.run, round=number, user=self.run.site, model=model.sha256)
         self._last_scored_round = number
@@ -170,7 +170,7 @@ class Participant:
             return self._measured(event, UserSums(parts=(training,)), alone=None)
         if not isinstance(sums, UserSums):
             # ``sums`` is the code of the reason why there are no scores.
-            return Measured(_without_scores(event, sums))
+            return SiteScores(_without_scores(event, sums))
         alone = None
         if number > 0 and self._trains_alone:
             alone = self._alone(number, model, check)
@@ -208,17 +208,17 @@ class Participant:
             )
             return error.problem
 
-    def _measured(self, event: UserEvaluated, sums: UserSums, alone: Score | None) -> Measured:
+    def _measured(self, event: UserEvaluated, sums: UserSums, alone: Score | None) -> SiteScores:
         """Return the scores, with a message that has them only if the site's rules let them leave."""
         score = self._score(sums)
         examples = sum(part.examples for part in sums.parts)
         if self._setup.keeps_scores:
             # The site's operator has chosen never to send scores.
-            return Measured(_without_scores(event, "kept"), score, alone)
+            return SiteScores(_without_scores(event, "kept"), score, alone)
         if not self._are_enough(examples, "scores"):
-            return Measured(_without_scores(event, "too_few"), score, alone)
+            return SiteScores(_without_scores(event, "too_few"), score, alone)
         event = event.model_copy(update={"examples": examples, "score": score, "alone": alone})
-        return Measured(SiteEvaluation(event=event, sums=sums), score, alone)
+        return SiteScores(SiteEvaluation(event=event, sums=sums), score, alone)
 
     def _are_enough(self, examples: int, what: str) -> bool:
         """Return whether means over so many examples may leave the site. The first refusal logs both numbers."""

@@ -54,7 +54,7 @@ _NOT_FORGOTTEN = {
 log = logging.getLogger(__name__)
 
 
-class Protection(Frozen):
+class ProtectionUse(Frozen):
     """One use of an option.
 
     Attributes:
@@ -81,16 +81,16 @@ class Protection(Frozen):
         return shell_line(filter(None, (f"--{self.option}", value)))
 
 
-_STORED = TypeAdapter(tuple[Protection, ...])
+_STORED = TypeAdapter(tuple[ProtectionUse, ...])
 
 
 class Protections:
     """The protections of one start."""
 
-    def __init__(self, protections: Iterable[Protection] = ()) -> None:
+    def __init__(self, protections: Iterable[ProtectionUse] = ()) -> None:
         self._all = tuple(protections)
 
-    def __iter__(self) -> Iterator[Protection]:
+    def __iter__(self) -> Iterator[ProtectionUse]:
         return iter(self._all)
 
     @classmethod
@@ -107,17 +107,19 @@ class Protections:
     ) -> Self:
         """Return those that the options of ``fedbus site join`` and the environment state."""
         policy = policy or ClientPolicy()
-        found = [Protection(option="without", subject=column, value=column) for column in without]
+        found = [ProtectionUse(option="without", subject=column, value=column) for column in without]
         found += map(_rule, mapping)
-        found += [Protection(option="helper", subject=name, value=f"{name}:{key}") for name, key in policy.pins.items()]
+        found += [
+            ProtectionUse(option="helper", subject=name, value=f"{name}:{key}") for name, key in policy.pins.items()
+        ]
         if keeps_scores:
-            found.append(Protection(option="keep-scores"))
+            found.append(ProtectionUse(option="keep-scores"))
         if has_code:
             # Own code may hide columns or add noise. But a site runs only code that its command names.
-            found.append(Protection(option="code", value=None))
+            found.append(ProtectionUse(option="code", value=None))
         values: dict[Option, object] = {"min-count": min_count, "run": run}
         values |= {variable: getattr(policy, field) for variable, field in _DEMANDS.items()}
-        found += [Protection(option=option, value=str(value)) for option, value in values.items() if value]
+        found += [ProtectionUse(option=option, value=str(value)) for option, value in values.items() if value]
         return cls(found)
 
     @classmethod
@@ -209,15 +211,15 @@ def _file_in(folder: Path) -> Path:
     return folder / STUDIES / "protections.json"
 
 
-def _rule(rule: str) -> Protection:
+def _rule(rule: str) -> ProtectionUse:
     """Return a rule of ``--map``. It can hide a rare value in a frequent one, or the name of a column."""
     # Imported here, because it loads the readers of data files, which a site with own code may lack.
     from fedbus.data.sites.mapping import old_and_new
 
-    return Protection(option="map", subject=old_and_new(rule)[0], value=rule)
+    return ProtectionUse(option="map", subject=old_and_new(rule)[0], value=rule)
 
 
-def _is_loose(protection: Protection) -> bool:
+def _is_loose(protection: ProtectionUse) -> bool:
     """Return whether an option protects no more than its absence."""
     return protection.option == "min-count" and int(protection.value or 0) <= MIN_COUNT
 
@@ -231,7 +233,7 @@ def _check_name(name: str) -> None:
         raise WrongUsageError(f"--forget cannot end {name!r}", hint=f"it takes {names}")
 
 
-def _check_values(kept: Sequence[Protection]) -> None:
+def _check_values(kept: Sequence[ProtectionUse]) -> None:
     """Refuse to start without a protection that the folder knows of, but cannot supply."""
     if lacking := [protection for protection in kept if protection.value is None]:
         options = " ".join(map(str, lacking))
@@ -241,5 +243,5 @@ def _check_values(kept: Sequence[Protection]) -> None:
         )
 
 
-def _forgetting(protections: Iterable[Protection]) -> str:
+def _forgetting(protections: Iterable[ProtectionUse]) -> str:
     return " ".join(shell_line(["--forget", protection.name]) for protection in protections)

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.data.dataset import ImageEntry
+from fedbus.data.dataset import ExampleEntry
 from fedbus.data.examples import Examples, standardise
 from fedbus.data.sites.single_cells import Declared, ReadColumn, read_column
 from fedbus.data.sites.source import SiteSource
@@ -22,7 +22,7 @@ from fedbus.data.tables.notation import find_notation
 from fedbus.data.tables.origin import Origin
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, Scaling, TableSchema, YesNoColumn
 from fedbus.data.tables.table import Table
-from fedbus.data.wording import Note, count_of, quoted
+from fedbus.data.wording import Note, number_of, quoted
 from fedbus.tools.sites import table_fit
 from fedbus.tools.sites.learner import SiteSetup
 
@@ -43,7 +43,7 @@ class ReadTable:
     schema: TableSchema
     columns: Mapping[str, ReadColumn]
 
-    def place(self, row: int) -> str:
+    def location(self, row: int) -> str:
         """Name the file and a row, for the site's operator."""
         table = self.contents.table
         return f"{table.source}, {table.row(row)}"
@@ -54,8 +54,8 @@ class ReadTable:
             rows = np.flatnonzero(column.is_misfit)
             if len(rows):
                 (cell,) = column.texts(rows[:1])
-                example = f"such as {quoted(cell)} in {self.place(rows[0])}"
-                note(f"{name}: the run's schema does not fit {count_of(len(rows), 'cell')}, {example}")
+                example = f"such as {quoted(cell)} in {self.location(rows[0])}"
+                note(f"{name}: the run's schema does not fit {number_of(len(rows), 'cells')}, {example}")
 
     def examples(self, rows: Indices, scaling: Scaling | None) -> Examples:
         """Return those of the rows that have a label as the vectors of a network.
@@ -67,7 +67,7 @@ class ReadTable:
         rows = rows[has_label[rows]]
         labels, classes = self._labels(rows)
         names = map(self.contents.table.row, rows.tolist())
-        entries = [ImageEntry(id=name, source=name, label=label) for name, label in zip(names, labels, strict=True)]
+        entries = [ExampleEntry(id=name, source=name, label=label) for name, label in zip(names, labels, strict=True)]
         schema = self.schema
         if isinstance(schema.label, ClassLabel):
             schema = schema.model_copy(update={"label": schema.label.model_copy(update={"classes": classes})})

@@ -40,7 +40,7 @@ from fedbus.tools.simulation.round_data import RoundEnd, RoundInputs, TrainedUpd
 from fedbus.tools.simulation.run import SimulatedRun
 from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions, SimulationRefusedError
 from fedbus.tools.simulation.time_shares import CpuSeconds, TimeShares
-from fedbus.tools.sites.budget import Budget
+from fedbus.tools.sites.budget import RowBudget
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
 from fedbus.tools.sites.opening import open_learner, participant_with
 from fedbus.tools.sites.participant import Participant
@@ -82,11 +82,11 @@ def rehearse(
             with _naming(name):
                 learner = learners.enter_context(closing(open_learner(setup, site_run)))
                 sites.members[name] = participant_with(setup, site_run, learner)
-        answers = [member.joined for member in sites.members.values()]
-        if lines := refusal_lines(answers, config, IN_REHEARSAL):
+        joins = [member.joined for member in sites.members.values()]
+        if lines := refusal_lines(joins, config, IN_REHEARSAL):
             raise SiteProblemError("inexact", "\n".join(lines))
-        for answer in answers:
-            bus.log.append(answer)
+        for joined in joins:
+            bus.log.append(joined)
         began = time.monotonic()
         cpu_before = time.process_time()
         crew = evaluations = sites
@@ -115,7 +115,7 @@ def _check_options(options: SimulationOptions) -> None:
             raise SimulationRefusedError(f"{name} is for simulated users, and not for sites", hint="leave it out")
 
 
-def _budget_of(site: str, config: RunConfig, folder: Path) -> Budget | None:
+def _budget_of(site: str, config: RunConfig, folder: Path) -> RowBudget | None:
     """Return a privacy budget of exactly the run's ε, or None if the run has no noise.
 
     The noise is derived from the run's public seed. That makes it repeatable, but it protects nothing.
@@ -124,7 +124,7 @@ def _budget_of(site: str, config: RunConfig, folder: Path) -> Budget | None:
         return None
     seed = hashlib.sha256(f"{config.seed} {site}".encode()).digest()
     # ``noise_sharers`` is the number of sites that each add a share of the noise.
-    return Budget(folder, config.row_epsilon, config.noise_sharers, key_stream(seed))
+    return RowBudget(folder, config.row_epsilon, config.noise_sharers, key_stream(seed))
 
 
 class _Sites:
@@ -182,7 +182,7 @@ class _Sites:
     def begin(self, model: Ref, end: RoundEnd) -> None:
         """Let each site score a model. Queue their events, and then the one with the score over all sites."""
         number = end.round
-        answers = []
+        evaluations = []
         for name, member in self.members.items():
             with _naming(name):
                 message = member.evaluate(number, model, lambda: None).message
@@ -190,12 +190,12 @@ class _Sites:
             sums = None
             if message.sums:
                 sums = self._objects.add(message.sums.model_dump_json().encode(), JSON_TYPE)
-            answers.append(message.event.model_copy(update={"sums": sums}))
+            evaluations.append(message.event.model_copy(update={"sums": sums}))
         if not self._of_base:
-            self._of_base = answers
+            self._of_base = evaluations
         # This is a coroutine. With objects in memory, ``without_waiting`` can run it without an event loop.
-        pooled = pooled_evaluation(self._objects, self._started, self._classes, self._of_base, answers)
-        self._events += [*answers, without_waiting(pooled)]
+        pooled = pooled_evaluation(self._objects, self._started, self._classes, self._of_base, evaluations)
+        self._events += [*evaluations, without_waiting(pooled)]
         self._models.add(number, model)
 
     def next(self) -> Payload:

@@ -29,11 +29,11 @@ from fedbus.data.sites.content_keys import Keys
 from fedbus.data.sites.mapping import new_names
 from fedbus.data.sites.versions import compared_columns, differing_rows, version_keys
 from fedbus.data.tables.table import Table
-from fedbus.data.wording import count_of
+from fedbus.data.wording import number_of
 from fedbus.tools.sites.data_files import parsed_data
 from fedbus.tools.sites.learner import SiteSetup
 
-ANSWERED = ".answered"
+RELEASED = ".answered"
 """The subfolder of a site's folder with the secret key of the hashes, and a file for each version."""
 _KEY = "key"
 _KEY_BYTES = 32
@@ -78,13 +78,13 @@ class ComparedRows:
         """Return why the site must not answer on these rows and what to do, or an empty text."""
         for path, count in self.too_close.items():
             try:
-                answered = datetime.fromtimestamp(path.stat().st_mtime, UTC)
+                released = datetime.fromtimestamp(path.stat().st_mtime, UTC)
             except FileNotFoundError:
                 # The site's operator has deleted the record, and so accepted the risk.
                 continue
             return (
-                f"they differ by only {count_of(count, 'row')} from those on which it answered on "
-                f"{answered:%Y-%m-%d}, and the difference of two answers would reveal that change. Restore the earlier "
+                f"they differ by only {number_of(count, 'rows')} from those on which it answered on "
+                f"{released:%Y-%m-%d}, and the difference of two answers would reveal that change. Restore the earlier "
                 f"data, or add, remove or edit at least {self.min_count} rows (--min-count); the site then goes on by "
                 f"itself. To accept the risk instead, delete {self.folder.absolute()}"
             )
@@ -110,7 +110,7 @@ def compare_rows(setup: SiteSetup, site_folder: Path) -> ComparedRows:
     Raises:
         WrongUsageError: the record of the versions is damaged. The readers of files raise their own errors.
     """
-    folder = site_folder / ANSWERED
+    folder = site_folder / RELEASED
     key, earlier = _read_record(folder)
     with parsed_data(setup, lambda sentence: None) as mapped:
         source = mapped.unmapped or mapped

@@ -24,7 +24,7 @@ from fedbus.tools.sites.outdated import unreadable_error
 M = TypeVar("M", bound=BaseModel)
 
 
-class RunObjects:
+class ObjectDownloader:
     """Downloads objects for threads. Create it in the event loop, but never call it there, because it would deadlock.
 
     Args:

@@ -22,7 +22,7 @@ from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.gateway_connection import (
     FIRST_PAUSE_S,
     MAX_RUNS,
-    ForeignAnswerError,
+    ForeignResponseError,
     RequestRefusedError,
     Retries,
     http_client,
@@ -33,8 +33,8 @@ from fedbus.bus.process.logs import without_login
 from fedbus.bus.process.systems import locked_file, open_to_append
 from fedbus.bus.process.tasks import raise_first
 from fedbus.bus.schemas.tokens import POLL_S
-from fedbus.tools.sites.audit import SENT_LOG, append_entry, has_answered, last_note, write_note
-from fedbus.tools.sites.budget import Budget, Ledger
+from fedbus.tools.sites.audit import SENT_LOG, append_entry, has_released, last_note, write_note
+from fedbus.tools.sites.budget import Ledger, RowBudget
 from fedbus.tools.sites.connection import SiteGateway
 from fedbus.tools.sites.context import SiteContext
 from fedbus.tools.sites.data_watch import DataWatch
@@ -125,12 +125,12 @@ def _locked(folder: Path) -> Iterator[None]:
         yield
 
 
-def _keep_budget(budget: Budget | None, folder: Path) -> None:
+def _keep_budget(budget: RowBudget | None, folder: Path) -> None:
     """Store the privacy budget of ``--epsilon``, note a changed ε in the audit trail, and log how much is left."""
     if budget is None:
         return
     is_first = Ledger.of_site(folder) is None
-    if is_first and has_answered(folder):
+    if is_first and has_released(folder):
         log.warning("this site has answered without noise before, and --epsilon cannot take that back")
     # The note comes second, because one without a ledger means that the ledger is lost.
     budget.keep()
@@ -170,7 +170,7 @@ async def _introduce(gateway: SiteGateway, *, is_known: bool) -> SiteRuns:
             return await gateway.site_runs()
         except RequestRefusedError as error:
             refusal = GatewayRefusedError(error.message, hint=f"copy the whole token again, or {_NEW_TOKEN}")
-        except ForeignAnswerError as error:
+        except ForeignResponseError as error:
             if is_known:
                 await retries.pause(f"cannot reach the coordinator: {error.message}")
                 continue

@@ -17,7 +17,7 @@ from websockets.asyncio.client import ClientConnection
 
 from fedbus.agents.client.handshake import Socket, open_socket
 from fedbus.agents.client.runner import Client, Work
-from fedbus.agents.client.trainer import Trainer
+from fedbus.agents.client.trainer import TaskTrainer
 from fedbus.agents.core.client_protocol.error_codes import REPLACED
 from fedbus.agents.core.client_protocol.messages import UploadRejected
 from fedbus.agents.core.client_protocol.vocabulary import (
@@ -44,7 +44,7 @@ class SiteUpload(TaskUpload):
     """Raises PausedError once the approval has ended."""
 
 
-class SiteTrainer(Trainer, Protocol):
+class SiteTrainer(TaskTrainer, Protocol):
     """The runs of a site, as its WebSocket needs them."""
 
     def takes_part(self, run: str) -> bool:

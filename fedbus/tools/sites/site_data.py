@@ -28,7 +28,7 @@ from fedbus.data.sites.known_sides import on_known_sides
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.sites.split import Rows, halves_by_content
 from fedbus.data.tables.content import Contents
-from fedbus.data.wording import Note, count_of
+from fedbus.data.wording import Note, number_of
 from fedbus.tools.sites.data_files import OTHER_OPTION, opened_data
 from fedbus.tools.sites.doubts import Reading
 from fedbus.tools.sites.encoder import Encoder
@@ -104,7 +104,7 @@ def _misfit_findings(misfits: Mapping[str, int], setup: SiteSetup) -> Iterator[F
     """Yield a finding for each column in which many cells do not fit. The coordinator must not learn of rare ones."""
     for name, count in misfits.items():
         if count >= max(1, setup.min_count):
-            evidence = f"the run's schema does not fit {count_of(count, 'cell')} of {name}, which count as missing"
+            evidence = f"the run's schema does not fit {number_of(count, 'cells')} of {name}, which count as missing"
             yield Finding(kind="misfits", evidence=evidence, advice=SCHEMA_HINT, column=name)
 
 

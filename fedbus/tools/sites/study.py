@@ -14,7 +14,7 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.setting_tables import flat
 from fedbus.agents.core.schemas.written_settings import file_names
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column
-from fedbus.data.wording import count_of, one_line, quoted, some_of
+from fedbus.data.wording import number_of, one_line, quoted, some_of
 from fedbus.tools.sites.audit import SHOWN_DIGEST
 from fedbus.tools.sites.learner import SiteRun
 
@@ -81,7 +81,7 @@ def model_line(run: SiteRun) -> str:
     if fit := started.config.fit:
         rows = "all complete rows, also the held-out ones" if started.config.uses_all_rows else "the training rows"
         return f"model: {fit}, solved from sums over {rows}; the site runs nothing from the coordinator"
-    size = count_of(run.manifest.trainable_count, "trained parameter")
+    size = number_of(run.manifest.trainable_count, "trained parameters")
     model = f"{quoted(run.manifest.name)} with {size} (digest {started.artifacts.sha256[:SHOWN_DIGEST]})"
     if code_digest := started.config.code_digest:
         return f"model: {model}, trained by the site's own code (digest {code_digest[:SHOWN_DIGEST]})"

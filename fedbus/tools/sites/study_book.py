@@ -99,7 +99,7 @@ class Decision(BaseModel):
     time: datetime = Field(default_factory=_now)
 
 
-class Answers(BaseModel):
+class ApprovalUse(BaseModel):
     """What the site has answered under an approval: the digests of its tasks, and of the models that it has scored."""
 
     identity: str
@@ -296,7 +296,12 @@ class StudyBook:
         write_atomically(path, text.encode(errors="replace"))
 
 
-_SUFFIXES: dict[type[BaseModel], str] = {Request: "request", Decision: "decision", Answers: "answers", _Shown: "shown"}
+_SUFFIXES: dict[type[BaseModel], str] = {
+    Request: "request",
+    Decision: "decision",
+    ApprovalUse: "answers",
+    _Shown: "shown",
+}
 
 
 def operator() -> str:

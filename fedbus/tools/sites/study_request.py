@@ -24,7 +24,7 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, NumberColumn, TableSchema
-from fedbus.data.wording import count_of, one_line
+from fedbus.data.wording import number_of, one_line
 from fedbus.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.tools.sites.opening import adds_noise
 from fedbus.tools.sites.study import data_lines, model_line, settings_line
@@ -113,7 +113,7 @@ def run_request(terms: SiteTerms, run: SiteRun, start_id: str) -> Request:
         lines.append(f"your --map: {_names(terms.setup.mapping)}")
     lines += [
         model_line(run),
-        *_answer_lines(terms, run),
+        *_release_lines(terms, run),
         _mask_line(terms, started),
         settings_line(started.config),
     ]
@@ -184,7 +184,7 @@ def _summary_lines(setup: SiteSetup) -> Iterator[str]:
     yield f"budget: it takes {SUMMARY_SHARE:.0%} of your ε = {setup.budget.epsilon:g}"
 
 
-def _answer_lines(terms: SiteTerms, run: SiteRun) -> Iterable[str]:
+def _release_lines(terms: SiteTerms, run: SiteRun) -> Iterable[str]:
     """Describe what the site would send in a run, and which noise protects it."""
     # The site adds noise itself if it has a privacy budget, or if the run sets an ε for each row.
     if not adds_noise(terms.setup, run):
@@ -205,7 +205,7 @@ def _sent_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
     elif config.has_class_sums:
         # The run solves for a linear classifier from the summed vectors of a frozen encoder.
         update = (
-            f"for each class with at least {count_of(terms.setup.min_count, 'example')}, their number and the sum of "
+            f"for each class with at least {number_of(terms.setup.min_count, 'examples')}, their number and the sum of "
             "their vectors from the encoder; over all these vectors, the total length and the sums of products (the "
             "Gram matrix)"
         )

@@ -22,7 +22,7 @@ from fedbus.data.examples import Examples
 from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.sites.column_kinds import ANY_WORD, has_ids, is_free_text, is_id_column, is_own_text
 from fedbus.data.sites.rare_values import without_outliers
-from fedbus.data.sites.region_columns import has_place_name
+from fedbus.data.sites.region_columns import has_region_name
 from fedbus.data.sites.single_cells import Declared, Floats, ReadColumn
 from fedbus.data.sites.units import has_other_scale
 from fedbus.data.tables.content import Content, Contents
@@ -32,7 +32,7 @@ from fedbus.data.tables.schema import CategoryColumn, ClassLabel, NumberColumn, 
 from fedbus.data.tables.spellings import folded
 from fedbus.data.tables.table import Table
 from fedbus.data.tables.useless_columns import MANY_ROWS
-from fedbus.data.wording import count_of, listed, quoted
+from fedbus.data.wording import listed, number_of, quoted
 from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
 
 SCHEMA_HINT = "correct your data, or ask the coordinator to change the schema"
@@ -154,7 +154,7 @@ def check_width(table: Table, column: Declared) -> None:
     declared = column.width if isinstance(column, NumberColumn) else 1
     found = math.prod(table.columns[column.name].shape[1:])
     if found != declared:
-        message = f"{table.source}: {column.name} has {count_of(found, 'value')} in each row, and the run {declared}"
+        message = f"{table.source}: {column.name} has {number_of(found, 'values')} in each row, and the run {declared}"
         raise SiteProblemError("unreadable_column", message, hint=SCHEMA_HINT, column=column.name)
 
 
@@ -178,8 +178,8 @@ def _other_type(table: Table, column: Declared, cells: Counter[str], first_row: 
         return SiteProblemError("other_unit", message, hint=SCHEMA_HINT, column=name)
     kind = "number" if isinstance(column, QuantityLabel) else column.type
     first_cell = next(iter(cells))
-    place = f"{table.source}, {table.row(first_row)}"
-    message = f"{place}: {name} is {quoted(first_cell)}, and the run needs the type {kind}"
+    location = f"{table.source}, {table.row(first_row)}"
+    message = f"{location}: {name} is {quoted(first_cell)}, and the run needs the type {kind}"
     return SiteProblemError("unreadable_column", message, hint=SCHEMA_HINT, column=name)
 
 
@@ -190,7 +190,7 @@ def _check_scale(column: NumberColumn | QuantityLabel, values: Floats, min_count
     # out, so that a few rows cannot cause the refusal.
     numbers = without_outliers(values, min_count)
     # A column called "hospital", "state" or the like has codes, which are expected to differ between sites.
-    if has_other_scale(numbers, column) and not has_place_name(name):
+    if has_other_scale(numbers, column) and not has_region_name(name):
         raise SiteProblemError(
             "other_unit",
             f"{name} has the mean {numbers.mean():.4g} here, and the run expects about {column.low:.4g} to "

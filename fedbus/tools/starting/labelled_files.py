@@ -21,7 +21,7 @@ from fedbus.data.preparing.options import Preparation
 from fedbus.data.preparing.sources import read_source
 from fedbus.data.preparing.text_columns import TWO_COLUMNS, text_and_label
 from fedbus.data.tables.table import Table
-from fedbus.data.wording import Note, count_of, some_of
+from fedbus.data.wording import Note, number_of, some_of
 from fedbus.tools.run_control.data_preparation import prepare_data
 from fedbus.tools.starting.listener import PreparationListener
 
@@ -58,7 +58,7 @@ def read_labelled(path: Path, preparation: Preparation, model: ModelFacts, liste
     dataset = data.datasets[-1]
     skipped = [f"{entry.source} ({entry.reason})" for entry in dataset.manifest.skipped]
     if skipped:
-        notes.append(f"skipped {count_of(len(skipped), 'example')}: {some_of(skipped)}")
+        notes.append(f"skipped {number_of(len(skipped), 'examples')}: {some_of(skipped)}")
     for line in filter(None, map(_without_options, (*data.notes, *notes))):
         listener.note(_naming(path, line))
     return dataset

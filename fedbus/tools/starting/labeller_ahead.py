@@ -63,7 +63,7 @@ async def _label(job: LabellingAhead) -> None:
     idle_cores = max(1, available_cores() - 1)
     async with model_labeller(classes, job.labelling, LabellerSettings(), descriptions=job.descriptions) as labeller:
         while group := list(islice(images, idle_cores)):
-            await labeller.answers(group)
+            await labeller.raw_labels(group)
 
 
 def _input_of(model: str) -> ModelInput:

@@ -32,7 +32,7 @@ def check_labels(dataset: DatasetManifest, labelling: LabellingSpec) -> None:
         # The examples are not photos.
         return
     # A labeller chooses among the dataset's classes. Without one, the photos need labels of their own.
-    classes = dataset.classes if has_labeller else labels_in(dataset.images)
+    classes = dataset.classes if has_labeller else labels_in(dataset.entries)
     if not classes:
         raise PreparationError(
             f"the photos of {dataset.name} have no labels",
@@ -74,7 +74,7 @@ def label_held_out(
     download_labeller(labelling, listener)
     settings = LabellerSettings()
     manifest = load_dataset(folder, verify=False).manifest
-    total = len(manifest.images)
+    total = len(manifest.entries)
     if labelling.provider == "openai" and (warning := small_images_warning(manifest.image)):
         listener.note(warning)
     folders = classes_of_folders(manifest)
@@ -105,7 +105,7 @@ def _label_by_folders(folder: Path, listener: PreparationListener) -> None:
     if folders.labels:
         listener.note(_note_on_folders(folders, len(dataset)))
         write_labels(dataset, folders.labels, dataset.classes, drop_unlabelled=True)
-    elif any(entry.label is None for entry in dataset.manifest.images):
+    elif any(entry.label is None for entry in dataset.manifest.entries):
         raise PreparationError(
             "the held-out photos have no labels, and your own labeller labels only those of the users",
             hint="sort some photos into a folder for each class, and pass them as `sources.held_out`",

@@ -24,7 +24,6 @@ from pydantic import ValidationError
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.rounds.protected_settings import check_protection
 from fedbus.agents.core.schemas import fields
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.draft import Draft, SettingField
 from fedbus.agents.core.schemas.run_config import OWN_LABELLER, LabellingSpec, RunConfig
 from fedbus.agents.core.strategies.registry import create_strategy
@@ -37,11 +36,12 @@ from fedbus.data.dataset import MANIFEST_NAME, load_dataset
 from fedbus.data.errors import PreparationError
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.splits import note_common_users
+from fedbus.data.wording import number_of
 from fedbus.tools.run_control.data_defaults import (
     BY_USER,
     DEFAULT_EXAMPLES,
     DEFAULT_USERS,
-    UserExamples,
+    PartitionChoice,
     partition_for,
     partition_of_all,
     users_in,
@@ -128,8 +128,8 @@ class ServerData:
                 return request
             artifacts = self._artifacts_once(draft, data)
             # Without a named model, the default partition stays only if the bundled model suits the dataset and that is
-            # large enough. A manifest's ``images`` lists its examples of any type.
-            if artifacts != DEFAULT_ARTIFACTS or _needed_examples(draft) > len(manifest_in(data).images):
+            # large enough.
+            if artifacts != DEFAULT_ARTIFACTS or _needed_examples(draft) > len(manifest_in(data).entries):
                 request = self._with_partition(request, data)
             return _with_artifacts(request, artifacts)
 
@@ -220,13 +220,15 @@ class ServerData:
             # This raises an error for an impossible partition, before a model or labels cost time and money.
             unused_in(data, chosen, draft.get(fields.SEED) or 0)
         # Print the partition only if it differs from what the settings and the usual defaults suggest.
-        expected = UserExamples(
+        expected = PartitionChoice(
             users=users or DEFAULT_USERS,
             examples=examples or DEFAULT_EXAMPLES,
             partition=scheme or RunSources.partition,
         )
         if chosen != expected:
-            self._workspace.note_once(f"{data} has {number_of(len(dataset.images), 'examples')}: {chosen}")
+            self._workspace.note_once(
+                f"{data} has {number_of(len(dataset.entries), 'examples', commas=False)}: {chosen}"
+            )
 
         request = request.changed(fields.USERS.to(chosen.users), fields.EXAMPLES_PER_USER.to(chosen.examples))
         return request if scheme else request.changed(fields.PARTITION.to(chosen.partition))
@@ -240,7 +242,7 @@ class ServerData:
             evaluated = users_in(load_dataset(held_out, verify=False).manifest)
             note_common_users(owners, evaluated, self._workspace.warn_once)
 
-    def _without_held_out_users(self, asked: UserExamples, data: Path) -> UserExamples:
+    def _without_held_out_users(self, asked: PartitionChoice, data: Path) -> PartitionChoice:
         """Reduce the number of users, with a warning, if it counts persons whose examples are all held out."""
         users = without_held_out(asked.users, manifest_in(data), data)
         if users < asked.users:

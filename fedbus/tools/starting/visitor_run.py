@@ -26,7 +26,7 @@ from fedbus.artifacts.manifest import load_manifest
 from fedbus.data.dataset import HELD_OUT, SCHEMA_NAME, Dataset, load_dataset
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.tables.schema import schema_file
-from fedbus.data.wording import count_of, some_of
+from fedbus.data.wording import number_of, some_of
 from fedbus.tools.run_control.data_checks import DataMismatchError, check_fit, check_labelled
 from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
 from fedbus.tools.run_control.resolving import PreparedRun, resolve_and_check, sources_in
@@ -172,7 +172,7 @@ def _check_trusted(sources: SiteSources, path: Path, listener: PreparationListen
     missing = [name for index, name in enumerate(trusted.classes) if index not in trusted.labels]
     if missing:
         raise DataMismatchError(f"{path} has no example of {some_of(missing)}", hint="give about five of each class")
-    listener.note(f"{path}: read {count_of(len(trusted), 'trusted example')}")
+    listener.note(f"{path}: read {number_of(len(trusted), 'trusted examples')}")
     trusted_bytes = {example.tobytes() for example in trusted.examples}
     if held_out is not None and any(example.tobytes() in trusted_bytes for example in held_out.examples):
         listener.warn(f"warning: some held-out examples are also in {path}, so the scores will be too high")

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 from pathlib import Path
 
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import Heartbeat
 from fedbus.agents.core.schemas.obstacles import Obstacle
 from fedbus.agents.core.schemas.protection import OWN_HELPER
 from fedbus.agents.runtime.heartbeats import DELAY, OWN, reasons_in
 from fedbus.bus.escapes import escaped
 from fedbus.bus.stream.dead_letters import DeadLetter
+from fedbus.data.wording import number_of
 from fedbus.tools.status.needs import REPLACEABLE
 from fedbus.tools.system import AGENTS
 

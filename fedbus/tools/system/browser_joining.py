@@ -57,7 +57,7 @@ async def until_joined(name: str, gateway: str, log_path: Path, pid: int) -> Non
         first_seen = {connection: first_seen.get(connection, now) for connection in connections}
         if any(now - since >= LASTING_S for since in first_seen.values()):
             return
-        if connections or not await _answers(gateway):
+        if connections or not await _responds(gateway):
             deadline = time.monotonic() + JOIN_S
     raise BrowserNotJoinedError(
         f"{name} has started, but has not joined {gateway} within {JOIN_S:g} s",
@@ -85,7 +85,7 @@ def _connections(pid: int, port: int) -> set[int]:
     return found
 
 
-async def _answers(gateway: str) -> bool:
+async def _responds(gateway: str) -> bool:
     try:
         async with http_client(Address(gateway, authority=ClientSettings().ca)) as http:
             return (await http.get("/readyz")).is_success

@@ -77,10 +77,10 @@ class _ForkServer:
         assert self._process.stdin is not None
         if self._process.returncode is not None:
             raise ConnectionResetError
-        answer: asyncio.Future[ForkedProcess] = asyncio.get_running_loop().create_future()
-        self._pending.append(answer)
+        reply: asyncio.Future[ForkedProcess] = asyncio.get_running_loop().create_future()
+        self._pending.append(reply)
         self._process.stdin.write(request.to_line())
-        return await answer
+        return await reply
 
     async def listen(self) -> None:
         """Read the fork server's output until it ends. The kernel then kills all processes that it has forked.
@@ -95,18 +95,18 @@ class _ForkServer:
             else:
                 forked = ForkedProcess(int(pid))
                 self._running[forked.pid] = forked
-                answer = self._pending.pop(0)
-                if answer.cancelled():
+                reply = self._pending.pop(0)
+                if reply.cancelled():
                     # The caller of ``start`` has gone, so nothing would supervise this process.
                     os.killpg(forked.pid, signal.SIGKILL)
                 else:
-                    answer.set_result(forked)
+                    reply.set_result(forked)
         await self._process.wait()
         for forked in self._running.values():
             forked.set_exited(-signal.SIGKILL)
-        for answer in self._pending:
-            if not answer.done():
-                answer.set_exception(ConnectionResetError())
+        for reply in self._pending:
+            if not reply.done():
+                reply.set_exception(ConnectionResetError())
 
 
 class Launcher:

@@ -16,7 +16,7 @@ from fedbus.agents.core.schemas.run_dataset import MAX_FINDING_LENGTH
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES
 from fedbus.bus.schemas.payload import Payload, payloads
-from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_IMAGES_PER_USER, MAX_SIMULATED_USERS, Ref
+from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_EXAMPLES_PER_USER, MAX_SIMULATED_USERS, Ref
 from fedbus.data.findings import MAX_FINDINGS
 from fedbus.data.labeller_score import LabellerScore
 
@@ -62,7 +62,7 @@ def labelled(answer: str = TEXT) -> events.ImagesLabelled:
         run=NAME,
         user=NAME,
         shard=REF,
-        labels=(None,) * MAX_IMAGES_PER_USER,
+        labels=(None,) * MAX_EXAMPLES_PER_USER,
         dropped=tuple(dropped),
         provider=TEXT[:64],
         model=TEXT[:128],
@@ -73,7 +73,7 @@ def labelled(answer: str = TEXT) -> events.ImagesLabelled:
 
 
 METRICS = results.UpdateMetrics(
-    predictions=(LABEL,) * MAX_IMAGES_PER_USER,
+    predictions=(LABEL,) * MAX_EXAMPLES_PER_USER,
     examples=results.LARGEST_COUNT,
     mismatched_images=results.LARGEST_COUNT,
     trained_images=results.LARGEST_COUNT,
@@ -119,7 +119,7 @@ FIELDS: dict[str, Any] = {
     "final_model": REF,
     "config_digest": "f" * 64,
     "inputs_digest": "f" * 64,
-    "labels": (LABEL,) * MAX_IMAGES_PER_USER,
+    "labels": (LABEL,) * MAX_EXAMPLES_PER_USER,
     "fraction": LARGE,
     "quorum": 1,
     "deadline": AT,

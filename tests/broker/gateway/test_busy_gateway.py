@@ -32,7 +32,7 @@ async def test_an_upload_continues_when_the_spool_has_room_again(
     monkeypatch.setattr(owner, name, fail_twice)
     monkeypatch.setattr(uploader, "FIRST_PAUSE_S", 0.01)
     # The test would fail long before the client's timeout.
-    monkeypatch.setattr(uploader, "ANSWER_S", 600)
+    monkeypatch.setattr(uploader, "REPLY_S", 600)
     if not names_upload:
         monkeypatch.setattr(gateway_core, "_upload_of", lambda _: (None, None))
     trainer = ScriptedTrainer()

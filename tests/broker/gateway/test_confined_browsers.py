@@ -88,7 +88,7 @@ async def test_a_browser_that_never_joins_is_an_error_once_the_gateway_answers(
     monkeypatch.setattr(chromium, "find_chromium", lambda: fake_browser(tmp_path, 'exec tail -f "$0"'))
     monkeypatch.setattr(browser_joining, "JOIN_S", 0.05)
     outage = [False] * 3
-    answers = browser_joining._answers
+    answers = browser_joining._responds
 
     async def answers_after_the_outage(url: str) -> bool:
         return outage.pop() if outage else await answers(url)
@@ -98,7 +98,7 @@ async def test_a_browser_that_never_joins_is_an_error_once_the_gateway_answers(
             processes.start(command_for(gateway.url, "", tmp_path))
             await asyncio.Future()
 
-    monkeypatch.setattr(browser_joining, "_answers", answers_after_the_outage)
+    monkeypatch.setattr(browser_joining, "_responds", answers_after_the_outage)
     with pytest.raises(BrowserNotJoinedError, match="tab has started, but has not joined"):
         await supervise()
     assert not outage

@@ -11,7 +11,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from fedbus.agents.core.privacy.signed_statements import sign
-from fedbus.agents.core.rounds.helper_rules import AnsweredRound, statement_for
+from fedbus.agents.core.rounds.helper_rules import SummedRound, statement_for
 from fedbus.agents.core.schemas.events import HelperJoined, MasksSummed, RoundClosed, RunFinished, SealsChecked
 from fedbus.agents.core.schemas.protection import HelpedRuns
 from fedbus.agents.helper import gateway as helper
@@ -29,7 +29,7 @@ from tests.support.builders import config
 from tests.unit.agents.core.privacy.protected_run import protected_config
 
 SUM = bytes(8 * (4 + 3))
-RECORD = AnsweredRound(round=1, inputs="0" * 64, tasks={})
+RECORD = SummedRound(round=1, inputs="0" * 64, tasks={})
 CLOSED = RoundClosed(run="shop", round=1, reason="all", accepted=4, missing=0, rejected=0, through=1)
 
 

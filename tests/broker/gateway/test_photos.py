@@ -65,7 +65,7 @@ async def test_photos_without_labels_can_be_trained_on(
         assert state["problem"] is None, state["problem"]
         assert state["model"] is not None
         held_out = load_dataset(tmp_path / "data" / id / "prepared" / "held_out")
-        assert {entry.label for entry in held_out.manifest.images} <= set(CLASSES)
+        assert {entry.label for entry in held_out.manifest.entries} <= set(CLASSES)
         run = {"data": id, "settings": {}}
         checked = (await page.post("/runs/check", json=run)).json()
         assert checked["problems"] == {}

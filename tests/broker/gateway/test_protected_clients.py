@@ -23,7 +23,7 @@ import fedbus
 from fedbus.agents.client.objects import ClientObjects
 from fedbus.agents.client.runner import Client, Work
 from fedbus.agents.client.settings import REFUSED_RUN
-from fedbus.agents.client.trainer import EngineTrainer, SyntheticTrainer, TaskGivenUpError, Trainer
+from fedbus.agents.client.trainer import EngineTrainer, SyntheticTrainer, TaskGivenUpError, TaskTrainer
 from fedbus.agents.core.client_protocol.messages import Ready
 from fedbus.agents.core.learning.task import TaskProgress
 from fedbus.agents.core.privacy.client_rules import ClientPolicy
@@ -87,7 +87,7 @@ class System:
     async def events(self, run: str, kind: Any) -> list[Any]:
         return of(await events(self.bus, run), kind)
 
-    def client(self, name: str, trainer: Trainer) -> contextlib.AbstractAsyncContextManager[object]:
+    def client(self, name: str, trainer: TaskTrainer) -> contextlib.AbstractAsyncContextManager[object]:
         return background(Client(self.address, name, trainer).run())
 
 
@@ -250,7 +250,7 @@ LEAVING = ("user-003", "user-013", "user-023")
 class Tab(Client):
     """Takes one task. If it is of a user in ``LEAVING``, the client vanishes at ``moment``."""
 
-    def __init__(self, system: System, name: str, trainer: Trainer, moment: str) -> None:
+    def __init__(self, system: System, name: str, trainer: TaskTrainer, moment: str) -> None:
         super().__init__(system.address, name, trainer, says_goodbye=False)
         self._moment, self._has_asked, self._gone = moment, False, asyncio.Event()
 

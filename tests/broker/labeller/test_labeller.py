@@ -11,7 +11,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from fedbus.agents.core.labels.label_file import LabelFile, match_answers
+from fedbus.agents.core.labels.label_file import LabelFile, match_raw_labels
 from fedbus.agents.core.labels.simulated import simulated_labels
 from fedbus.agents.core.labels.sources import image_digest
 from fedbus.agents.core.schemas.events import Heartbeat, ImagesLabelled, RunFinished, RunStarted
@@ -27,7 +27,7 @@ from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of, events_of_type
 from fedbus.bus.schemas.values import Ref
-from fedbus.data.dataset import DatasetManifest, ImageEntry, load_dataset, write_dataset
+from fedbus.data.dataset import DatasetManifest, ExampleEntry, load_dataset, write_dataset
 from fedbus.data.user_dataset import decode_examples, encode_examples
 from fedbus.tools.run_control.data_checks import DataMismatchError
 from fedbus.tools.run_control.edge_setup import make_edge
@@ -109,7 +109,7 @@ async def test_images_without_a_label_are_named_and_no_run_starts(
 ):
     sample = load_dataset(DEFAULT_USERS_DATA)
     facts = DatasetManifest.model_validate({**sample.manifest.model_dump(), "images": (), "parts": ()})
-    entries = [ImageEntry(id=f"{at}", source=f"bags/{at}.png", label="bag" if at % 4 else None) for at in range(40)]
+    entries = [ExampleEntry(id=f"{at}", source=f"bags/{at}.png", label="bag" if at % 4 else None) for at in range(40)]
     write_dataset(tmp_path / "some", facts, entries, sample.images[:40])
     sources = RunSources(**{"held_out": DEFAULT_HELD_OUT_DATA, which: tmp_path / "some"})
     with pytest.raises(DataMismatchError, match=r"without one: bags/0\.png, bags/4\.png") as raised:
@@ -166,9 +166,9 @@ async def test_recorded_answers_are_matched_and_others_dropped(
 def label_file(data: Path, out: Path) -> LabelFile:
     """Write the file of ``fedbus data labels run`` for a dataset, with an invalid answer about the second image."""
     loaded = load_dataset(data)
-    ids = [image.id for image in loaded.manifest.images]
+    ids = [entry.id for entry in loaded.manifest.entries]
     answers = {id_: loaded.classes[label] for id_, label in zip(ids, loaded.labels, strict=True)}
-    file = match_answers({**answers, ids[1]: "zeppelin"}, loaded.classes, threshold=88)
+    file = match_raw_labels({**answers, ids[1]: "zeppelin"}, loaded.classes, threshold=88)
     file.images = dict(zip(ids, map(image_digest, loaded.images), strict=True))
     write_label_file(file, out)
     return file

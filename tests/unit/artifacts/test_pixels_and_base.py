@@ -130,7 +130,7 @@ def test_the_shipped_artifacts_are_complete_and_have_the_documented_accuracy() -
 
 
 def test_the_demo_is_evaluated_on_other_images_than_those_to_train_and_to_choose_on() -> None:
-    ids = {folder: [image.id for image in load_dataset(folder).manifest.images] for folder in (USERS, HELD_OUT)}
+    ids = {folder: [entry.id for entry in load_dataset(folder).manifest.entries] for folder in (USERS, HELD_OUT)}
     assert ids[HELD_OUT] == [f"test-{index:05d}" for index in range(10_000)[PARTS["B"]]]
     assert not set(range(10_000)[PARTS["A"]]) & set(range(10_000)[PARTS["B"]])
     trained = {f"train-{index:05d}" for part in IMAGE_POOL for index in part}

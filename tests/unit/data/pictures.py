@@ -25,4 +25,4 @@ def save(image: Image.Image, path: Path, **options: object) -> Path:
 def labels_by_picture(folder: Path) -> dict[str, int]:
     """Return the labels of a dataset's images by file, because preparation shuffles the images."""
     dataset = load_dataset(folder)
-    return dict(zip((entry.source for entry in dataset.manifest.images), dataset.labels.tolist(), strict=True))
+    return dict(zip((entry.source for entry in dataset.manifest.entries), dataset.labels.tolist(), strict=True))

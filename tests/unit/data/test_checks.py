@@ -168,7 +168,7 @@ def test_neighbours_in_time(order, unix, r):
     users, held_out = parts()
     assert users.examples[:, 2].max() < held_out.examples[:, 2].min()
     # The trend takes the labels beyond those of the users, where they must not be cut off.
-    assert sorted(float(it.label) for it in held_out.manifest.images) == pytest.approx(sorted(rows.label[480:]), abs=1)
+    assert sorted(float(it.label) for it in held_out.manifest.entries) == pytest.approx(sorted(rows.label[480:]), abs=1)
 
 
 def test_a_series_for_each_shop(r):
@@ -406,7 +406,7 @@ def test_persons_at_the_beginning_of_ids(name, pattern, r):
     person = r.integers(0, 40, N)
     table = plain(r, label=person % 2, name=[name.format(f"p{it}", at) for at, it in enumerate(person)])
     settle(table, "persons", f"--user name --user-pattern '{pattern}'")
-    trained, held = ({entry.user for entry in part.manifest.images} for part in parts())
+    trained, held = ({entry.user for entry in part.manifest.entries} for part in parts())
     assert len(trained) + len(held) == len(trained | held) == 40
 
 

@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 from fedbus.data import dataset as dataset_module
-from fedbus.data.dataset import UNLABELLED, DatasetManifest, ImageEntry, SkippedEntry, load_dataset, write_dataset
+from fedbus.data.dataset import UNLABELLED, DatasetManifest, ExampleEntry, SkippedEntry, load_dataset, write_dataset
 from fedbus.data.errors import DatasetError, DatasetIntegrityError
 from fedbus.data.fashion_mnist import CLASSES, HELD_OUT, USERS, build
 from fedbus.data.image_format import ImageFormat
@@ -24,9 +24,9 @@ HEADER = DatasetManifest(
 )
 
 
-def entries(count: int) -> list[ImageEntry]:
+def entries(count: int) -> list[ExampleEntry]:
     labels = ("ant", "bee", None)
-    return [ImageEntry(id=f"i{index}", source=f"{index}.png", label=labels[index % 3]) for index in range(count)]
+    return [ExampleEntry(id=f"i{index}", source=f"{index}.png", label=labels[index % 3]) for index in range(count)]
 
 
 def random_images(count: int) -> Any:
@@ -41,7 +41,7 @@ def test_a_written_dataset_is_read_unchanged(tmp_path: Path) -> None:
     assert loaded.labels.tolist() == [0, 1, UNLABELLED, 0, 1, UNLABELLED, 0]
     assert loaded.classes == ("ant", "bee")
     assert loaded.manifest.skipped == HEADER.skipped
-    assert [entry.id for entry in loaded.manifest.images] == [f"i{index}" for index in range(7)]
+    assert [entry.id for entry in loaded.manifest.entries] == [f"i{index}" for index in range(7)]
 
 
 def test_images_are_split_into_files_of_bounded_size(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -79,7 +79,7 @@ def test_written_vectors_and_tokens_are_read_unchanged(form: dict[str, int], exa
 
 def test_the_bundled_image_dataset_is_written_again_with_the_same_bytes(tmp_path: Path) -> None:
     sample = load_dataset(USERS)
-    write_dataset(tmp_path, sample.manifest, sample.manifest.images, sample.images)
+    write_dataset(tmp_path, sample.manifest, sample.manifest.entries, sample.images)
     for file in ("manifest.json", "images-00000.safetensors"):
         assert (tmp_path / file).read_bytes() == (USERS / file).read_bytes()
 
@@ -167,8 +167,8 @@ def test_the_bundled_sample_has_enough_images_of_all_ten_classes() -> None:
         assert part.classes == CLASSES
         assert np.bincount(part.labels, minlength=10).min() > 150
         assert part.manifest.licence == "MIT"
-    assert users.manifest.images[0].id == "train-40000"
-    assert held_out.manifest.images[0].id == "test-02000"
+    assert users.manifest.entries[0].id == "train-40000"
+    assert held_out.manifest.entries[0].id == "test-02000"
     assert "Permission is hereby granted" in (USERS.parent / "NOTICE").read_text()
 
 

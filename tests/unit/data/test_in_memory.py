@@ -25,7 +25,7 @@ def examples(data: fedbus.Dataset, *parts: str) -> set[tuple[bytes, str | None, 
     return {
         (dataset.examples[at].tobytes(), entry.label, entry.user)
         for dataset in datasets
-        for at, entry in enumerate(dataset.manifest.images)
+        for at, entry in enumerate(dataset.manifest.entries)
     }
 
 

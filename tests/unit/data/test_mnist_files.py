@@ -41,14 +41,14 @@ def test_a_folder_with_training_and_test_files_becomes_two_datasets(tmp_path: Pa
     assert users.manifest.classes == held_out.manifest.classes == ("0", "1")
     # The users' images are shuffled together with their labels.
     assert all(
-        int(entry.label or 9) == 1 - users.examples[at].max() % 2 for at, entry in enumerate(users.manifest.images)
+        int(entry.label or 9) == 1 - users.examples[at].max() % 2 for at, entry in enumerate(users.manifest.entries)
     )
 
 
 def test_a_share_can_be_held_out_instead(tmp_path: Path) -> None:
     images = write(tmp_path, "train-", [1, 0, 1, 0])
     prepared = prepare_data(Preparation(images, tmp_path / "out", held_out=0.25))
-    assert [len(manifest.images) for manifest in prepared.manifests] == [3, 1]
+    assert [len(manifest.entries) for manifest in prepared.manifests] == [3, 1]
 
 
 def test_missing_and_wrong_labels_are_errors(tmp_path: Path) -> None:

@@ -76,7 +76,7 @@ def test_rows_that_cannot_be_used_are_skipped_with_the_reason(tmp_path: Path) ->
     folder = images(tmp_path, *(f"{at}.png" for at in range(9)))
     files = [*(f"{at}.png" for at in range(9)), "0.png", "1.png", "", "gone.png"]
     sources = named(folder, files, [*"ababababa", "a", "c", "a", "a"])
-    assert len(prepare(sources, tmp_path / "out", TARGET).images) == 8
+    assert len(prepare(sources, tmp_path / "out", TARGET).entries) == 8
     assert skipped(folder, sources) == {
         "1.png": "rows give it different labels: b, c",
         "row 12": "the row names no file",

@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
-from fedbus.data.dataset import Dataset, DatasetManifest, ImageEntry, load_dataset
+from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER
+from fedbus.data.dataset import Dataset, DatasetManifest, ExampleEntry, load_dataset
 from fedbus.data.errors import PartitionError
 from fedbus.data.fashion_mnist import USERS
 from fedbus.data.image_format import ImageFormat
@@ -107,7 +107,7 @@ def test_unequal_sizes_have_the_requested_average(mix: str, sizes: str) -> None:
 def test_unequal_sizes_stay_within_their_bounds(users: int, mean: int, sizes: str) -> None:
     numbers = sizes_of(users, mean, sizes)
     assert (len(numbers), sum(numbers)) == (users, users * mean)
-    assert 1 <= min(numbers) <= max(numbers) <= MAX_IMAGES_PER_USER
+    assert 1 <= min(numbers) <= max(numbers) <= MAX_EXAMPLES_PER_USER
 
 
 def test_sizes_follow_the_named_distribution() -> None:
@@ -144,7 +144,7 @@ def test_a_dirichlet_split_gives_users_unequal_numbers_and_at_least_one_example(
 def test_a_dirichlet_split_that_exceeds_the_maximum_per_user_by_far_is_rejected(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("fedbus.data.partition.MAX_IMAGES_PER_USER", 1_000)
+    monkeypatch.setattr("fedbus.data.partition.MAX_EXAMPLES_PER_USER", 1_000)
     # A few excess examples go to other users.
     assert max(map(len, partition(SAMPLE, 2, 1_000, "dirichlet-split:1000", seed=0))) == 1_000
     with pytest.raises(PartitionError, match="exceed the maximum of 1000 per user"):
@@ -153,8 +153,8 @@ def test_a_dirichlet_split_that_exceeds_the_maximum_per_user_by_far_is_rejected(
 
 def test_by_user_gives_each_user_the_examples_of_its_owners_up_to_the_maximum() -> None:
     owners = ("bo", "al", "bo", "cy", "bo")
-    entries = tuple(ImageEntry(id=str(at), source=f"row {at}", user=owner) for at, owner in enumerate(owners))
-    dataset = Dataset(Path("nowhere"), DatasetManifest.model_construct(images=entries, classes=()))
+    entries = tuple(ExampleEntry(id=str(at), source=f"row {at}", user=owner) for at, owner in enumerate(owners))
+    dataset = Dataset(Path("nowhere"), DatasetManifest.model_construct(entries=entries, classes=()))
     assert partition(dataset, 3, 2, "by-user", seed=0) == [[1], [0, 2], [3]]
     assert partition(dataset, 2, 9, "by-user", seed=0) == [[1], [0, 2, 4]]
     assert partition(dataset, 2, 9, "by-user:2", seed=0) == [[1, 0, 2, 4], [3]]
@@ -247,7 +247,7 @@ def test_the_error_for_an_unknown_scheme_lists_all_schemes(scheme: str) -> None:
 def test_by_folder_gives_each_user_the_first_images_of_a_folder_of_any_size() -> None:
     sources = ["a/cat/1", "a/cat/2", "a/dog/3", "b/dog/1", "c/cat/1", "c/dog/2"]
     manifest = DatasetManifest.model_construct(
-        images=tuple(ImageEntry(id=source, source=source) for source in sources),
+        images=tuple(ExampleEntry(id=source, source=source) for source in sources),
         classes=(),
         image=ImageFormat(size=1, channels=1),
     )
@@ -262,7 +262,7 @@ def test_by_folder_gives_each_user_the_first_images_of_a_folder_of_any_size() ->
 @pytest.mark.parametrize("scheme", ["dirichlet:0.3", "pathological:2"])
 def test_the_error_of_a_partition_by_class_lists_examples_without_a_label(scheme: str) -> None:
     sample = load_dataset(USERS)
-    first = sample.manifest.images[0].model_copy(update={"label": None, "source": "cats/x.png"})
-    manifest = sample.manifest.model_copy(update={"images": (first, *sample.manifest.images[1:])})
+    first = sample.manifest.entries[0].model_copy(update={"label": None, "source": "cats/x.png"})
+    manifest = sample.manifest.model_copy(update={"entries": (first, *sample.manifest.entries[1:])})
     with pytest.raises(PartitionError, match=r"these have none: cats/x\.png"):
         partition(Dataset(USERS, manifest), 4, 5, scheme, seed=0)

@@ -72,7 +72,7 @@ def test_a_user_without_examples_is_an_error() -> None:
 
 
 def test_a_user_cannot_exceed_the_maximum(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("fedbus.data.partition.MAX_IMAGES_PER_USER", 500)
+    monkeypatch.setattr("fedbus.data.partition.MAX_EXAMPLES_PER_USER", 500)
     for found in (niid_dirichlet, label_quantity):
         with pytest.raises(PartitionError, match="the maximum is 500"):
             found(LABELS, 10, 500, **({"alpha": 0.5} if found is niid_dirichlet else {"classes": 2}), seed=0)

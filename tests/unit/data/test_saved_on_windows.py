@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from fedbus.agents.labeller.label_file import read_answers
+from fedbus.agents.labeller.label_file import read_raw_labels
 from fedbus.data.class_name_files import read_class_names
 from fedbus.tools.run_control.run_file import read_toml
 
@@ -17,7 +17,7 @@ from fedbus.tools.run_control.run_file import read_toml
     [
         (read_toml, '# für mich\nusers = 3\nname = "Käse"\n', {"users": 3, "name": "Käse"}),
         (read_class_names, "Käse\nBrot\n", ("Käse", "Brot")),
-        (read_answers, '{\n"a.png": "Käse"}\n', {"a.png": "Käse"}),
+        (read_raw_labels, '{\n"a.png": "Käse"}\n', {"a.png": "Käse"}),
     ],
 )
 def test_a_file_has_the_same_content_in_each_encoding(read, text, expected, encoding, tmp_path):

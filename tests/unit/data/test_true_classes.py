@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from fedbus.data.dataset import DatasetManifest, ImageEntry
+from fedbus.data.dataset import DatasetManifest, ExampleEntry
 from fedbus.data.image_format import ImageFormat
 from fedbus.data.true_classes import classes_of_folders
 
@@ -15,8 +15,8 @@ CLASSES = ("apple", "Granny Smith", "crane (2)", "crane (3)", "cucumber, cuke", 
 
 
 def labels(folders: Sequence[str], classes: Sequence[str] = CLASSES, user: str | None = None) -> list[str]:
-    photos = [ImageEntry(id=folder, source=f"{folder}/1.jpg", user=user) for folder in folders]
-    manifest = DatasetManifest.model_construct(image=ImageFormat(size=8, channels=1), classes=classes, images=photos)
+    photos = [ExampleEntry(id=folder, source=f"{folder}/1.jpg", user=user) for folder in folders]
+    manifest = DatasetManifest.model_construct(image=ImageFormat(size=8, channels=1), classes=classes, entries=photos)
     return list(classes_of_folders(manifest).labels.values())
 
 

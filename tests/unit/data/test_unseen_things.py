@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.data.dataset import ImageEntry
+from fedbus.data.dataset import ExampleEntry
 from fedbus.data.unseen_things import unseen_photos
 
 
-def photos(sources: str) -> list[ImageEntry]:
-    return [ImageEntry(id=source, source=source) for source in sources.split()]
+def photos(sources: str) -> list[ExampleEntry]:
+    return [ExampleEntry(id=source, source=source) for source in sources.split()]
 
 
 @pytest.mark.parametrize(

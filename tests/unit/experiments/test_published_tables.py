@@ -85,7 +85,7 @@ def test_synthetic_data_follow_their_definition() -> None:
 def test_unseen_images_are_the_sample_and_the_test_images_that_are_not_held_out() -> None:
     unseen = {f"{split}-{index:05d}" for split, indices in UNSEEN.items() for index in indices}
     users, held_out = (
-        {entry.id for entry in load_dataset(each, verify=False).manifest.images} for each in (USERS, HELD_OUT)
+        {entry.id for entry in load_dataset(each, verify=False).manifest.entries} for each in (USERS, HELD_OUT)
     )
     assert unseen == users | {f"test-{index:05d}" for index in range(10_000)} - held_out
 

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 import fedbus
-from fedbus.data.dataset import ImageEntry, load_dataset
+from fedbus.data.dataset import ExampleEntry, load_dataset
 from fedbus.data.errors import PartitionError
 from fedbus.data.examples import Examples
 from fedbus.data.tables.schema import ClassLabel, NumberColumn, Scaling, TableSchema
@@ -54,7 +54,7 @@ def test_gaps_keep_the_value_that_the_model_knows_when_a_fold_is_scaled_anew():
     table = TableSchema(
         columns=(NumberColumn(name="dose", low=0, high=9, gap=4),), label=ClassLabel(name="ill", classes=("no", "yes"))
     )
-    entries = [ImageEntry(id=str(at), source="") for at in range(4)]
+    entries = [ExampleEntry(id=str(at), source="") for at in range(4)]
     scaling = Scaling(mean=(4,), deviation=(2,), columns=("dose",))
     doses = np.array([[0], [1], [2], [0]], np.float32)
     (part,) = _standardised_anew([Examples(doses, entries, columns=("dose",), scaling=scaling, table=table)])

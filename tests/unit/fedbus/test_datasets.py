@@ -53,7 +53,7 @@ def test_a_data_frame_gives_the_same_data_as_its_file(tmp_path: Path) -> None:
     # The examples are readable, although the dataset has standardised values.
     summary = datasets[0].summary
     row = dict(zip(summary.header, summary.rows[0], strict=True))
-    original = table.iloc[int(first.manifest.images[0].source.removeprefix("row ")) - 2]
+    original = table.iloc[int(first.manifest.entries[0].source.removeprefix("row ")) - 2]
     assert (float(row["weight"]), row["job"], row["smoker"], row["seen"]) == (
         original["weight"],
         original["job"],

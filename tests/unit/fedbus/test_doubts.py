@@ -42,7 +42,7 @@ def data(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Return images with findings. All look the same, so that no model can beat a guess."""
     folder, sample = tmp_path_factory.mktemp("doubts"), load_dataset(DEFAULT_USERS_DATA)
     header = sample.manifest.model_copy(update={"findings": FINDINGS})
-    entries = list({entry.label: entry for entry in sample.manifest.images}.values())
+    entries = list({entry.label: entry for entry in sample.manifest.entries}.values())
     for name in ("users", "held_out"):
         write_dataset(folder / name, header, entries, 0 * sample.examples[: len(entries)])
     return folder / "users"

@@ -198,4 +198,4 @@ def test_held_out_photos_of_an_own_labeller_get_the_classes_of_their_folders(tmp
     labelled = load_dataset(folder)
     write_labels(labelled, {}, labelled.classes)
     label_held_out(folder, LabellingSpec(provider="own"), PreparationListener())
-    assert load_dataset(folder).manifest.images == labelled.manifest.images
+    assert load_dataset(folder).manifest.entries == labelled.manifest.entries

@@ -8,7 +8,7 @@ no other row and is weighted to a norm of at most 1. The weight does not depend 
 estimates.
 
 The first rounds ask for histograms. After these, the server's ``NoisyState`` also contains the current model, the
-``Predictor``. In the shapes of arrays, ``n`` is the number of rows.
+``NoisyPredictor``. In the shapes of arrays, ``n`` is the number of rows.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from fedbus.agents.core.fits.basis import BLOCK_ROWS
 from fedbus.agents.core.fits.formula import Rows
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.noisy_plan import Kind
-from fedbus.agents.core.fits.noisy_state import Histogram, NoisyState, Predictor
+from fedbus.agents.core.fits.noisy_state import Histogram, NoisyPredictor, NoisyState
 
 SIDE_WEIGHT = 0.125
 """The factor of the count and of the squared residuals in an answer. Together they take 2 * 0.125², or 3 %, of the
@@ -64,8 +64,8 @@ class StepSums(NamedTuple):
         return cls(rows, squares, sums[_SIDE_SUMS:] / MAIN_WEIGHT)
 
 
-def answer_length(kind: Kind, state: NoisyState) -> int:
-    """Return the length of ``bounded_answer``."""
+def sums_length(kind: Kind, state: NoisyState) -> int:
+    """Return the length of ``bounded_sums``."""
     if kind == "counts":
         # A histogram has a count at each of its points (knots), and one for missing values.
         return sum(len(histogram.knots) + 1 for histogram in state.histograms)
@@ -74,13 +74,13 @@ def answer_length(kind: Kind, state: NoisyState) -> int:
     return _SIDE_SUMS + (size if kind == "gradient" else size * (size + 1) // 2)
 
 
-def bounded_answer(kind: Kind, state: NoisyState, rows: Rows) -> Floats:
+def bounded_sums(kind: Kind, state: NoisyState, rows: Rows) -> Floats:
     """Return the sums of labelled rows for a round, still without noise."""
     if kind == "counts":
         return _counts(state.histograms, rows)
     assert state.predictor is not None
     main_sums: Callable[[_Block], Floats] = _Block.gradient if kind == "gradient" else _Block.hessian
-    total = np.zeros(answer_length(kind, state))
+    total = np.zeros(sums_length(kind, state))
     for part in in_blocks(rows):
         block = _Block(state.predictor, part)
         total += StepSums(len(part), block.squares, main_sums(block)).packed()
@@ -126,7 +126,7 @@ def _counts(histograms: Sequence[Histogram], rows: Rows) -> Floats:
     return np.asarray(np.concatenate(counts) / math.sqrt(len(counts)))
 
 
-def features_of(predictor: Predictor, rows: Rows) -> Floats:
+def features_of(predictor: NoisyPredictor, rows: Rows) -> Floats:
     """Return the design matrix [width, n]: the constant for the intercept, and then the features of each input."""
     parts = [np.full((1, len(rows)), predictor.constant)]
     for features in predictor.features:
@@ -150,7 +150,7 @@ def _by_row(matrix: Floats, columns: Floats) -> Floats:
     return total
 
 
-def outputs_of(predictor: Predictor, features: Floats) -> Floats:
+def outputs_of(predictor: NoisyPredictor, features: Floats) -> Floats:
     """Return the linear predictors [outputs, n]: one for a numeric label, or one fewer than there are classes."""
     return _by_row(np.reshape(predictor.coefficients, (-1, predictor.width)), features)
 
@@ -233,12 +233,12 @@ def _quantity_errors(residuals: Floats) -> _Errors:
 class _Block:
     """Some rows, each with the largest weight up to 1 that keeps its gradient and its Hessian within the bound."""
 
-    def __init__(self, predictor: Predictor, rows: Rows) -> None:
+    def __init__(self, predictor: NoisyPredictor, rows: Rows) -> None:
         # The server chooses this factor of the Hessian, so that a typical row's share has nearly the norm 1.
         self._scale = predictor.hessian_scale
         self._features = features_of(predictor, rows)
         outputs = outputs_of(predictor, self._features)
-        if rows.study.label.levels:
+        if rows.formula.label.levels:
             # The label has classes (``levels``), and ``rows.labels`` contains their indices.
             self._errors = _class_errors(outputs, rows.labels)
         else:

@@ -30,12 +30,12 @@ import numpy as np
 from fedbus.agents.core.fits import failures
 from fedbus.agents.core.fits.algebra import applied, dot, positive_part, product
 from fedbus.agents.core.fits.basis import Basis
-from fedbus.agents.core.fits.formula import Study, Variable
+from fedbus.agents.core.fits.formula import Formula, Variable
 from fedbus.agents.core.fits.interface import FitFailedError, Floats
 from fedbus.agents.core.fits.noisy.bounded_sums import corners_of
 from fedbus.agents.core.fits.noisy.histograms import moments_of, shares_of
-from fedbus.agents.core.fits.noisy.terms import Encoding, additive_encoding, linear_encoding
-from fedbus.agents.core.fits.noisy_state import Features, Histogram, NoisyState, Predictor
+from fedbus.agents.core.fits.noisy.terms import InputFeatures, additive_encoding, linear_encoding
+from fedbus.agents.core.fits.noisy_state import Features, Histogram, NoisyPredictor, NoisyState
 from fedbus.agents.core.schemas.fits import FitName
 
 _SQUARED_LENGTH = 1.3
@@ -79,22 +79,22 @@ class Design(ABC):
     interval_prior: float
     method: str
 
-    def __init__(self, study: Study, state: NoisyState) -> None:
-        self.study = study
+    def __init__(self, formula: Formula, state: NoisyState) -> None:
+        self.formula = formula
         *input_histograms, self._label_histogram = state.histograms
-        encodings = map(self._encoding, range(len(input_histograms)), study.inputs, input_histograms)
+        encodings = map(self._encoding, range(len(input_histograms)), formula.inputs, input_histograms)
         self._encodings = [encoding for encoding in encodings if encoding is not None]
         if not self._encodings:
             raise FitFailedError("no input stands out from the noise; use more rows, or a larger ε")
         self.basis = Basis(has_intercept=True, terms=tuple(encoding.term for encoding in self._encodings))
-        failures.check_size(study, self.basis.width * study.outputs)
+        failures.check_size(formula, self.basis.width * formula.outputs)
         self._moments = _along_diagonal([encoding.covariance for encoding in self._encodings])
         """The second moments of the unscaled features if the inputs were independent. Index 0 is the intercept."""
         self._scale = math.sqrt(_SQUARED_LENGTH / math.fsum(self._moments.diagonal()))
         """The factor for all features. The trace of the moments is a row's mean squared length without it."""
 
     @abstractmethod
-    def _encoding(self, index: int, variable: Variable, histogram: Histogram) -> Encoding | None:
+    def _encoding(self, index: int, variable: Variable, histogram: Histogram) -> InputFeatures | None:
         """Return the unscaled features of input ``index``, or None if its histogram shows only one value."""
 
     @abstractmethod
@@ -112,24 +112,24 @@ class Design(ABC):
     def cautious(self, hessian: Floats, noise: float) -> Floats:
         """Return the Hessian for the intervals: that of ``cleaned``, less the information that may not be there."""
 
-    def first_predictor(self) -> Predictor:
+    def first_predictor(self) -> NoisyPredictor:
         """Return the first model for the sites, which predicts the same for all rows.
 
         Its ``constant`` is the feature that the intercept multiplies. Sites subtract ``centre`` from a quantity, and
         divide it by the predictor's ``reach``. That is ``self.reach`` converted to the label's own unit, so a residual
         is cut off at 1. They multiply their Hessian by ``hessian_scale``, so that a typical row nearly fills its bound.
         """
-        coefficients = np.zeros((self.study.outputs, len(self._moments)))
+        coefficients = np.zeros((self.formula.outputs, len(self._moments)))
         centre = 0.0
         deviation = 1.0
-        if classes := len(self.study.label.levels):
+        if classes := len(self.formula.label.levels):
             # Unlike that of a float, the logarithm of a decimal has the same digits on every machine.
             logits = np.array([float(Decimal(share).ln()) for share in self._class_shares()])
             # As ``corners.T @ corners`` is half the identity, twice the transpose turns logits into outputs.
             coefficients[:, 0] = 2 * applied(corners_of(classes).T, logits) / self._scale
         else:
             centre, deviation = moments_of(self._label_histogram)
-        return Predictor(
+        return NoisyPredictor(
             constant=self._scale,
             features=tuple(map(self._features, self._encodings)),
             coefficients=tuple(coefficients.ravel()),
@@ -138,7 +138,7 @@ class Design(ABC):
             hessian_scale=1 / _norm(self._first_slopes()),
         )
 
-    def _features(self, encoding: Encoding) -> Features:
+    def _features(self, encoding: InputFeatures) -> Features:
         """Return an input's scaled features [features, knots + 1]: at each knot, and last for a missing value."""
         values = (encoding.values * self._scale).tolist()
         return Features(input=encoding.term.input, knots=encoding.knots, values=values)
@@ -154,7 +154,7 @@ class Design(ABC):
 
         They weight a row in the Hessian. The slope is p (1 - p) for two classes, and 1 for a quantity.
         """
-        if not self.study.label.levels:
+        if not self.formula.label.levels:
             return np.ones((1, 1))
         shares = self._class_shares()
         corners = corners_of(len(shares)).T
@@ -179,13 +179,13 @@ class Design(ABC):
 
     def prior(self) -> Floats:
         """Return the prior deviation of each coefficient."""
-        deviations = np.full((self.study.outputs, len(self._moments)), self._usual_effect())
+        deviations = np.full((self.formula.outputs, len(self._moments)), self._usual_effect())
         deviations[:, 0] = _INTERCEPT_PRIOR
         # The model measures a quantity in units of ``reach`` standard deviations.
-        unit = 1.0 if self.study.label.levels else _QUANTITY_EFFECT / self.reach
+        unit = 1.0 if self.formula.label.levels else _QUANTITY_EFFECT / self.reach
         return deviations.ravel() * (unit / self._scale)
 
-    def to_basis(self, predictor: Predictor) -> Floats:
+    def to_basis(self, predictor: NoisyPredictor) -> Floats:
         """Return the matrix that turns the predictor's coefficients into those of ``basis``, in the label's unit.
 
         For each input, the unscaled features are ``encoding.columns @ x + encoding.offsets``, where x are the input's
@@ -196,7 +196,7 @@ class Design(ABC):
         of_one_output[0, 1:] = np.concatenate([encoding.offsets for encoding in self._encodings])
         # For a quantity, undo the division by the reach.
         between_outputs = np.array([[predictor.reach]])
-        if classes := len(self.study.label.levels):
+        if classes := len(self.formula.label.levels):
             corners = corners_of(classes)
             # The basis has the log-odds of each class against the first.
             between_outputs = corners[1:] - corners[0]
@@ -213,12 +213,12 @@ class _AdditiveDesign(Design):
         "more so the more noise they have. Intervals are pointwise, and penalised estimates have no p-values."
     )
 
-    def _encoding(self, index: int, variable: Variable, histogram: Histogram) -> Encoding | None:
+    def _encoding(self, index: int, variable: Variable, histogram: Histogram) -> InputFeatures | None:
         return additive_encoding(index, variable, histogram)
 
     def _usual_effect(self) -> float:
         # The variances of independent effects add up.
-        return _TOTAL_EFFECT / math.sqrt(len(self.study.variables))
+        return _TOTAL_EFFECT / math.sqrt(len(self.formula.variables))
 
     def cleaned(self, hessian: Floats, noise: float, rows: float) -> Floats:
         """Keep only those differences from the expected Hessian that stand out from the noise."""
@@ -243,7 +243,7 @@ class _LinearDesign(Design):
     interval_prior = 1.0
     method = "It uses complete rows. A weak normal prior keeps those estimates finite that the noise hides."
 
-    def _encoding(self, index: int, variable: Variable, histogram: Histogram) -> Encoding | None:
+    def _encoding(self, index: int, variable: Variable, histogram: Histogram) -> InputFeatures | None:
         return linear_encoding(index, variable, histogram)
 
     def _usual_effect(self) -> float:
@@ -258,9 +258,9 @@ class _LinearDesign(Design):
         return positive_part(hessian - _CAUTION * noise * np.eye(len(hessian)))
 
 
-def design_of(name: FitName, study: Study, state: NoisyState) -> Design:
+def design_of(name: FitName, formula: Formula, state: NoisyState) -> Design:
     """Return the design of a fit whose histograms are final."""
-    return _LinearDesign(study, state) if name == "linear" else _AdditiveDesign(study, state)
+    return _LinearDesign(formula, state) if name == "linear" else _AdditiveDesign(formula, state)
 
 
 def _norm(matrix: Floats) -> float:

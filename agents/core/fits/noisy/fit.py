@@ -25,21 +25,21 @@ from itertools import takewhile
 import numpy as np
 
 from fedbus.agents.core.fits import failures
-from fedbus.agents.core.fits.formula import Rows, Study
+from fedbus.agents.core.fits.formula import Formula, Rows
 from fedbus.agents.core.fits.interface import Fit, FitFailedError, Floats, Solved
 from fedbus.agents.core.fits.model import TableModel, read_model
 from fedbus.agents.core.fits.noisy import histograms
 from fedbus.agents.core.fits.noisy.bounded_sums import (
     MAIN_WEIGHT,
     StepSums,
-    answer_length,
-    bounded_answer,
+    bounded_sums,
+    sums_length,
     symmetric_of,
     triangle_of,
 )
 from fedbus.agents.core.fits.noisy.design import Design, design_of
 from fedbus.agents.core.fits.noisy.result import finished
-from fedbus.agents.core.fits.noisy.steps import Steps
+from fedbus.agents.core.fits.noisy.steps import NoisySteps
 from fedbus.agents.core.fits.noisy_plan import COUNT_ROUNDS, ROUNDS, SHARES, Stage
 from fedbus.agents.core.fits.noisy_state import Curvature, Gradient, NoisyState
 from fedbus.agents.core.fits.registry import fit_named
@@ -83,81 +83,81 @@ class NoisyFit(Fit[Rows]):
         # so each adds 1 / sharing of what ε needs. The variances of the sites that are present add up.
         return deviation_for(cost_of(self.epsilon) * share * self.sharing) * math.sqrt(self.sites - absent)
 
-    def fewest_rows(self, study: Study, absent: int = 0) -> int:
+    def fewest_rows(self, formula: Formula, absent: int = 0) -> int:
         """Return the number of training rows below which the fit fails in its first round."""
-        return math.ceil(_FEWEST_ROWS * self._noise_in_count(study, absent))
+        return math.ceil(_FEWEST_ROWS * self._noise_in_count(formula, absent))
 
-    def _noise_in_count(self, study: Study, absent: int) -> float:
+    def _noise_in_count(self, formula: Formula, absent: int) -> float:
         """Return the standard deviation of the noise in one pooled count of a histogram."""
         # A row counts once for each variable. To keep its norm at 1, the sites divide their counts by this root before
         # they add noise, and undoing that enlarges the noise.
-        return self.noise_in(self.stages[0].share, absent) * math.sqrt(len(study.variables))
+        return self.noise_in(self.stages[0].share, absent) * math.sqrt(len(formula.variables))
 
-    def start(self, study: Study) -> Solved:
+    def start(self, formula: Formula) -> Solved:
         """Return the base model. Raise FitFailedError if the study is too large, or has survival times."""
         # The study lists the input variables and the label. Only survival times come with an ``event`` column.
-        if study.event:
+        if formula.event:
             raise FitFailedError(
                 "noise cannot protect survival times, because each row changes the sums of all earlier ones",
                 hint="predict whether the event has happened within a fixed time, or choose sites without --epsilon",
             )
         # Even the simplest curves, with two knots, must stay within the limit for coefficients.
-        failures.check_size(study, _coefficients(study, knots=2) if self.exact.has_curves else 0)
-        base = self.exact.start(study)
+        failures.check_size(formula, _coefficients(formula, knots=2) if self.exact.has_curves else 0)
+        base = self.exact.start(formula)
         first_state = state_of(read_model(base.model))
         # ``Solved.sums`` is the number of values that each site must send in the next round.
-        return base._replace(sums=answer_length("counts", first_state))
+        return base._replace(sums=sums_length("counts", first_state))
 
     @one_thread()
     def sums(self, examples: Rows, model: bytes) -> Floats:
         """Return what a site answers to a model, before it adds its noise."""
         state = state_of(read_model(model))
-        return bounded_answer(self.stages[state.stage].kind, state, examples)
+        return bounded_sums(self.stages[state.stage].kind, state, examples)
 
     @one_thread()
     def solve(self, total: Floats, model: bytes, absent: Sequence[str]) -> Solved:
         """Return the next model, from the ``total`` of the answers to ``model``. The ``absent`` sites sent none."""
         parent = read_model(model)
-        study = parent.study
+        formula = parent.formula
         state = state_of(parent)
         # ``state.stage`` counts the finished rounds. From the update below on, it includes the present one.
         # ``missed`` collects the sites that were absent from any round.
         stage = self.stages[state.stage]
         state = state.model_copy(update={"stage": state.stage + 1, "missed": tuple(sorted({*state.missed, *absent}))})
         if stage.kind == "counts":
-            return self._solved(study, self._counted(study, state, total, len(absent)))
+            return self._solved(formula, self._counted(formula, state, total, len(absent)))
         # The design derives the features of each input from the histograms.
-        design = design_of(self.exact.name, study, state)
+        design = design_of(self.exact.name, formula, state)
         sums = StepSums.unpacked(total)
         # ``sums.main`` is the gradient or the Hessian's triangle. The sites multiply it by ``MAIN_WEIGHT`` before they
         # add noise. Unpacking has divided it, and so its noise, by that weight.
         noise = self.noise_in(stage.share, len(absent)) / MAIN_WEIGHT
         if stage.kind == "hessian":
-            return self._solved(study, _with_hessian(design, state, sums, noise, tuple(absent)))
+            return self._solved(formula, _with_hessian(design, state, sums, noise, tuple(absent)))
         return self._stepped(design, _with_gradient(state, sums, noise, tuple(absent)))
 
-    def _solved(self, study: Study, state: NoisyState) -> Solved:
+    def _solved(self, formula: Formula, state: NoisyState) -> Solved:
         """Return the model with this state, and the number of sums that the next round asks of each site."""
-        model = TableModel(fit=self.exact.name, study=study, noisy=state)
-        return Solved(model.to_bytes(), answer_length(self.stages[state.stage].kind, state))
+        model = TableModel(fit=self.exact.name, formula=formula, noisy=state)
+        return Solved(model.to_bytes(), sums_length(self.stages[state.stage].kind, state))
 
-    def _counted(self, study: Study, state: NoisyState, total: Floats, absent: int) -> NoisyState:
+    def _counted(self, formula: Formula, state: NoisyState, total: Floats, absent: int) -> NoisyState:
         """Return the state after a round of counts: with better knots, or after the last one with a first model."""
         counts = histograms.split_counts(total, state.histograms)
-        noise = self._noise_in_count(study, absent)
+        noise = self._noise_in_count(formula, absent)
         # Each round gives a noisy number of rows. Keep their running mean.
         rows = state.rows + (histograms.rows_in(counts) - state.rows) / state.stage
-        fewest = self.fewest_rows(study, absent)
+        fewest = self.fewest_rows(formula, absent)
         if state.stage == 1 and rows < fewest:
             raise FitFailedError(
                 f"the sites have about {max(0, rows):,.0f} usable training rows, and this noise needs {fewest:,}; "
                 "use fewer columns, a larger ε or shared noise. Most of the budget is left"
             )
         is_last = state.stage == COUNT_ROUNDS
-        most_knots = _most_knots(study) if self.exact.has_curves else histograms.MOST_KNOTS
+        most_knots = _most_knots(formula) if self.exact.has_curves else histograms.MOST_KNOTS
         updated = []
-        for variable, histogram, new_counts in zip(study.variables, state.histograms, counts, strict=True):
-            if not self.exact.has_curves or variable is study.label:
+        for variable, histogram, new_counts in zip(formula.variables, state.histograms, counts, strict=True):
+            if not self.exact.has_curves or variable is formula.label:
                 # The last count is that of missing values. Rows without a label are left out, and in a linear model
                 # also those without an input. So this count is only noise.
                 new_counts[-1] = 0
@@ -173,7 +173,7 @@ class NoisyFit(Fit[Rows]):
         state = state.model_copy(update={"histograms": tuple(updated), "rows": max(rows, 1.0)})
         if not is_last:
             return state
-        return state.model_copy(update={"predictor": design_of(self.exact.name, study, state).first_predictor()})
+        return state.model_copy(update={"predictor": design_of(self.exact.name, formula, state).first_predictor()})
 
     def _stepped(self, design: Design, state: NoisyState) -> Solved:
         """Return the model after a gradient: the next step, or after the last gradient of a series their average."""
@@ -181,7 +181,7 @@ class NoisyFit(Fit[Rows]):
         assert state.curvature is not None
         # ``predictor`` holds the present coefficients. ``curvature`` holds the newest Hessian, and the gradients since.
         remaining_gradients = [*takewhile(lambda stage: stage.kind == "gradient", self.stages[state.stage :])]
-        steps = Steps(design, state.curvature, planned=len(state.curvature.gradients) + len(remaining_gradients))
+        steps = NoisySteps(design, state.curvature, planned=len(state.curvature.gradients) + len(remaining_gradients))
         coefficients = steps.next_coefficients() if remaining_gradients else steps.estimate()
         # Sites scale their Hessian so that a typical row nearly reaches the bound on its contribution. After a series,
         # the next Hessian is measured near the optimum, where that takes another scale.
@@ -189,7 +189,7 @@ class NoisyFit(Fit[Rows]):
         changes = {"coefficients": tuple(coefficients.tolist()), "hessian_scale": scale}
         state = state.model_copy(update={"predictor": state.predictor.model_copy(update=changes)})
         if state.stage < ROUNDS:
-            return self._solved(design.study, state)
+            return self._solved(design.formula, state)
         return finished(self.exact, design, state, steps.covariance(), self._privacy_in_words())
 
     def _privacy_in_words(self) -> str:
@@ -208,20 +208,20 @@ def state_of(model: TableModel) -> NoisyState:
     """Return the state in a model. That of the base model follows from its study."""
     if model.noisy is not None:
         return model.noisy
-    return NoisyState(stage=0, histograms=tuple(map(histograms.first_histogram, model.study.variables)))
+    return NoisyState(stage=0, histograms=tuple(map(histograms.first_histogram, model.formula.variables)))
 
 
-def _coefficients(study: Study, knots: int) -> int:
+def _coefficients(formula: Formula, knots: int) -> int:
     """Return the most coefficients of an additive model with so many knots in a curve."""
-    widths = [histograms.fixed_knots(variable) or knots for variable in study.inputs]
-    for_gaps = len(study.inputs)  # Each input can have a flag for missing values. The 1 below is the intercept.
-    return study.outputs * (1 + sum(widths) + for_gaps)
+    widths = [histograms.fixed_knots(variable) or knots for variable in formula.inputs]
+    for_gaps = len(formula.inputs)  # Each input can have a flag for missing values. The 1 below is the intercept.
+    return formula.outputs * (1 + sum(widths) + for_gaps)
 
 
-def _most_knots(study: Study) -> int:
+def _most_knots(formula: Formula) -> int:
     """Return the most knots that each curve can have within ``MAX_COEFFICIENTS``."""
     possible = range(2, histograms.MOST_KNOTS + 1)
-    return max(knots for knots in possible if _coefficients(study, knots) <= MAX_COEFFICIENTS)
+    return max(knots for knots in possible if _coefficients(formula, knots) <= MAX_COEFFICIENTS)
 
 
 def _with_hessian(

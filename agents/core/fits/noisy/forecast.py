@@ -4,15 +4,15 @@ The sites add noise to their sums, for the differential privacy of each row. The
 noise with the sampling variance of the rows, so that people can decide before they spend any privacy budget.
 ``benchmarks.fits.coverage`` compares the estimate with simulations.
 
-*Effects* are the estimated coefficients. The ``Study`` lists the inputs and the label. A row may add at most the norm 1
-to a sum, which is its *bound*.
+*Effects* are the estimated coefficients. The ``Formula`` lists the inputs and the label. A row may add at most the norm
+1 to a sum, which is its *bound*.
 """
 
 from __future__ import annotations
 
 import math
 
-from fedbus.agents.core.fits.formula import Study
+from fedbus.agents.core.fits.formula import Formula
 from fedbus.agents.core.fits.noisy.fit import NoisyFit
 from fedbus.agents.core.fits.noisy_plan import SHARES
 
@@ -24,11 +24,11 @@ _WEIGHTS_LOSS = 1.1
 """Even without noise, errors grow by this factor, because rows with unusual inputs are scaled down to the bound."""
 
 
-def widening(fit: NoisyFit, study: Study, rows: float) -> float:
+def widening(fit: NoisyFit, formula: Formula, rows: float) -> float:
     """Return roughly the factor by which noise enlarges the errors of the effects, for so many training rows."""
     # Count the intercept, one effect for a number, and one for each category except two: the reference, and the
     # catch-all "other" that every categorical input has.
-    effects = study.outputs * (1 + sum(max(1, len(variable.levels) - 2) for variable in study.inputs))
+    effects = formula.outputs * (1 + sum(max(1, len(variable.levels) - 2) for variable in formula.inputs))
     # A row's squared norm of at most 1 is spread over all effects, so each gets only a part of the rows' variance. The
     # noise is added to each effect in full.
     sampling_variance = max(rows, 1) * _USUAL_VARIANCE / effects
@@ -39,17 +39,17 @@ def widening(fit: NoisyFit, study: Study, rows: float) -> float:
     return _WEIGHTS_LOSS * math.sqrt(1 + noise_variance / sampling_variance)
 
 
-def exact_rows(fit: NoisyFit, study: Study, rows: float) -> float:
+def exact_rows(fit: NoisyFit, formula: Formula, rows: float) -> float:
     """Return how many rows without noise give the same precision as ``rows`` with it. Both include held-out rows."""
-    return rows / widening(fit, study, rows * (1 - HELD_OUT_SHARE)) ** 2
+    return rows / widening(fit, formula, rows * (1 - HELD_OUT_SHARE)) ** 2
 
 
-def cost_in_words(fit: NoisyFit, study: Study, rows: float) -> str:
+def cost_in_words(fit: NoisyFit, formula: Formula, rows: float) -> str:
     """Return a clause on what the noise will cost if all sites together have so many rows."""
-    fewest = fit.fewest_rows(study) / (1 - HELD_OUT_SHARE)
+    fewest = fit.fewest_rows(formula) / (1 - HELD_OUT_SHARE)
     if rows < fewest:
         return f"{roughly(rows)} rows are too few for this noise, which needs about {roughly(fewest)}"
-    worth = exact_rows(fit, study, rows)
+    worth = exact_rows(fit, formula, rows)
     return (
         f"{roughly(rows)} rows with this noise tell roughly as much as {roughly(worth)} without it, so the errors of "
         f"the effects are {math.sqrt(rows / worth):.1f} times as large"

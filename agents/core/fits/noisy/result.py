@@ -20,7 +20,7 @@ from fedbus.agents.core.fits.algebra import applied, product
 from fedbus.agents.core.fits.description import LONGEST_NAME
 from fedbus.agents.core.fits.effects import Estimates, effects_from
 from fedbus.agents.core.fits.families import family_of
-from fedbus.agents.core.fits.formula import MISSING, Study
+from fedbus.agents.core.fits.formula import MISSING, Formula
 from fedbus.agents.core.fits.interface import Floats, Solved
 from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.fits.noisy.design import Design
@@ -44,7 +44,7 @@ def finished(fit: TableFit, design: Design, state: NoisyState, covariance: Float
         privacy: the report's sentences about the noise.
     """
     assert state.predictor is not None
-    study = design.study
+    formula = design.formula
     # ``applied`` and ``product`` multiply a matrix by a vector and by a matrix.
     conversion = design.to_basis(state.predictor)
     coefficients = applied(conversion, np.array(state.predictor.coefficients))
@@ -55,11 +55,11 @@ def finished(fit: TableFit, design: Design, state: NoisyState, covariance: Float
     estimates = Estimates(coefficients, converted_covariance, have_tests=has_p_values)
 
     # The report uses the label's own unit, but a stored model predicts the standardised label.
-    standardised = coefficients / study.label.spread
-    standardised[0] -= study.label.centre / study.label.spread
+    standardised = coefficients / formula.label.spread
+    standardised[0] -= formula.label.centre / formula.label.spread
     model = TableModel(
         fit=fit.name,
-        study=study,
+        formula=formula,
         basis=design.basis,
         coefficients=tuple(standardised),
         has_converged=True,
@@ -69,30 +69,30 @@ def finished(fit: TableFit, design: Design, state: NoisyState, covariance: Float
     # A flag is a variable whose only values are 0 and 1.
     are_flags = [histogram.knots == (0, 1) for histogram in state.histograms]
     result = FitResult(
-        title=f"{fit.title(study)} of {_outcome(study)}",
+        title=f"{fit.title(formula)} of {_outcome(formula)}",
         method=_method(design, state.predictor.reach, privacy),
-        family=study.family,
-        classes=study.label.levels,
-        ratio=family_of(study).ratio,
-        predicts=predicted_in_words(study),
-        description=RowsDescription(rows=round(state.rows), incomplete=0, lines=tuple(_lines(study, state))),
+        family=formula.family,
+        classes=formula.label.levels,
+        ratio=family_of(formula).ratio,
+        predicts=predicted_in_words(formula),
+        description=RowsDescription(rows=round(state.rows), incomplete=0, lines=tuple(_lines(formula, state))),
         effects=tuple(effects_from(model, estimates, np.flatnonzero(are_flags).tolist())),
         notes=tuple(_notes(design, state)),
     )
     return Solved(model.to_bytes(), result=result)
 
 
-def _outcome(study: Study) -> str:
+def _outcome(formula: Formula) -> str:
     """Name the label for a title, with the class that a model of two classes is about."""
-    if len(study.label.levels) != 2:
-        return study.label.name
-    reference, modelled = map(quoted, study.label.levels)
-    return f"{study.label.name} = {modelled} against {reference}"
+    if len(formula.label.levels) != 2:
+        return formula.label.name
+    reference, modelled = map(quoted, formula.label.levels)
+    return f"{formula.label.name} = {modelled} against {reference}"
 
 
 def _method(design: Design, reach: float, privacy: str) -> str:
     """Return the sentences for the methods of a paper. Residuals of a numeric label were cut off at ``reach``."""
-    classes = design.study.label.levels
+    classes = design.formula.label.levels
     if classes:
         model = f"Logistic regression on the training rows, with the reference class {quoted(classes[0])}."
     else:
@@ -100,9 +100,9 @@ def _method(design: Design, reach: float, privacy: str) -> str:
     return f"{model} {design.method} Rows with unusual inputs weigh less. {privacy} The intervals include the noise."
 
 
-def _lines(study: Study, state: NoisyState) -> Iterator[Characteristic]:
+def _lines(formula: Formula, state: NoisyState) -> Iterator[Characteristic]:
     """Yield the counts of categories and of gaps. The histograms are too rough for the mean of a number."""
-    *inputs, label = zip(study.variables, state.histograms, strict=True)
+    *inputs, label = zip(formula.variables, state.histograms, strict=True)
     for variable, histogram in (label, *inputs):
         # Only categories and yes/no columns have fixed knots. For any other column, just the gaps are listed.
         names = map(variable.text, histogram.knots) if fixed_knots(variable) else ()
@@ -122,6 +122,6 @@ def _notes(design: Design, state: NoisyState) -> Iterator[str]:
     if state.missed:
         yield f"Some or all rounds went on without {some_of(state.missed, _SHOWN_NAMES)}."
     used = {term.input for term in design.basis.terms}
-    unused = [variable.name for index, variable in enumerate(design.study.inputs) if index not in used]
+    unused = [variable.name for index, variable in enumerate(design.formula.inputs) if index not in used]
     if unused:
         yield f"The model leaves out columns that show only one value in the noise: {some_of(unused, _SHOWN_NAMES)}."

@@ -12,10 +12,10 @@ import math
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.fits.formula import Rows, Study
+from fedbus.agents.core.fits.formula import Formula, Rows
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.noisy.bounded_sums import features_of, in_blocks, outputs_of, probabilities_of
-from fedbus.agents.core.fits.noisy_state import Predictor
+from fedbus.agents.core.fits.noisy_state import NoisyPredictor
 from fedbus.agents.core.learning.score_sums import LABEL, SQUARED_LABEL
 from fedbus.agents.core.schemas.measures import MEAN_ERROR
 from fedbus.agents.core.schemas.real_users import ScoreSums
@@ -33,18 +33,18 @@ _FEWEST_ROWS = 20
 """Fewest rows of a score, in deviations of the noise. With fewer, the score would be mostly noise."""
 
 
-def bounded_scores(predictor: Predictor, rows: Rows) -> Floats:
+def bounded_scores(predictor: NoisyPredictor, rows: Rows) -> Floats:
     """Return the sums that score a model (``predictor``) on labelled rows, still without noise."""
     parts = [outputs_of(predictor, features_of(predictor, part)) for part in in_blocks(rows)]
     outputs = np.hstack(parts)
     # ``outputs`` are the linear predictors [outputs, rows]. A quantity has only one, and no classes (``levels``).
-    return _class_sums(outputs, rows) if rows.study.label.levels else _quantity_sums(outputs[0], predictor, rows)
+    return _class_sums(outputs, rows) if rows.formula.label.levels else _quantity_sums(outputs[0], predictor, rows)
 
 
-def _ranked_classes(study: Study) -> range:
+def _ranked_classes(formula: Formula) -> range:
     """Return the classes that get an AUC. Of only two classes, the second is enough, because their AUCs are equal."""
     # A classifier has one output fewer than classes.
-    return range(1, 2) if study.outputs == 1 else range(len(study.label.levels))
+    return range(1, 2) if formula.outputs == 1 else range(len(formula.label.levels))
 
 
 def _class_sums(outputs: Floats, rows: Rows) -> Floats:
@@ -55,7 +55,7 @@ def _class_sums(outputs: Floats, rows: Rows) -> Floats:
     probabilities = probabilities_of(outputs)
     is_right = probabilities.argmax(axis=0) == rows.labels
     hits = np.bincount(is_right, minlength=2)  # [wrong, right]
-    pairs = np.array([_pairs(probabilities[label], rows.labels == label) for label in _ranked_classes(rows.study)])
+    pairs = np.array([_pairs(probabilities[label], rows.labels == label) for label in _ranked_classes(rows.formula)])
     return np.append(hits * _HITS_WEIGHT, pairs * (_PAIRS_WEIGHT / math.sqrt(len(pairs))))
 
 
@@ -75,7 +75,7 @@ def _pairs(probabilities: Floats, is_case: NDArray[np.bool]) -> Floats:
     return np.array([len(cases) * len(others) - right, right]) / max(1, len(probabilities))
 
 
-def _quantity_sums(estimates: Floats, predictor: Predictor, rows: Rows) -> Floats:
+def _quantity_sums(estimates: Floats, predictor: NoisyPredictor, rows: Rows) -> Floats:
     """Return the weighted count, and sums of the labels, their squares, the absolute errors and their squares.
 
     Labels are measured from ``predictor.centre`` in units of ``predictor.reach``, as the ``estimates`` already are.
@@ -88,21 +88,21 @@ def _quantity_sums(estimates: Floats, predictor: Predictor, rows: Rows) -> Float
     return np.asarray(parts.sum(axis=1) * _QUANTITY_WEIGHTS)
 
 
-def scores_in(sums: Floats, noise: float, predictor: Predictor, study: Study) -> ScoreSums | None:
+def scores_in(sums: Floats, noise: float, predictor: NoisyPredictor, formula: Formula) -> ScoreSums | None:
     """Return the scores as named means over the rows, or None if they would be mostly noise.
 
     ``sums`` is the result of ``bounded_scores`` with noise, and ``noise`` is the standard deviation on each sum.
     """
-    rows = _rows_in(sums, study)
+    rows = _rows_in(sums, formula)
     if rows < max(_FEWEST_ROWS * noise, 1):
         return None
-    means = _class_means(sums, noise) if study.label.levels else _quantity_means(sums, noise, predictor, study)
+    means = _class_means(sums, noise) if formula.label.levels else _quantity_means(sums, noise, predictor, formula)
     return ScoreSums(examples=round(rows), means=means) if means else None
 
 
-def _rows_in(sums: Floats, study: Study) -> float:
+def _rows_in(sums: Floats, formula: Formula) -> float:
     """Return the noisy number of rows: the wrong and the right predictions together, or a quantity's count."""
-    if study.label.levels:
+    if formula.label.levels:
         return float(sums[:2].sum()) / _HITS_WEIGHT
     return float(sums[0] / _QUANTITY_WEIGHTS[0])
 
@@ -127,9 +127,9 @@ def _share_right(wrong_and_right: Floats) -> float:
     return float(np.clip(wrong_and_right[1] / wrong_and_right.sum(), 0, 1))
 
 
-def _quantity_means(sums: Floats, noise: float, predictor: Predictor, study: Study) -> dict[str, float]:
+def _quantity_means(sums: Floats, noise: float, predictor: NoisyPredictor, formula: Formula) -> dict[str, float]:
     """Return the means from which R² follows and the deviation of its noise, or nothing if the noise hides R²."""
-    divisors = _QUANTITY_WEIGHTS * _rows_in(sums, study)
+    divisors = _QUANTITY_WEIGHTS * _rows_in(sums, formula)
     _, label, squared_label, error, squared_error = (sums / divisors).tolist()
     _, _, noise_of_variance, _, noise_of_loss = (noise / divisors).tolist()
     variance = squared_label - label**2
@@ -141,7 +141,7 @@ def _quantity_means(sums: Floats, noise: float, predictor: Predictor, study: Stu
         return {}
     # Convert from units of ``reach`` to those that all scores use. The mean error has the label's own unit. The other
     # means are in units of ``spread``, the label's standard deviation according to the run's schema.
-    in_spreads = predictor.reach / study.label.spread
+    in_spreads = predictor.reach / formula.label.spread
     return {
         "loss": squared_error * in_spreads**2,
         LABEL: label * in_spreads,

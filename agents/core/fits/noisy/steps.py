@@ -36,7 +36,7 @@ _SMALLEST_DISPERSION = 1e-3
 """Keeps the penalty above 0 if noise makes the residuals look like 0."""
 
 
-class Steps:
+class NoisySteps:
     """Computes the next step and the estimate from the newest Hessian and all gradients since then.
 
     Args:
@@ -74,7 +74,7 @@ class Steps:
         """
         # If sites were absent, a gradient was scaled up to the rows of the Hessian, which raises its sampling variance.
         enlarged = max(1.0, *(gradient.enlarged for gradient in self._gradients))
-        has_classes = bool(self._design.study.label.levels)
+        has_classes = bool(self._design.formula.label.levels)
         if has_classes:
             return enlarged
         squares = dot(self._weights, np.array([gradient.squares for gradient in self._gradients]))

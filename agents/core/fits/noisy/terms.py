@@ -39,7 +39,7 @@ _RAREST_SHARE = 0.02
 """A rarer category is scaled like one with this share, because its count is mostly noise."""
 
 
-class Encoding(NamedTuple):
+class InputFeatures(NamedTuple):
     """The features of an input.
 
     Attributes:
@@ -57,7 +57,7 @@ class Encoding(NamedTuple):
     offsets: Floats
 
 
-def additive_encoding(index: int, variable: Variable, histogram: Histogram) -> Encoding | None:
+def additive_encoding(index: int, variable: Variable, histogram: Histogram) -> InputFeatures | None:
     """Encode input ``index`` for the additive model: a number as a curve, and categories one-hot.
 
     Return None if the counts show only one value.
@@ -76,7 +76,7 @@ def additive_encoding(index: int, variable: Variable, histogram: Histogram) -> E
     return _centred(term, histogram, values, values[:, present])
 
 
-def _curve(index: int, histogram: Histogram) -> Encoding:
+def _curve(index: int, histogram: Histogram) -> InputFeatures:
     """Return a straight line, and cosines over the knots. Each further cosine is smaller, so the curve is smooth."""
     knots = len(histogram.knots)
     # A knot's rank is the share of the rows below it.
@@ -115,7 +115,7 @@ def _waves(positions: Floats, count: int) -> Floats:
     return np.array(cosines)[1 : count + 1] / np.arange(1, count + 1)[:, None]
 
 
-def linear_encoding(index: int, variable: Variable, histogram: Histogram) -> Encoding | None:
+def linear_encoding(index: int, variable: Variable, histogram: Histogram) -> InputFeatures | None:
     """Encode input ``index`` for the linear model, or return None if it has only one value.
 
     A number gets a slope. Each category of the schema gets an effect, however rare it is.
@@ -148,12 +148,12 @@ def linear_encoding(index: int, variable: Variable, histogram: Histogram) -> Enc
     return _centred(term, histogram, values, values[:, others])
 
 
-def _slope(index: int, histogram: Histogram) -> Encoding | None:
+def _slope(index: int, histogram: Histogram) -> InputFeatures | None:
     """Return one straight feature between two distant knots, or None for a constant. A gap counts as the mean."""
     mean, deviation = moments_of(histogram)
     if not deviation:
         return None
-    return Encoding(
+    return InputFeatures(
         term=Slope(input=index, centre=mean, spread=deviation),
         knots=(mean - _SLOPE_REACH * deviation, mean + _SLOPE_REACH * deviation),
         values=np.array([[-_SLOPE_REACH, _SLOPE_REACH, 0.0]]) * _SLOPE_HEIGHT,
@@ -163,7 +163,7 @@ def _slope(index: int, histogram: Histogram) -> Encoding | None:
     )
 
 
-def _centred(term: Term, histogram: Histogram, values: Floats, columns: Floats) -> Encoding:
+def _centred(term: Term, histogram: Histogram, values: Floats, columns: Floats) -> InputFeatures:
     """Return the encoding whose features are ``values`` minus their means over the rows of the histogram.
 
     ``columns`` has the uncentred features that each column of the term contributes. For a category, these are simply
@@ -172,4 +172,4 @@ def _centred(term: Term, histogram: Histogram, values: Floats, columns: Floats) 
     shares = shares_of(histogram.counts)
     means = applied(values, shares)
     centred = values - means[:, None]
-    return Encoding(term, histogram.knots, centred, product(centred * shares, centred.T), columns, -means)
+    return InputFeatures(term, histogram.knots, centred, product(centred * shares, centred.T), columns, -means)

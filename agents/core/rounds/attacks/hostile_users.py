@@ -7,11 +7,11 @@ from collections.abc import Sequence
 
 from fedbus.agents.core.rounds.user_selection import random_generator, select_users
 from fedbus.agents.core.schemas.attacks import MAX_ATTACKERS, AttackSpec
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.strategies.krum import MAX_COMPARED
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.bus.errors import FedbusError
+from fedbus.data.wording import number_of
 
 TEXT_TASK_TYPE = "text"
 """Task type whose examples have no classes: their labels are the next tokens."""

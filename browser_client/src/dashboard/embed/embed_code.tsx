@@ -14,7 +14,7 @@ import { useDraft } from '../starting/drafts';
 import { hasAny, useSubmission } from '../starting/submission';
 import { ClientElement } from './client_element';
 import { CopyBlock } from './copy_block';
-import { mayManage, PageFields, problemsOfPage, useOwnersPage } from './embedding_page';
+import { mayManage, PageFields, problemsOfPage, useEmbeddingPage } from './embedding_page';
 
 /**
  * The gateway's response with the code. `link` and `preview`, the attributes for a `<fedbus-client>` element, let
@@ -49,7 +49,7 @@ export function EmbedCode({ run, isRequested = false }: { run: string; isRequest
 
 /** Ask for the details of the owner's website until the gateway has created the code, and then show the code. */
 function FormOrCode({ api, run, isRequested }: { api: GatewayApi; run: string; isRequested: boolean }): JSX.Element {
-  const [page, setPage] = useOwnersPage();
+  const [page, setPage] = useEmbeddingPage();
   // The gateway shows a token only once, so keep the code in the tab's session storage. That is safe for a public
   // token.
   const [embedded, setEmbedded] = useDraft(`embedded.${run}`, optional(Embedded), null);

@@ -12,15 +12,15 @@ import { useDraft } from '../starting/drafts';
 import { Field } from '../starting/fields';
 import type { Problems, Submission } from '../starting/submission';
 
-const OwnersPage = record({ address: text(), owner: text(), policy: text() });
-type OwnersPage = Checked<typeof OwnersPage>;
+const EmbeddingPage = record({ address: text(), owner: text(), policy: text() });
+type EmbeddingPage = Checked<typeof EmbeddingPage>;
 const checkResult = record({ problems: named(text()) });
 
 /**
  * Return the fields' values and their setter. All forms share one draft, because the next run is probably for the same
  * website.
  */
-export const useOwnersPage = () => useDraft('owners-page', OwnersPage, { address: '', owner: '', policy: '' });
+export const useEmbeddingPage = () => useDraft('owners-page', EmbeddingPage, { address: '', owner: '', policy: '' });
 
 /**
  * Return whether this dashboard can start runs and create tokens. That takes an administrator's token, and a gateway
@@ -29,18 +29,18 @@ export const useOwnersPage = () => useDraft('owners-page', OwnersPage, { address
 export const mayManage = (model: Model): boolean => model.hasRole('admin') && model.me?.steers === true;
 
 /** Let the gateway check the fields, and return a message for each faulty one, by its name. */
-export async function problemsOfPage(api: GatewayApi, page: OwnersPage): Promise<Problems> {
+export async function problemsOfPage(api: GatewayApi, page: EmbeddingPage): Promise<Problems> {
   return (await api.post('pages/check', { ...page, gateway: api.base }, checkResult)).problems;
 }
 
 /** The three fields. `submission` has the problems from the last attempt to submit. Editing a field clears its own. */
 export function PageFields(props: {
-  page: OwnersPage;
-  onChange: (page: OwnersPage) => void;
+  page: EmbeddingPage;
+  onChange: (page: EmbeddingPage) => void;
   submission: Submission;
 }): JSX.Element {
   const { page, onChange, submission } = props;
-  const propsOf = (name: keyof OwnersPage) => ({
+  const propsOf = (name: keyof EmbeddingPage) => ({
     name,
     value: page[name],
     problem: submission.problems[name],

@@ -98,18 +98,18 @@ export function effectAxis(effects: readonly Effect[], isRatio: boolean): Axis {
 }
 
 /**
- * Return the axis of a curve, and in `places` the coordinate of each knot on it. That is usually the knot's value.
+ * Return the axis of a curve, and in `positions` the coordinate of each knot on it. That is usually the knot's value.
  * Crowded knots are spaced evenly by their rank instead, and `isByRank` is then true.
  */
-export function knotAxis(knots: readonly number[]): { axis: Axis; places: readonly number[]; isByRank: boolean } {
+export function knotAxis(knots: readonly number[]): { axis: Axis; positions: readonly number[]; isByRank: boolean } {
   const gaps = knots.slice(1).map((knot, index) => knot - knots[index]!);
   const narrowHalf = gaps.sort((a, b) => a - b).slice(0, Math.ceil(gaps.length / 2));
   const narrowWidth = narrowHalf.reduce((sum, gap) => sum + gap, 0);
   if (narrowWidth >= CROWDED_SHARE * (knots.at(-1)! - knots[0]!)) {
     const smallestStep = knots.every(Number.isInteger) ? 1 : 0;
-    return { axis: linearAxis(rangeOf(knots), smallestStep), places: knots, isByRank: false };
+    return { axis: linearAxis(rangeOf(knots), smallestStep), positions: knots, isByRank: false };
   }
-  const places = [...knots.keys()];
+  const positions = [...knots.keys()];
   const ticks = knots.map((knot, index) => ({ value: index, text: roundText(knot) }));
-  return { axis: { ...rangeOf(places), ticks }, places, isByRank: true };
+  return { axis: { ...rangeOf(positions), ticks }, positions, isByRank: true };
 }

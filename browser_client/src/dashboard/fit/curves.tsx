@@ -54,7 +54,7 @@ interface Shared {
 function panelOf(knots: readonly Effect[], { outcome, vertical, name, width }: Shared): Strip {
   const { column, unit, reference } = knots[0]!;
   // The positions on the axis are the knots' values, or their ranks if the column is so skewed that they would crowd.
-  const { axis, places: positions, isByRank } = axisOf(knots);
+  const { axis, positions, isByRank } = axisOf(knots);
   const top = (outcome === '' ? LINE : 2 * LINE) + TICK_LENGTH;
   const box = { left: leftAxisWidth(vertical), right: width - 2 * GAP, top, bottom: top + PLOT_HEIGHT };
   const x = scaleOf(axis, box.left, box.right);

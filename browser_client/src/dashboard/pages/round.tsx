@@ -236,11 +236,11 @@ function FurtherFigures(props: { run: OpenRun; round: RoundView; hasScores: bool
           metric={metric}
           label={`${metric.name} on own ${things} after this round`}
           value={ownAccuracy.get(number)}
-          examples={round.compared_images}
+          examples={round.compared_examples}
           before={ownAccuracy.get(number - 1)}
         />
       )}
-      {measuresOwn(view) && <Figure value={round.mismatched_images} label={`own ${things} misclassified before`} />}
+      {measuresOwn(view) && <Figure value={round.mismatched_examples} label={`own ${things} misclassified before`} />}
       {/* The model estimates a `quantity`, a number, instead of a class. */}
       {view.has.quantity && hasScores && (
         <Figure value={errorText(round.score?.mean_absolute_error)} label="mean absolute error" />
@@ -250,7 +250,7 @@ function FurtherFigures(props: { run: OpenRun; round: RoundView; hasScores: bool
       <VisitorCounts view={view} round={number} />
       {/* Masked updates report no counts (`user_figures`). Visitors, who take `places`, were counted just above. */}
       {view.has.user_figures && !view.has.places && (
-        <Figure value={round.trained_images} label={wordingOf(view.has).processed(runStartOf(run))} />
+        <Figure value={round.trained_examples} label={wordingOf(view.has).processed(runStartOf(run))} />
       )}
       {/* Updates are clipped and spend a privacy budget only if they come from gradient steps, and are not sums. */}
       {view.has.budget && view.has.training_steps && (

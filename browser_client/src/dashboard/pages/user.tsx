@@ -148,7 +148,7 @@ function eventsOf({ playback }: OpenRun, number: number, user: string): readonly
   return playback.eventsOf(user).filter((entry) => [undefined, number].includes(idsOf(entry).round));
 }
 
-/** The figures that a client has reported with its update. Fields named after images count examples of any type. */
+/** The figures that a client has reported with its update. */
 function Metrics(props: { run: OpenRun; task: TaskView; update: UpdateSubmitted | null }): JSX.Element {
   const { run, task, update } = props;
   const { has } = run.playback.view;
@@ -163,12 +163,12 @@ function Metrics(props: { run: OpenRun; task: TaskView; update: UpdateSubmitted 
     <dl class="figures">
       {countsMistakes && (
         <Figure
-          value={isSubmitted && !usedOwnExamples ? `${task.mismatched_images} of ${task.images}` : '–'}
+          value={isSubmitted && !usedOwnExamples ? `${task.mismatched_examples} of ${task.examples}` : '–'}
           label="misclassified examples"
         />
       )}
       {has.places && update && <Figure value={update.metrics.examples} label="examples, as the visitor reports" />}
-      <Figure value={isSubmitted ? counted(task.trained_images) : '–'} label={wording.processed(runStartOf(run))} />
+      <Figure value={isSubmitted ? counted(task.trained_examples) : '–'} label={wording.processed(runStartOf(run))} />
       <Figure value={waited === null ? '–' : formatSeconds(waited)} label={`waiting time for ${wording.worker}`} />
       <Figure value={isSubmitted ? formatSeconds(task.predict_s + task.train_s) : '–'} label="computation time" />
       <Figure value={update === null ? '–' : byteSize(update.update.size)} label="size of the uploaded update" />

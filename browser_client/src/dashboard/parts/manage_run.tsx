@@ -74,7 +74,7 @@ function RunCommands({ run }: { run: OpenRun }): JSX.Element {
   const [quorum, setQuorum] = useState('');
   const [deadline, setDeadline] = useState('');
   const [reason, setReason] = useState('');
-  const { answer } = commands;
+  const { response } = commands;
   const following = nextRound(view);
   // This is the number of the round that can still be requested, or null.
   const next = following === null || following.isRequested ? null : following.round;
@@ -97,9 +97,9 @@ function RunCommands({ run }: { run: OpenRun }): JSX.Element {
   if (deadline !== '') options += ` --deadline ${deadline}`;
   return (
     <>
-      {answer !== null && (
-        <p class="banner" data-kind={answer.isError ? 'problem' : 'done'} role="status" id="answer">
-          {answer.text}
+      {response !== null && (
+        <p class="banner" data-kind={response.isError ? 'problem' : 'done'} role="status" id="answer">
+          {response.text}
         </p>
       )}
       {following?.isRequested && <RequestedRound run={run} round={following.round} />}

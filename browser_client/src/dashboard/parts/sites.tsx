@@ -157,7 +157,7 @@ function sizesText(
 ): string {
   // A site that runs custom training code may report its sizes only with its update and its scores. In a regression
   // (`has.coefficients`), a site reports its rows on joining, or not at all.
-  const inUpdate = has.coefficients ? undefined : task?.trained_images;
+  const inUpdate = has.coefficients ? undefined : task?.trained_examples;
   const examples = joined?.examples ?? inUpdate;
   // Custom code without `evaluate` reports that for round 0. Its later scores are metrics of its training, so their
   // number of examples is not that of held-out ones.

@@ -79,7 +79,7 @@ function evaluatorText(view: RunView): string {
 
 /** Say what the examples are and who has them. Name some classes, if their names matter, unlike those of tokens. */
 function dataText(view: RunView, manifest: Manifest | null): string {
-  const data = `${capital(thingsOf(view.kind))} ${wordingOf(view.has).owners(view.users)}`;
+  const data = `${capital(thingsOf(view.kind))} ${wordingOf(view.has).whose(view.users)}`;
   if (manifest === null || !view.has.named_classes) return data;
   const { classes } = manifest.model;
   if (classes.length > MAX_NAMED_CLASSES) return `${data} (${quantity(classes.length, 'classes')})`;

@@ -55,7 +55,7 @@ export function Clients({ view }: { view: RunView }): JSX.Element | null {
 
 function speedText(client: RunClient | undefined): string {
   if (client === undefined || client.train_s <= 0) return NONE;
-  return toDecimals(client.trained_images / client.train_s, 0);
+  return toDecimals(client.trained_examples / client.train_s, 0);
 }
 
 /**

@@ -3,13 +3,13 @@ import type { JSX } from 'preact';
 import { ExternalText } from '../parts/elements';
 import type { Commands } from './command';
 
-/** The gateway's response to the last command. `answer` is null while there is none to show. */
-export function CommandResponse({ commands: { answer } }: { commands: Commands }): JSX.Element {
+/** The gateway's response to the last command. `response` is null while there is none to show. */
+export function CommandResponse({ commands: { response } }: { commands: Commands }): JSX.Element {
   return (
     <div role="status">
-      {answer !== null && (
-        <p class="banner" data-kind={answer.isError ? 'problem' : 'done'}>
-          <ExternalText>{answer.text}</ExternalText>
+      {response !== null && (
+        <p class="banner" data-kind={response.isError ? 'problem' : 'done'}>
+          <ExternalText>{response.text}</ExternalText>
         </p>
       )}
     </div>

@@ -143,7 +143,7 @@ function Counts({ view }: { view: RunView }): JSX.Element {
   // Sites are institutions that score models on their own data. `pooled` lists by round those in the overall score.
   const scoringSites = shown && view.pooled.get(shown.round);
   const rounds = [...view.rounds.values()];
-  const trained = rounds.reduce((sum, round) => sum + round.trained_images, 0);
+  const trained = rounds.reduce((sum, round) => sum + round.trained_examples, 0);
   // A run has no pace if its rounds wait for visitors, so a typical duration would mean nothing.
   const usual = view.has.pace ? usualSeconds(rounds) : null;
   // Only a run with masked updates has a privacy budget.

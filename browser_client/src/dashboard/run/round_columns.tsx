@@ -92,7 +92,7 @@ function* workColumns(view: RunView, shown: readonly RoundView[]): Generator<Rou
   if (has.user_figures && !has.places && !has.coefficients) {
     // The server has the `labels` only of simulated users.
     const title = has.labels ? 'Examples that training processed, including augmented copies' : 'Examples of the sites';
-    yield textColumn({ text: 'Trained on', title }, (round) => counted(round.trained_images));
+    yield textColumn({ text: 'Trained on', title }, (round) => counted(round.trained_examples));
   }
   // ε is shown for runs with a privacy budget whose clients take gradient steps, and not for those that send sums.
   if (has.budget && has.training_steps) {

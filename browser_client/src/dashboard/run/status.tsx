@@ -157,14 +157,14 @@ function NextStep({ run, step }: { run: OpenRun; step: Situation['step'] }): Com
 }
 
 function StartButton({ run }: { run: OpenRun }): JSX.Element {
-  const { isAllowed, isBusy, answer, send } = useCommands(run);
+  const { isAllowed, isBusy, response, send } = useCommands(run);
   if (!isAllowed) return <code>fedbus round start {run.playback.run}</code>;
   return (
     <>
       <button type="button" disabled={isBusy} onClick={() => void send('rounds', { round: 1 })}>
         Start now
       </button>
-      {answer?.isError && <Problem>{answer.text}</Problem>}
+      {response?.isError && <Problem>{response.text}</Problem>}
     </>
   );
 }

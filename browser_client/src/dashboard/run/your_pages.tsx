@@ -86,8 +86,8 @@ export function YourPages({ run }: { run: OpenRun }): JSX.Element {
  * the owner. `doubted` counts the answers that were left out.
  */
 function basisText({ answers, trusted, doubted }: HeadCounts): string {
-  const ofOwner = trusted > 0 ? ` and ${quantity(trusted, 'trusted examples')}` : '';
-  const basis = `It rests on ${quantity(answers, 'answers')}${ofOwner}.`;
+  const andTrusted = trusted > 0 ? ` and ${quantity(trusted, 'trusted examples')}` : '';
+  const basis = `It rests on ${quantity(answers, 'answers')}${andTrusted}.`;
   if (doubted === 0) return basis;
   return `${basis} It leaves out ${quantity(doubted, 'answers')} that the trusted examples contradict.`;
 }

@@ -8,7 +8,7 @@ import type { GatewayApi } from '../../gateway/api';
 import { type Checked, literal, named, record, text } from '../../schemas/checks';
 import { useModel } from '../context';
 import { CopyBlock } from '../embed/copy_block';
-import { PageFields, problemsOfPage, useOwnersPage } from '../embed/embedding_page';
+import { PageFields, problemsOfPage, useEmbeddingPage } from '../embed/embedding_page';
 import { useLoaded } from '../loading';
 import { Card, Problem } from '../parts/elements';
 import { Heading } from '../parts/heading';
@@ -67,7 +67,7 @@ export function VisitorForm({ api }: { api: GatewayApi }): JSX.Element {
   const dashboard = useModel();
   const [form, setForm] = useDraft(FORM_DRAFT, Form, EMPTY_FORM);
   // `page` has the fields about the website that will embed the model.
-  const [page, setPage] = useOwnersPage();
+  const [page, setPage] = useEmbeddingPage();
   const [, setRequested] = useRequestedRun();
   const submission = useSubmission(async () => {
     const [ofRun, ofPage] = await Promise.all([check(api, form), problemsOfPage(api, page)]);

@@ -6,7 +6,7 @@ import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { byteSize, counted, quantity } from '../../dashboard/format';
 import { Problem } from '../../dashboard/parts/elements';
-import { GatewayError, readAnswer } from '../../gateway/responses';
+import { GatewayError, readResponse } from '../../gateway/responses';
 import { anything } from '../../schemas/checks';
 import type { Deleted } from '../../schemas/generated/lesson';
 import { DialogButton } from './dialog_button';
@@ -56,8 +56,8 @@ async function saveModel(api: Lesson['api']): Promise<void> {
   const response = await api
     .fetchFrom('lesson/model.html', { signal: AbortSignal.timeout(MODEL_TIMEOUT_MS) })
     .catch(lost);
-  // For an error response, `readAnswer` throws a GatewayError with the server's message.
-  if (!response.ok) await readAnswer(async () => response, anything, MODEL_FILE);
+  // For an error response, `readResponse` throws a GatewayError with the server's message.
+  if (!response.ok) await readResponse(async () => response, anything, MODEL_FILE);
   const href = URL.createObjectURL(await response.blob().catch(lost));
   Object.assign(document.createElement('a'), { href, download: MODEL_FILE }).click();
   // Keep the URL valid for a while, because the browser may first ask where to put the file.

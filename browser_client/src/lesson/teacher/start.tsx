@@ -21,7 +21,7 @@ import { DefenceSwitch, Training, Try } from './training';
 import './style.css';
 
 const TOKEN_KEY = 'fedbus.lesson.teacher';
-const NO_ANSWER_TEXT =
+const UNREACHABLE_TEXT =
   'The lesson does not answer. Is “fedbus lesson” still running on this laptop? This page keeps trying.';
 /**
  * The screen of each step. Pupils `join` with their phones, take `photos`, `train` the model, and `try` it. In `cheat`,
@@ -116,7 +116,7 @@ function Page({ api }: { api: GatewayApi }): JSX.Element {
 }
 
 const sentenceOf = (error: GatewayError): string =>
-  error.code === 'unreachable' ? NO_ANSWER_TEXT : asSentence(error.message);
+  error.code === 'unreachable' ? UNREACHABLE_TEXT : asSentence(error.message);
 
 /**
  * Draw the frame around a step's screen. `DefenceSwitch` turns robust aggregation on or off. It belongs to the step

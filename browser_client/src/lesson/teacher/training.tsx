@@ -131,7 +131,7 @@ function Guesses({ view: { test_photos, rounds, things, step } }: Lesson): JSX.E
   const photos = test_photos.map((photo, index) => ({ ...photo, guess: rounds.at(-1)?.guesses[index] }));
   const shape = step === 'cheat' ? FLAT_GRID_SHAPE : GRID_SHAPE;
   const columns = Math.ceil(Math.sqrt(photos.length * shape));
-  const answerText = (thing: number, guess: number): string => `${guess === thing ? '✓' : '✗'} ${things[guess]}`;
+  const guessText = (thing: number, guess: number): string => `${guess === thing ? '✓' : '✗'} ${things[guess]}`;
   return (
     <div class="guesses">
       <ul
@@ -143,7 +143,7 @@ function Guesses({ view: { test_photos, rounds, things, step } }: Lesson): JSX.E
           .map(({ id, thing, guess }) => (
             <li key={id} data-right={guess === undefined ? undefined : guess === thing}>
               <img src={`lesson/photos/${id}`} alt={things[thing]} />
-              <span>{guess === undefined ? '?' : answerText(thing, guess)}</span>
+              <span>{guess === undefined ? '?' : guessText(thing, guess)}</span>
             </li>
           ))}
       </ul>

@@ -8,7 +8,7 @@ import type { ConsentFacts } from '../api';
 import { CONSENT_WORDS, consentOf } from '../words/consent';
 import { CORRECTING } from '../words/english';
 import { button, h } from './dom';
-import { type Host, tellOwner } from './host';
+import { type Host, tellDeveloper } from './host';
 import { wordingFor } from './word_hints';
 
 const paragraph = (text: string): Node => h('p', 'text', {}, text);
@@ -19,7 +19,7 @@ export function policyLink({ attribute }: Host<never>, label: string): Node[] {
   if (address === undefined) return [];
   const link = h('a', 'link policy', { href: address, target: '_blank', rel: 'noopener' }, label);
   if (['https:', 'http:'].includes(link.protocol)) return [link];
-  tellOwner('`policy` must be the address of a web page, such as "/privacy".');
+  tellDeveloper('`policy` must be the address of a web page, such as "/privacy".');
   return [];
 }
 
@@ -48,7 +48,7 @@ export class ConsentForm {
       paragraph(consent.keeps),
     );
     const summary = h('p', 'text consent', {}, consent.summary, ' ', ...policyLink(this.host, text('policy')));
-    const agree = button(text('agree'), () => this.answer(true), 'primary agree');
+    const agree = button(text('agree'), () => this.decide(true), 'primary agree');
     const decline = button(text('decline'), () => this.#decline(), 'decline');
     this.node.replaceChildren(
       h('strong', '', {}, text('consentTitle')),
@@ -61,7 +61,7 @@ export class ConsentForm {
 
   #decline(): void {
     this.isDeclined = true;
-    this.answer(false);
+    this.decide(false);
   }
 
   get isOpen(): boolean {
@@ -69,7 +69,7 @@ export class ConsentForm {
   }
 
   /** Close the form, if it is open, and resolve the pending `ask` with this decision. */
-  answer(agrees: boolean): void {
+  decide(agrees: boolean): void {
     this.node.replaceChildren();
     this.#resolve(agrees);
   }

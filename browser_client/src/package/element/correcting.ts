@@ -197,7 +197,7 @@ class Correcting {
       teach: this.#teach.bind(this),
     };
     const question = new Question(this.#wording, teacher, example, label);
-    this.#consent.answer(/* agrees */ false);
+    this.#consent.decide(/* agrees */ false);
     this.#question = question;
     // These nodes show the example, the prediction, and the controls for answering.
     this.#card.replaceChildren(question.subject, question.result, question.step);
@@ -259,7 +259,7 @@ class Correcting {
   async #forget(id?: string): Promise<void> {
     if (id === undefined) this.#pending.clear();
     await this.#client.forget(id);
-    this.#consent.answer(/* agrees */ false);
+    this.#consent.decide(/* agrees */ false);
     this.#question = null;
     this.host.box.focus();
   }

@@ -24,4 +24,4 @@ export interface Host<State> {
 }
 
 /** Tell the page's owner about a mistake, which visitors could do nothing about. */
-export const tellOwner = (hint: string): void => console.warn(`<fedbus-client>: ${hint}`);
+export const tellDeveloper = (hint: string): void => console.warn(`<fedbus-client>: ${hint}`);

@@ -19,7 +19,7 @@ import { FedbusError } from '../errors';
 import { IDLE } from '../idle';
 import { h } from './dom';
 import { Front } from './front';
-import { type Host, tellOwner } from './host';
+import { type Host, tellDeveloper } from './host';
 import { despiteOutage } from './outage';
 import { isAccepted, type Preview, previewOf } from './preview';
 import type { ModelState } from './state';
@@ -119,16 +119,16 @@ async function askPatiently<T>(
   const onOutage = (reason: unknown): void => {
     const error = reason as FedbusError;
     // The technical details go to the console, for the website's owner. Visitors get only a short notice.
-    tellOwner(`${error.message} ${error.hint}`);
+    tellDeveloper(`${error.message} ${error.hint}`);
     host.box.hidden = false;
     front.showNotice(error.code === 'local_network' ? 'localNetwork' : 'unavailable');
     host.report({ ...IDLE, phase: 'failed', error });
   };
   // `despiteOutage` repeats the request after each failure. Once the policy has blocked one, null ends the repetition.
-  const answer = await despiteOutage(async () => (isBlocked ? null : ask(gateway)), onOutage, host.signal);
+  const response = await despiteOutage(async () => (isBlocked ? null : ask(gateway)), onOutage, host.signal);
   // Without a reason, this removes the notice.
   front.showNotice();
-  return answer;
+  return response;
 }
 
 /** Return the base of the gateway's paths, or null if this page cannot use the address. */

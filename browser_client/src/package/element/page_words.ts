@@ -1,11 +1,11 @@
 /**
  * Reads the words with which the owner of a website replaces the English phrases of `<fedbus-client>`. They are a JSON
- * object with a phrase for each key. An invalid entry is skipped, and `tellOwner` warns about it in the console.
+ * object with a phrase for each key. An invalid entry is skipped, and `tellDeveloper` warns about it in the console.
  */
 import type { Words } from '../api';
 import { FRONT } from '../words/english';
 import { Wording } from '../words/wording';
-import { tellOwner } from './host';
+import { tellDeveloper } from './host';
 
 /** The keys of all words, with spaces between them. The build fills this in, so that no sentence has to be loaded. */
 declare const WORD_KEYS: string;
@@ -24,14 +24,14 @@ function entriesOf(json: string): [string, unknown][] {
   try {
     return Object.entries(JSON.parse(json));
   } catch (error) {
-    tellOwner(`the words must be a JSON object (${error}).`);
+    tellDeveloper(`the words must be a JSON object (${error}).`);
     return [];
   }
 }
 
 function isUsable([key, value]: [string, unknown]): boolean {
   const mistake = mistakeIn(key, value);
-  if (mistake) tellOwner(`"${key}" ${mistake}. See "All words" in the README of fedbus-client.`);
+  if (mistake) tellDeveloper(`"${key}" ${mistake}. See "All words" in the README of fedbus-client.`);
   return !mistake;
 }
 
@@ -50,7 +50,7 @@ function usableLanguage(language: string): string {
   try {
     return new Intl.Locale(language).toString();
   } catch {
-    tellOwner(`lang="${language}" is not a language tag such as "pt-BR".`);
+    tellDeveloper(`lang="${language}" is not a language tag such as "pt-BR".`);
     return 'en';
   }
 }

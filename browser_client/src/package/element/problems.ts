@@ -2,7 +2,7 @@
 import { FedbusError } from '../client';
 import { ERRORS, FRONT } from '../words/english';
 import { h } from './dom';
-import { type Host, tellOwner } from './host';
+import { type Host, tellDeveloper } from './host';
 import { wordingFor } from './word_hints';
 
 const WORDS = { ...FRONT, ...ERRORS };
@@ -58,7 +58,7 @@ export function problemView(host: Host<never>): [HTMLElement, (error: FedbusErro
     const { code, message, hint } = error;
     const meaning = MEANINGS.find(([codes]) => codes.test(code))?.[1] ?? 'errorOther';
     node.replaceChildren(text(meaning, { message }), ...more);
-    tellOwner(`${message} ${hint} [${code}]`);
+    tellDeveloper(`${message} ${hint} [${code}]`);
   };
   return [node, show];
 }

@@ -13,7 +13,7 @@ import type { CORRECTING, FORMS } from '../words/english';
 import type { Wording } from '../words/wording';
 import { button, form, h } from './dom';
 import type { Host } from './host';
-import { answerOf, predictionDetail, verdict } from './verdict';
+import { predictionText, predictionDetail, verdict } from './verdict';
 
 /** Most classes that the visitor sees as buttons. With more, a field searches them. */
 export const MAX_CHOICES = 12;
@@ -78,7 +78,7 @@ export class Question {
     // confirm a class that they have not read.
     const { predictions, about } = this.isShared ? this.#latest! : first;
     const earlierPrediction =
-      about.round === first.about.round ? undefined : answerOf(first.predictions[0]!, this.wording);
+      about.round === first.about.round ? undefined : predictionText(first.predictions[0]!, this.wording);
     const nodes = verdict(predictions, about, earlierPrediction, this.wording);
     // Screen readers would repeat an unchanged verdict.
     const isSame = nodes.map((node) => node.textContent).join('') === this.result.textContent;

@@ -17,7 +17,7 @@ import { fetchOutline, type Outline, outlineOf } from './outline';
 import { asProblem, problemView, VisitorMistake } from './problems';
 import { parseLine } from './row_form';
 import type { ModelState } from './state';
-import { answerOf, bar, cutWarning, predictionDetail } from './verdict';
+import { predictionText, bar, cutWarning, predictionDetail } from './verdict';
 import { wordingFor } from './word_hints';
 
 /** A model with more classes gets no cards and can only be tested, unless the attribute `classes` names some. */
@@ -227,7 +227,7 @@ export function teaching(host: Host<ModelState>): void {
       // Only the prediction of a regression model has a `value`. A class gets a bar, which is marked if it is the most
       // probable one, the first in `predictions`.
       if (prediction.value === undefined) return bar(prediction, prediction === predictions[0], wording);
-      return h('strong', 'value', {}, text('estimate', { value: answerOf(prediction, wording) }));
+      return h('strong', 'value', {}, text('estimate', { value: predictionText(prediction, wording) }));
     };
     const rows = [...predictions].sort((a, b) => cardIndex(a) - cardIndex(b)).map(rowOf);
     // Warn that the model has not yet been trained on the classes that the attribute names.

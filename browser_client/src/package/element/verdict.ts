@@ -19,7 +19,7 @@ const SHOWN_DIGITS = 4;
 type Names = Pick<Wording<never>, 'name' | 'number'>;
 
 /** Return a prediction as text: the name of its class, or the rounded `value` of a regression. */
-export const answerOf = ({ label, value }: Prediction, wording: Names): string =>
+export const predictionText = ({ label, value }: Prediction, wording: Names): string =>
   value === undefined ? wording.name(label) : wording.number(value, { maximumSignificantDigits: SHOWN_DIGITS });
 
 /** Return the row with the probability of a class. */
@@ -67,15 +67,15 @@ export function verdict(
   wording: Wording<keyof typeof CORRECTING>,
 ): Node[] {
   const best = predictions[0]!;
-  const answer = answerOf(best, wording);
+  const predicted = predictionText(best, wording);
   const doubt = doubtAbout(best, about);
   const plainLead = before === undefined ? 'says' : 'saysNow';
   const lead = doubt ?? plainLead;
   const nodes: Node[] = [
     h('small', doubt ? 'doubt' : '', {}, wording.text(lead)),
-    h('strong', doubt ? 'answer guess' : 'answer', {}, answer),
+    h('strong', doubt ? 'answer guess' : 'answer', {}, predicted),
   ];
-  if (before !== undefined && before !== answer) {
+  if (before !== undefined && before !== predicted) {
     nodes.push(h('small', '', {}, wording.text('saidBefore', { answer: before })));
   }
   if (best.value === undefined) {

@@ -1,12 +1,12 @@
 /**
  * Checks the texts with which a page's author replaces the English ones of `<fedbus-client>`. These are the `own`
- * words. `tellOwner` warns in the console about any that visitors would see broken or untranslated.
+ * words. `tellDeveloper` warns in the console about any that visitors would see broken or untranslated.
  */
 import type { Phrase, Words } from '../api';
 import { CONSENT_WORDS } from '../words/consent';
 import * as ENGLISH from '../words/english';
 import { PLACEHOLDER, Wording } from '../words/wording';
-import { type Host, tellOwner } from './host';
+import { type Host, tellDeveloper } from './host';
 
 /** Every sentence of the consent form can use these, even if its English version does not. */
 const CONSENT_PLACEHOLDERS = ['{owner}', '{examples}', '{server}'];
@@ -22,7 +22,7 @@ export function checkPlaceholders(own: Words): void {
     const filled = placeholdersOf(phrase);
     if (key in CONSENT_WORDS) filled.push(...CONSENT_PLACEHOLDERS);
     const unknown = placeholdersOf(own[key]).find((placeholder) => !filled.includes(placeholder));
-    if (unknown) tellOwner(`"${key}" has no placeholder ${unknown}. In English it is ${JSON.stringify(phrase)}.`);
+    if (unknown) tellDeveloper(`"${key}" has no placeholder ${unknown}. In English it is ${JSON.stringify(phrase)}.`);
   }
 }
 
@@ -36,6 +36,6 @@ export function wordingFor<Key extends string>(
   return new Wording(english, wording.own, wording.language, (key) => {
     if (isEnglish || warnedKeys.has(key)) return;
     warnedKeys.add(key);
-    tellOwner(`"${key}" is not translated: ${JSON.stringify(english[key as Key])}`);
+    tellDeveloper(`"${key}" is not translated: ${JSON.stringify(english[key as Key])}`);
   });
 }

@@ -39,7 +39,7 @@ const POLL_MS = 2_000;
 const QUIET_POLLS = 5;
 
 /** The `Client` that has created the `Visitor`. It asks the page for consent, and reports state and errors. */
-interface Owner {
+interface Parent {
   /**
    * This and the next value are passed in, because this script must not import client.js. That import would deadlock in
    * a bundled page that awaits `add` at its top level.
@@ -102,13 +102,13 @@ export class Visitor {
    * `places` give the number of the open round and the most examples in an update, and are null after the run's end.
    */
   constructor(
-    private readonly owner: Owner,
+    private readonly parent: Parent,
     readonly survey: Survey,
     private state: SharedModel,
   ) {
     this.#run = survey.only!;
-    this.#kept = new Kept(owner.gateway.url + this.#run.run, this.#run.started_at);
-    this.#rule = ruleOf(this.#run, owner.gateway);
+    this.#kept = new Kept(parent.gateway.url + this.#run.run, this.#run.started_at);
+    this.#rule = ruleOf(this.#run, parent.gateway);
     this.#courier = new Courier({
       open: (identity, listeners) => this.#openVisit(identity, listeners),
       load: (round) => this.#load(round),
@@ -176,7 +176,7 @@ export class Visitor {
    * the run that gets the examples (`own`). Throws FedbusError if the run takes no answers now.
    */
   async #agreement(noun: string, open: readonly RunLine[]): Promise<Agreement> {
-    const { gateway, FedbusError } = this.owner;
+    const { gateway, FedbusError } = this.parent;
     const { run, started_at } = this.#run;
     const line = open.find((line) => line.run === run && line.started_at === started_at);
     if (line === undefined) throw new FedbusError('no_run', `the run ${run} is over`);
@@ -192,11 +192,11 @@ export class Visitor {
     const { lingerMs } = this.#rule;
     // `lingerMs` is how long the engine, the runtime that computes the model, stays open while idle. Open it only for a
     // model that the page already has, because no large download may begin before the consent.
-    if (lingerMs > 0 && this.owner.downloadedArtifacts.has(artifacts.sha256)) {
+    if (lingerMs > 0 && this.parent.downloadedArtifacts.has(artifacts.sha256)) {
       const name = this.#kept.ledger?.name ?? this.#newName;
       this.#courier.warmUp({ name, agreement }, artifacts, lingerMs);
     }
-    const agrees = await this.owner.ask(agreement.offer);
+    const agrees = await this.parent.ask(agreement.offer);
     if (!agrees && this.#courier.isWarm) this.#courier.close();
     return agrees;
   }
@@ -212,7 +212,7 @@ export class Visitor {
     const excess = Math.max(0, ledger.entries.length - MAX_KEPT);
     const dispensable = this.#rule.dispensable(ledger);
     if (dispensable.length < excess) {
-      throw new this.owner.FedbusError('examples', `a browser keeps at most ${MAX_KEPT} examples`, 'Delete some.');
+      throw new this.parent.FedbusError('examples', `a browser keeps at most ${MAX_KEPT} examples`, 'Delete some.');
     }
     deleteEntries(ledger, dispensable.slice(0, excess));
     return ledger;
@@ -227,7 +227,7 @@ export class Visitor {
 
   /** Edit the ledger where no caller could handle a failure. A failure therefore stops the client. */
   #editOrStop(edit?: Edit): Promise<void> {
-    return this.#edit(edit).catch(this.owner.fail);
+    return this.#edit(edit).catch(this.parent.fail);
   }
 
   /** Read what other tabs have stored. */
@@ -245,7 +245,7 @@ export class Visitor {
 
   /** Change what is kept after all earlier changes, and act on the result. */
   #store(change: (ledger: Ledger | null) => Ledger | null, added?: readonly Keepable[]): Promise<void> {
-    const { FedbusError } = this.owner;
+    const { FedbusError } = this.parent;
     const store = async (): Promise<void> => {
       try {
         await this.#kept.change(change, added);
@@ -278,7 +278,7 @@ export class Visitor {
   /** Fetch the state of the run, and note what has become of earlier updates. A failure is shown as an outage. */
   async #poll(): Promise<void> {
     try {
-      const state = await this.owner.gateway.model(this.#run.run);
+      const state = await this.parent.gateway.model(this.#run.run);
       const { ledger } = this.#kept;
       // An accepted upload may still miss the model, so the rule checks which ones have counted.
       const edits = ledger ? await this.#rule.review(ledger, state) : [];
@@ -335,10 +335,10 @@ export class Visitor {
 
   /** Create the courier's `Visit`, which contains engine and connection. It refuses tasks that break the agreement. */
   #openVisit({ name, agreement }: Identity, listeners: VisitListeners): Visit {
-    const { gateway } = this.owner;
+    const { gateway } = this.parent;
     // A client normally measures the device's speed first. That would take longer than the sums of a few examples.
-    const settings = { ...this.owner.settings, isVisitor: true, skipsMeasuring: this.#rule.sendsClassSums };
-    const options = { ...this.owner.options, name };
+    const settings = { ...this.parent.settings, isVisitor: true, skipsMeasuring: this.#rule.sendsClassSums };
+    const options = { ...this.parent.options, name };
     const visit = new Visit(settings, options, gateway, this.survey, this.#courier.updates, listeners);
     visit.follow(agreement.policy);
     return visit;
@@ -401,7 +401,7 @@ export class Visitor {
   // The display
 
   #onState(state: Partial<VisitState>): void {
-    this.owner.show(state);
+    this.parent.show(state);
     if (this.#openChanges === 0) this.#show();
   }
 
@@ -425,7 +425,7 @@ export class Visitor {
     // The client compares by identity, so an equal state must remain the same object.
     if (!isEqual(display, this.#shown)) this.#shown = display;
     const visitor = this.#shown;
-    this.owner.show(this.#session.aborted ? { visitor } : { visitor, phase: this.#phase });
+    this.parent.show(this.#session.aborted ? { visitor } : { visitor, phase: this.#phase });
   }
 }
 

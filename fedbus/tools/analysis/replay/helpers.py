@@ -23,7 +23,6 @@ from fedbus.agents.core.rounds.aggregation import RunAggregation
 from fedbus.agents.core.rounds.helper_rules import check_joined
 from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.rounds.state import RoundState
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import (
     HelperJoined,
     MasksSummed,
@@ -35,6 +34,7 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.protection import MASKED
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.bus.schemas.envelope import Stored
+from fedbus.data.wording import number_of
 from fedbus.tools.analysis.replay.outcome import Replay
 
 ComparedValues = tuple[str, object, object]
@@ -82,7 +82,7 @@ class _HelpersReplay:
                 missing = ", ".join(name for name in self._terms.helpers if name not in self._joined)
                 findings = [(f"helpers without a statement before round {data.round}", missing or None, None)]
             case SealsChecked() | MasksSummed():
-                findings = self._answer(data, self._run.round(data.round).state)
+                findings = self._check_reply(data, self._run.round(data.round).state)
             case ModelPublished():
                 findings = self._privacy(data, self._run.round(data.round).state)
             case _:
@@ -121,9 +121,9 @@ class _HelpersReplay:
             return [(f"the statement of the helper {data.helper}", data.signed.statement, error.message)]
         return []
 
-    def _answer(self, data: SealsChecked | MasksSummed, state: RoundState) -> list[ComparedValues]:
+    def _check_reply(self, data: SealsChecked | MasksSummed, state: RoundState) -> list[ComparedValues]:
         """Check that a helper answers in its turn, and that a sum keeps to the terms."""
-        if state.answers is None:
+        if state.helper_replies is None:
             # This round only removes visitors' earlier contributions from the model. It has no updates and needs no
             # helper, but helpers of earlier versions answer it anyway.
             return []
@@ -132,7 +132,7 @@ class _HelpersReplay:
         if data.helper not in self._terms.helpers:
             return [(what, "an answer", "no such helper")]
         # Seals are checked after the round has closed. Its users are final only when all helpers have done that.
-        if state.plan is None or state.closed is None or (is_sum and not state.answers.are_checked):
+        if state.plan is None or state.closed is None or (is_sum and not state.helper_replies.are_checked):
             return [(what, "an answer", "none before the round's users are final")]
         if not isinstance(data, MasksSummed):
             return []
@@ -155,12 +155,12 @@ class _HelpersReplay:
 
     def _privacy(self, data: ModelPublished, state: RoundState) -> list[ComparedValues]:
         """Check that a model has the sums of all helpers, and reports the noise and the ε that follow from them."""
-        if state.answers is None:
+        if state.helper_replies is None:
             # This round only removes earlier contributions and has no helpers, so it must not contain any update.
             return [(f"the updates of round {data.round}, which takes answers out", data.updates, 0)]
         terms = self._terms
         where = f"of round {data.round}"
-        missing = ", ".join(name for name in terms.helpers if name not in state.answers.sums)
+        missing = ", ".join(name for name in terms.helpers if name not in state.helper_replies.sums)
         findings: list[ComparedValues] = [(f"helpers without a sum for the model {where}", missing or None, None)]
         planned = state.plan.protection if state.plan else None
         if data.privacy is None or planned is None:

@@ -7,7 +7,7 @@ The labeller is the server process that labels the examples of simulated users, 
 from __future__ import annotations
 
 from fedbus.agents.core.labels.errors import LabellingError
-from fedbus.agents.core.labels.labels import UserLabels, images_labelled, reconstruct_answers, settle
+from fedbus.agents.core.labels.labels import UserLabels, images_labelled, reconstruct_raw_labels, settle
 from fedbus.agents.core.labels.matching import LabelMatcher
 from fedbus.agents.core.labels.simulated import SimulatedLabeller
 from fedbus.agents.core.schemas.events import (
@@ -72,7 +72,7 @@ class LabellerReplay:
         """Derive a user's labels from the true ones if they are at hand, or else from the reconstructed answers."""
         if self._started.config.labelling.provider != "truth" or self._truth is None or data.shard.edge:
             # ``settle`` matches each answer to a class, and drops the images for which that fails.
-            return settle(reconstruct_answers(data, self._dataset.classes), self._matcher)
+            return settle(reconstruct_raw_labels(data, self._dataset.classes), self._matcher)
         if self._labeller is None:
             self._labeller = SimulatedLabeller(
                 self._truth,

@@ -43,7 +43,7 @@ class PoolingReplay:
         self._objects = objects
         self._models = {0: started.base_model.sha256}
         """The digest of each round's model."""
-        self._answers = defaultdict[int, dict[str, UserEvaluated]](dict)
+        self._user_evaluations = defaultdict[int, dict[str, UserEvaluated]](dict)
         """Each site's first evaluation of a model, by round and site. Round 0 is the base model."""
 
     async def check(self, stored: Stored, outcome: Replay) -> None:
@@ -56,7 +56,7 @@ class PoolingReplay:
                 self._models.setdefault(data.round, data.model.sha256)
             case UserEvaluated():
                 what = f"the scores of {data.user} in round {data.round}"
-                outcome.expect(stored, "evaluator", what, await self._answer(data))
+                outcome.expect(stored, "evaluator", what, await self._check_evaluation(data))
             # Only a failure for lack of scores follows from the sums, and the start of its message identifies it.
             # Other failures come from the evaluator's machine, and cannot be replayed.
             case EvaluationFailed() if not data.reason.startswith("no scores"):
@@ -82,7 +82,7 @@ class PoolingReplay:
             return expected.model_copy(update={"best_by": recorded.best_by})
         return expected
 
-    async def _answer(self, data: UserEvaluated) -> UserEvaluated | str:
+    async def _check_evaluation(self, data: UserEvaluated) -> UserEvaluated | str:
         """Store a site's evaluation for pooling, and return it with the score that its sums give.
 
         If the evaluation is invalid, return a text that the report shows in place of the expected event.
@@ -102,7 +102,7 @@ class PoolingReplay:
                 return "nothing: its sums have other classes than the run"
             score = score_of_sums(config, self._classes, sums)
             examples = sum(part.examples for part in sums.parts)
-        self._answers[data.round].setdefault(data.user, data)
+        self._user_evaluations[data.round].setdefault(data.user, data)
         if score and data.score and _agree(score, data.score):
             # Events are compared exactly, so adopt the recorded score if it differs only by rounding.
             score = data.score
@@ -110,12 +110,12 @@ class PoolingReplay:
 
     async def _pooled(self, number: int) -> Pooled:
         """Pool a round's sums as the evaluator does. That needs every site's sums of the base model too."""
-        of_base = list(self._answers[0].values())
-        answers = list(self._answers[number].values())
-        if min(len(of_base), len(answers)) < len(self._started.config.sites):
+        of_base = list(self._user_evaluations[0].values())
+        evaluations = list(self._user_evaluations[number].values())
+        if min(len(of_base), len(evaluations)) < len(self._started.config.sites):
             return "nothing: the answer of a user is missing"
-        sums = {data.sums.sha256: await self._objects.get(data.sums) for data in (*of_base, *answers) if data.sums}
-        return await pooled_evaluation(MemoryObjects(sums), self._started, self._classes, of_base, answers)
+        sums = {data.sums.sha256: await self._objects.get(data.sums) for data in (*of_base, *evaluations) if data.sums}
+        return await pooled_evaluation(MemoryObjects(sums), self._started, self._classes, of_base, evaluations)
 
 
 def _agree(replayed: Score, recorded: Score) -> bool:

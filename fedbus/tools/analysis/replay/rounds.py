@@ -174,19 +174,20 @@ class AggregatorReplay:
     def _failure_of_helpers(self, aggregation: RoundAggregation) -> str | None:
         """Return the code of the failure that the helpers' answers explain, if any.
 
-        If updates are masked, parties called *helpers* send the sums of their masks, which ``state.answers`` collects.
-        A sum can arrive after the deadline, while the aggregator is already failing the round. It does not count.
+        If updates are masked, parties called *helpers* send the sums of their masks, which ``state.helper_replies``
+        collects. A sum can arrive after the deadline, while the aggregator is already failing the round. It does not
+        count.
         """
-        if (answers := aggregation.state.answers) is None:
+        if (replies := aggregation.state.helper_replies) is None:
             return None
         # Compute the helpers' deadline as it stood while their sums were still missing.
-        deadline = replace(answers, sums={}).deadline
+        deadline = replace(replies, sums={}).deadline
         late = set()
         for stored in self._events.get(aggregation, ()):
             data = stored.event.data
             if isinstance(data, MasksSummed) and deadline and stored.time >= deadline:
                 late.add(data.helper)
-        in_time = replace(answers, sums={name: total for name, total in answers.sums.items() if name not in late})
+        in_time = replace(replies, sums={name: total for name, total in replies.sums.items() if name not in late})
         failure = in_time.failure(len(aggregation.state.counted), self._driver.time)
         if not failure:
             return None

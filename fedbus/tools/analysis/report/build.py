@@ -215,9 +215,9 @@ def round_report(run: RunView, view: RoundView, own_accuracy: float | None = Non
         own_accuracy=own_accuracy,
         **figures,
         # These are the users' examples that the model got wrong, which is known only if updates report predictions.
-        mismatched_images=view.mismatched_images if view.has.user_predictions else None,
+        mismatched_images=view.mismatched_examples if view.has.user_predictions else None,
         # ``user_counts`` holds for simulated users without secure aggregation.
-        trained_images=view.trained_images if view.has.user_counts else None,
+        trained_images=view.trained_examples if view.has.user_counts else None,
         updates_accepted=accepted,
         updates_missing=missing,
         updates_rejected=view.refused,
@@ -285,7 +285,7 @@ def _labels(view: RunView) -> LabelsReport | None:
         provider=labels.provider,
         model=labels.model,
         error_rate=view.started.config.labelling.error_rate if labels.provider == "truth" else 0.0,
-        images=labels.images,
+        images=labels.examples,
         dropped=dict(sorted(labels.dropped.items())),
         prompt_tokens=labels.prompt_tokens,
         completion_tokens=labels.completion_tokens,

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from rich.table import Table
 
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
 from fedbus.agents.core.schemas.measures import ACCURACY, MEASURES
 from fedbus.agents.core.views.best import name_of
 from fedbus.agents.core.views.classes import FEW_CLASS_EXAMPLES, SHOWN_RARE_CLASSES, ClassResults, rare_classes
 from fedbus.agents.core.views.run import RunView
+from fedbus.data.wording import number_of
 from fedbus.tools.analysis.report.class_text import quoted_name, shown_name
 from fedbus.tools.analysis.terminal_tables import ruled_table
 from fedbus.tools.analysis.text_tables import NONE
@@ -74,8 +74,9 @@ def _caption(results: ClassResults, shown: list[int], rare: list[int], measure: 
     if 0 < count < FEW_CLASS_EXAMPLES:
         # A run selects its best round on one half of the held-out examples, where each example weighs twice as much.
         on_a_half = ", and about twice that on a half" if count > 1 else ""
+        basis = number_of(count, "examples", commas=False)
         sentences.append(
-            f"The figures of {quoted_name(results.names[fewest])} rest on only {number_of(count, 'examples')}: "
+            f"The figures of {quoted_name(results.names[fewest])} rest on only {basis}: "
             f"each is {100 / count:.1f} points of recall{on_a_half}."
         )
     if rare:

@@ -9,7 +9,6 @@ The private functions named ``…_line`` return "" if their line does not apply.
 from __future__ import annotations
 
 from fedbus.agents.core.learning.task_types import traits_of
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.views.best import REPORT_HALF, choice_note, name_of
@@ -21,6 +20,7 @@ from fedbus.agents.core.views.metric import (
 )
 from fedbus.agents.core.views.own_labeller import own_labeller_of
 from fedbus.agents.core.views.privacy import BLANK_METRICS
+from fedbus.data.wording import number_of
 from fedbus.tools.analysis.report.content import RunReport
 from fedbus.tools.analysis.report.real_text import MAX_MEASURES
 from fedbus.tools.analysis.report.rounds_text import duration

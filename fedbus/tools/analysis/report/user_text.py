@@ -10,10 +10,10 @@ from __future__ import annotations
 from rich.markup import escape
 from rich.table import Table
 
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.measures import ACCURACY
 from fedbus.agents.core.views.chance import shown_change
 from fedbus.agents.core.views.user_statistics import MeasuredOn, UserSummary
+from fedbus.data.wording import number_of
 from fedbus.tools.analysis.terminal_tables import ruled_table
 
 _MEASURED_EXAMPLES: dict[MeasuredOn, str] = {

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.measures import Measure
 from fedbus.agents.core.views.best import name_of
 from fedbus.agents.core.views.metric import epsilon_text
 from fedbus.agents.core.views.visitors import Pool
+from fedbus.data.wording import number_of
 from fedbus.tools.analysis.report.content import RoundReport, VisitorsReport
 from fedbus.tools.analysis.text_tables import TextTable
 
@@ -57,7 +57,7 @@ def visitor_lines(report: VisitorsReport | None) -> dict[str, str]:
         return {}
     counts = {"new examples": report.new_examples, "corrections": report.corrections}
     # Both counts are None if secure aggregation masks the updates. ``reported`` is empty then.
-    reported = " and ".join(number_of(count, noun) for noun, count in counts.items() if count is not None)
+    reported = " and ".join(number_of(count, noun, commas=False) for noun, count in counts.items() if count is not None)
     lines = {"visitors": str(report.count)}
     if report.new_examples:
         lines["visitors"] += f", who report {reported}"
@@ -75,7 +75,7 @@ def _pool_text(pool: Pool, *, is_masked: bool) -> str:
     if is_masked:
         basis = f"the examples of {number_of(pool.count, 'masked updates')}"
     else:
-        basis = number_of(pool.count, "new examples")
+        basis = number_of(pool.count, "new examples", commas=False)
     return f"{pool.right / pool.count:.0%} right on {basis} in {rounds}, as reported"
 
 
@@ -94,7 +94,7 @@ def _shared_text(report: VisitorsReport) -> str:
     """
     text = f"the model of round {report.shared_round}" if report.shared_round else name_of(0)
     if head := report.head:
-        text += f", from {number_of(head.answers, 'answers')}"
+        text += f", from {number_of(head.answers, 'answers', commas=False)}"
         if head.doubted:
             text += f", without {head.doubted} that the trusted examples contradict"
     if report.held_back is not None:

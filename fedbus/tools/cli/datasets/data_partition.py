@@ -51,7 +51,7 @@ def partition_command(
     if unused and scheme.startswith(("by-user", "by-folder")) and has_reached_limit:
         print_line(f"{unused:,} examples are not used: a user has at most {examples:,} of them (--examples)")
     if out is not None:
-        ids = [entry.id for entry in loaded.manifest.images]
+        ids = [entry.id for entry in loaded.manifest.entries]
         owned_ids = {name: [ids[index] for index in indices] for name, indices in zip(names, owned, strict=True)}
         content = {"scheme": scheme, "seed": seed, "users": owned_ids}
         write_atomically(out, (json.dumps(content, ensure_ascii=False, indent=1) + "\n").encode())

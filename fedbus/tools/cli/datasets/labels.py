@@ -21,7 +21,7 @@ import typer
 
 from fedbus.agents.core.labels.errors import LabelsFileError, NothingLabelledError
 from fedbus.agents.core.labels.image_size import small_images_warning
-from fedbus.agents.core.labels.label_file import LabelFile, answers_about, match_answers
+from fedbus.agents.core.labels.label_file import LabelFile, match_raw_labels, raw_labels_of
 from fedbus.agents.core.labels.matching import DEFAULT_THRESHOLD
 from fedbus.agents.core.labels.sources import image_digest
 from fedbus.agents.core.schemas.run_config import CONVNEXT, SIGLIP, LabellingSpec
@@ -29,9 +29,9 @@ from fedbus.agents.labeller.costs import read_models, shutdown_notice, written
 from fedbus.agents.labeller.label_file import (
     check_label_output,
     kept_aside,
-    read_answers,
     read_earlier,
     read_label_file,
+    read_raw_labels,
     write_label_file,
 )
 from fedbus.agents.labeller.prompt import Prompt
@@ -82,24 +82,24 @@ def match(
 ) -> None:
     """Match answers to classes. Ambiguous and unknown answers are kept for review, with candidates."""
     check_label_output(out)
-    given_answers = read_answers(answers)
+    given_labels = read_raw_labels(answers)
     # ``read_earlier`` returns any label file at ``out``, so that its reviewed labels survive. It takes the images' ids
     # and their digests by id. Without a dataset, the ids are the keys of the answers, and no digests are known.
     if dataset is None:
         names = _classes(classes).names
-        earlier = read_earlier(out, given_answers, {}, names)
-        file = match_answers(given_answers, names, threshold=threshold)
+        earlier = read_earlier(out, given_labels, {}, names)
+        file = match_raw_labels(given_labels, names, threshold=threshold)
     else:
         opened = load_dataset(dataset)
-        ids = [image.id for image in opened.manifest.images]
+        ids = [entry.id for entry in opened.manifest.entries]
         names = _classes(classes, opened).names
         images = _digests(opened)
         # This has an entry for each image of the dataset, which is None if the image has no answer.
-        known_answers = answers_about(ids, given_answers)
+        known_labels = raw_labels_of(ids, given_labels)
         earlier = read_earlier(out, ids, images, names)
-        file = match_answers(known_answers, names, threshold=threshold)
+        file = match_raw_labels(known_labels, names, threshold=threshold)
         # This is no error: the images may be held out, or were skipped as unreadable.
-        if missing := sorted(given_answers.keys() - set(ids)):
+        if missing := sorted(given_labels.keys() - set(ids)):
             print_names(f"ignored, because they are not in {dataset}:", missing)
         file.images = images
     _replace(earlier, file, out)
@@ -228,7 +228,7 @@ def apply(
     opened = load_dataset(dataset)
     if not labels.matched:
         raise NothingLabelledError(f"{file} has no labels", hint=f"see fedbus data labels review {file}")
-    found = answers_about([image.id for image in opened.manifest.images], labels.matched)
+    found = raw_labels_of([entry.id for entry in opened.manifest.entries], labels.matched)
     classes_by_id = {id_: name for id_, name in found.items() if name is not None}
     write_labels(opened, classes_by_id, labels.classes)
     typer.echo(f"{dataset}: {len(classes_by_id)} of {len(found)} images labelled")
@@ -236,7 +236,9 @@ def apply(
 
 def _digests(dataset: Dataset) -> dict[str, str]:
     """Return a hash of each image by its id. With it, a run finds the label of an image by the image's content."""
-    return {entry.id: image_digest(image) for entry, image in zip(dataset.manifest.images, dataset.images, strict=True)}
+    return {
+        entry.id: image_digest(image) for entry, image in zip(dataset.manifest.entries, dataset.images, strict=True)
+    }
 
 
 def _replace(earlier: LabelFile | None, file: LabelFile, out: Path) -> None:
@@ -288,19 +290,19 @@ async def _run(
         total = estimated.images
     if dry_run:
         return None
-    ids = [image.id for image in dataset.manifest.images]
+    ids = [entry.id for entry in dataset.manifest.entries]
     images = dict(zip(ids, dataset.images, strict=True))
     done = 0
     with progress_bar("labelling", total) as show:
 
-        def advance(answered: int) -> None:
+        def advance(labelled: int) -> None:
             nonlocal done
-            done += answered
+            done += labelled
             show(done)
 
         advance(0)
         labelling = label_images(
-            images, classes.names, spec, settings, on_answers=advance, descriptions=classes.descriptions
+            images, classes.names, spec, settings, on_labelled=advance, descriptions=classes.descriptions
         )
         file = await until_interrupted(labelling)
     if file is None:

@@ -10,7 +10,6 @@ from pathlib import Path
 
 from rich.table import Table
 
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.artifacts.example_form import form_of
 from fedbus.artifacts.manifest import (
     FROM_NAMES_KEY,
@@ -24,7 +23,7 @@ from fedbus.artifacts.manifest import (
 from fedbus.artifacts.model_input import pixels_warning
 from fedbus.artifacts.model_specs import ModelFacts, quantity_in
 from fedbus.data.class_names import as_given
-from fedbus.data.wording import first_of
+from fedbus.data.wording import first_of, number_of
 from fedbus.tools.cli.shared.console import console
 
 _ONNXRUNTIME_BUILDS = {

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from pathlib import Path
 
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.views.doubts import advice_on_rounds
 from fedbus.agents.core.views.metric import further_criterion
 from fedbus.artifacts.exported.pretrained import CARD
+from fedbus.data.wording import number_of
 from fedbus.tools.analysis.model_export import INFERENCE
 from fedbus.tools.analysis.report import RunReport, baseline_in_words, privacy_in_words
 from fedbus.tools.analysis.report.agreement_text import agreement_in_words

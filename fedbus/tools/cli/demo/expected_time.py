@@ -77,7 +77,7 @@ def expected_time(config: RunConfig, sources: RunSources, mix: ClientMix, *, lab
     with_true_class = classes_of_folders(held_out).labels if labels_held_out else {}
     work = Workload(
         examples=min(config.users * config.images_per_user, len(load_dataset(sources.users, verify=False))),
-        held_out=len(with_true_class or held_out.images),
+        held_out=len(with_true_class or held_out.entries),
         labels_held_out=labels_held_out,
         classes=len(manifest.model.classes),
         kernel_multiplications=_kernel_multiplications(manifest),

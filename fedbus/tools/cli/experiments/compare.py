@@ -15,7 +15,7 @@ from typing import Annotated, Any
 
 import typer
 
-from fedbus.agents.core.schemas.counting import number_of
+from fedbus.data.wording import number_of
 from fedbus.tools.analysis.terminal_tables import ruled_table
 from fedbus.tools.cli.experiments.experiment_display import simulate_and_show
 from fedbus.tools.cli.experiments.experiment_options import Central, MetricNames

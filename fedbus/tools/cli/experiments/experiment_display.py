@@ -17,7 +17,7 @@ from collections.abc import Callable, Sequence
 from rich.console import Console, ConsoleOptions, RenderResult
 from rich.live import Live
 
-from fedbus.agents.core.schemas.counting import number_of
+from fedbus.data.wording import number_of
 from fedbus.tools.cli.shared.console import errors, one_line, print_warnings
 from fedbus.tools.cli.shared.interruption import Interruption
 from fedbus.tools.cli.shared.run_options import print_notices

@@ -1,6 +1,6 @@
 """``fedbus fork``: continue a run from one of its rounds with other settings.
 
-``fork_of`` returns a ``Fork``. Its ``successor`` names the original run and round, and ``successor.file`` has the
+``fork_of`` returns a ``Fork``. Its ``successor`` names the original run and round, and ``successor.prepared`` has the
 settings and sources of the new run. Its ``states`` are what users keep between rounds, such as control variates.
 """
 
@@ -13,7 +13,6 @@ from typing import Annotated, Any
 
 import typer
 
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.name_value import parse_settings
 from fedbus.agents.core.schemas.setting_tables import nested
 from fedbus.agents.core.views.best import name_of
@@ -21,6 +20,7 @@ from fedbus.bus.client import Bus
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.schemas.subjects import valid_token
+from fedbus.data.wording import number_of
 from fedbus.tools.cli.experiments.simulate import (
     Devices,
     IncludedObjects,
@@ -119,7 +119,7 @@ async def _copied(
             await copies.objects.put(await bus.objects.get(ref))
     _print_start(new)
     sources = await put_fork_sources(copies.objects, new)
-    return replace(new.successor.file, sources=sources), copies
+    return replace(new.successor.prepared, sources=sources), copies
 
 
 async def _start_live(run: str, name: str, choice: RoundChoice, settings: dict[str, Any]) -> None:
@@ -128,7 +128,7 @@ async def _start_live(run: str, name: str, choice: RoundChoice, settings: dict[s
         if not isinstance(source.bus, Bus):
             raise typer.BadParameter("--live continues runs of the running fedbus, not recordings")
         new = await fork_of(source.bus, source.started, choice, settings)
-        print_notices(await start_notices(new.successor.file, source.bus.objects))
+        print_notices(await start_notices(new.successor.prepared, source.bus.objects))
         await begin_run(source.bus, name, new.config, await put_fork_sources(source.bus.objects, new), first_round=True)
         _print_start(new)
         console.print(f"{name} has started: fedbus watch {name}", soft_wrap=True)

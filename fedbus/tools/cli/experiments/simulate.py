@@ -218,8 +218,7 @@ async def _from_run(
         if successor.warning:
             errors.print(successor.warning, soft_wrap=True)
         console.print(f"the simulation starts from {successor}", soft_wrap=True)
-        # Despite its name, ``file`` is no path, but the new run's settings and sources.
-        prepared = successor.file
+        prepared = successor.prepared
         # The model of a continued run is in the object store, and not in local files.
         assert not isinstance(prepared.sources, RunSources | SiteSources)
         return prepared, await copy_sources(source.bus, prepared.sources, folder)

@@ -12,8 +12,8 @@ from typing import Annotated
 
 import typer
 
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
+from fedbus.data.wording import number_of
 from fedbus.tools.cli.experiments.experiment_display import simulate_and_show
 from fedbus.tools.cli.experiments.experiment_options import Central, MetricNames
 from fedbus.tools.cli.experiments.wide_table import print_table

@@ -10,7 +10,6 @@ from typing import Annotated
 
 import typer
 
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.connection import use_running_fedbus
 from fedbus.bus.broker.settings import BusSettings
@@ -20,6 +19,7 @@ from fedbus.bus.process.logs import configure
 from fedbus.bus.process.throttled_log import ThrottledLog
 from fedbus.bus.recording.files import bus_of, load_recording
 from fedbus.bus.schemas.subjects import valid_token
+from fedbus.data.wording import number_of
 from fedbus.tools.cli.shared.bus_commands import connected
 from fedbus.tools.cli.shared.console import console
 from fedbus.tools.cli.shared.interruption import INTERRUPTED, until_interrupted

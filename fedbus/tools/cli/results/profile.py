@@ -10,11 +10,11 @@ import typer
 from rich.bar import Bar
 from rich.table import Table
 
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.views.round import RoundView, seconds_between
 from fedbus.agents.core.views.round_profile import Profile, newest_complete, profile_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.bus.errors import FedbusError
+from fedbus.data.wording import number_of
 from fedbus.tools.cli.shared.async_commands import asynchronous
 from fedbus.tools.cli.shared.console import console
 from fedbus.tools.cli.shared.run_source import RunOrRecording, opened_run
@@ -50,7 +50,7 @@ async def profile(
         raise RoundUnknownError(f"{view.run} has no round yet", hint=f"fedbus round start {view.run} starts the first")
     if chosen not in view.rounds:
         raise RoundUnknownError(
-            f"{view.run} has no round {chosen}", hint=f"it has {number_of(len(view.rounds), 'rounds')}"
+            f"{view.run} has no round {chosen}", hint=f"it has {number_of(len(view.rounds), 'rounds', commas=False)}"
         )
     profiled = profile_of(events, view, chosen)
     if as_json:

@@ -12,12 +12,12 @@ from pathlib import Path
 from rich import box
 from rich.table import Table
 
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.measures import Measure
 from fedbus.agents.core.views.metric import metric_of
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.outputs import check_output
 from fedbus.bus.recording.files import RecordingContent
+from fedbus.data.wording import number_of
 from fedbus.tools.analysis.result_table import as_csv
 from fedbus.tools.analysis.what_if import Influence, OtherAggregation, OtherRound, WhatIf
 from fedbus.tools.cli.shared.console import console

@@ -14,7 +14,6 @@ from typing import Annotated
 
 import typer
 
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.core.views.doubts import advice_on_rounds, earlier_result
 from fedbus.agents.core.views.metric import measures_text
@@ -22,7 +21,7 @@ from fedbus.agents.core.views.refusals import refusal_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_statistics import UserResults
 from fedbus.bus.interface import EventBus
-from fedbus.data.wording import one_line
+from fedbus.data.wording import number_of, one_line
 from fedbus.tools.analysis.fit_tables import effects_table, title_with_rows
 from fedbus.tools.analysis.report import (
     RunReport,

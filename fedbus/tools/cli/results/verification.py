@@ -20,9 +20,9 @@ def verify(run: RunOrRecording) -> None:
     Exit with 1 if there are problems.
     """
     name, verdict = asyncio.run(_verify(run))
-    images = f"{verdict.images} images, " if verdict.images else ""
+    examples = f"{verdict.examples} images, " if verdict.examples else ""
     console.print(
-        f"{name}: {verdict.events} events, {verdict.updates} accepted updates, {images}"
+        f"{name}: {verdict.events} events, {verdict.updates} accepted updates, {examples}"
         f"{verdict.models} models recomputed"
     )
     for problem in verdict.problems:

@@ -16,7 +16,6 @@ from typing import Annotated, Any
 import typer
 from rich.table import Table
 
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
     RunStarted,
@@ -35,6 +34,7 @@ from fedbus.agents.core.views.metric import (
 from fedbus.agents.core.views.own_labeller import own_labeller_of
 from fedbus.agents.core.views.result import RunResult
 from fedbus.bus.schemas.subjects import events_of_type
+from fedbus.data.wording import number_of
 from fedbus.tools.cli.shared.bus_commands import reached
 from fedbus.tools.cli.shared.console import console
 from fedbus.tools.cli.shared.listed_runs import ListedRun, read_summaries
@@ -120,7 +120,7 @@ def _status_rows(summary: ListedRun) -> dict[str, str]:
     rows = {"status": status, "started": f"{summary.time.astimezone():%Y-%m-%d %H:%M:%S}"}
     if summary.started.by:
         rows["started by"] = summary.started.by
-    rows["models"] = f"{summary.models} of {number_of(summary.rounds, 'rounds')}"
+    rows["models"] = f"{summary.models} of {number_of(summary.rounds, 'rounds', commas=False)}"
     return rows
 
 
@@ -280,7 +280,7 @@ def _closing(config: RunConfig) -> dict[str, str]:
 
 def examples_per_user(started: RunStarted) -> str:
     """Return how many examples each user has, such as ``20 images`` or ``up to 300 examples``."""
-    examples = number_of(started.config.images_per_user, noun_for_examples(started.config.kind))
+    examples = number_of(started.config.images_per_user, noun_for_examples(started.config.kind), commas=False)
     scheme = started.partition or ""
     # A partition such as by-user keeps the dataset's own users, and the setting only caps their examples.
     if scheme.startswith("by-"):

@@ -17,7 +17,6 @@ from typing import Annotated, Any
 import typer
 
 from fedbus.agents.core.schemas import fields
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import RoundStarted, RunStarted
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.runtime.location import EDGE_FILE
@@ -26,6 +25,7 @@ from fedbus.bus.interface import EventBus
 from fedbus.bus.recording.files import is_recording_name
 from fedbus.bus.schemas.subjects import valid_token
 from fedbus.bus.schemas.values import MAX_USERS
+from fedbus.data.wording import number_of
 from fedbus.tools.cli.runs.run_show import examples_per_user
 from fedbus.tools.cli.shared.async_commands import asynchronous
 from fedbus.tools.cli.shared.bus_commands import reached, researchers_address, warn_of_restore
@@ -128,7 +128,7 @@ async def _start_from(
     async with reached("cli", writes=True) as bus:
         successor = await successor_of_options(bus, await find_run(bus, from_run), choice, options)
         # ``file`` is the prepared run, with its settings and sources.
-        await _begin(bus, run, successor.file, start_round, successor=successor)
+        await _begin(bus, run, successor.prepared, start_round, successor=successor)
 
 
 async def _begin(
@@ -184,9 +184,9 @@ async def _describe_users(bus: EventBus, started: RunStarted) -> str:
     simulated = config.users - at_edges
     groups = []
     if simulated:
-        groups.append(f"{number_of(simulated, 'users')} with {examples_per_user(started)} each")
+        groups.append(f"{number_of(simulated, 'users', commas=False)} with {examples_per_user(started)} each")
     if at_edges:
-        groups.append(f"{number_of(at_edges, 'users')} at edge sites")
+        groups.append(f"{number_of(at_edges, 'users', commas=False)} at edge sites")
     return " and ".join(groups)
 
 

@@ -12,11 +12,11 @@ from datetime import datetime
 
 from rich.console import Console, ConsoleOptions, Group, RenderableType, RenderResult
 
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.views.metric import list_heading
 from fedbus.agents.core.views.round import seconds_between
 from fedbus.agents.core.views.wording import DEFAULT_WORDING
 from fedbus.agents.runtime.heartbeats import DELAY
+from fedbus.data.wording import number_of
 from fedbus.tools.cli.server.bus_view import BusView, role_order
 from fedbus.tools.cli.shared.console import one_line
 from fedbus.tools.cli.shared.terminal_layout import Listing, frame
@@ -53,7 +53,7 @@ class BusPicture:
         if view.counts:
             # Each entry is a time, and the number of events until then.
             _, events_so_far = view.counts[-1]
-            count = number_of(events_so_far, "events")
+            count = number_of(events_so_far, "events", commas=False)
         speed = "" if rate is None else f"{rate:.3g}/s"
         yield one_line((view.broker, "bold"), *(f"  {text}" for text in (count, speed) if text))
         if not view.connected:

@@ -14,7 +14,7 @@ from datetime import datetime
 from typing import Any
 
 from fedbus.agents.core.schemas.events import Heartbeat
-from fedbus.bus.workers.measuring import Measured
+from fedbus.bus.workers.measuring import BusFigures
 from fedbus.tools.cli.server.client_list import ConnectedClient
 from fedbus.tools.cli.shared.listed_runs import ListedRun
 from fedbus.tools.status.pulse import QUIET_S
@@ -40,7 +40,7 @@ class BusView:
     since: datetime
     connected: bool = True
     beats: dict[tuple[str, str], tuple[Heartbeat, datetime]] = field(default_factory=dict)
-    measured: Measured = field(default_factory=lambda: Measured({}, None))
+    measured: BusFigures = field(default_factory=lambda: BusFigures({}, None))
     clients: Sequence[ConnectedClient] | None = None
     runs: dict[str, ListedRun] = field(default_factory=dict)
     counts: deque[tuple[datetime, int]] = field(default_factory=lambda: deque(maxlen=6))

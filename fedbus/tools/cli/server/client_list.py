@@ -35,7 +35,7 @@ from fedbus.tools.cli.shared.console import console
 from fedbus.tools.cli.shared.gateway_address import RETRY_S, Gateway, address_of, find_gateway, http_client
 
 ConnectedClient = dict[str, str | float | None]
-ANSWER_S = 5.0
+REPLY_S = 5.0
 """Seconds to wait for a response of the gateway."""
 
 AdminToken = Annotated[
@@ -75,7 +75,7 @@ async def list_clients(
 async def ask_for_clients(gateway: InstanceInfo, token: str, *, is_fresh: bool) -> list[ConnectedClient]:
     """Return the connected clients.
 
-    With ``is_fresh``, retry for ``ANSWER_S`` seconds if the gateway refuses the token, because a new token takes a
+    With ``is_fresh``, retry for ``REPLY_S`` seconds if the gateway refuses the token, because a new token takes a
     moment to reach the gateway.
 
     Raises:
@@ -83,23 +83,25 @@ async def ask_for_clients(gateway: InstanceInfo, token: str, *, is_fresh: bool) 
         GatewayUnreachableError: the gateway does not answer.
     """
     address = address_of(gateway)
-    give_up = time.monotonic() + ANSWER_S
-    async with http_client(address, ANSWER_S) as http:
+    give_up = time.monotonic() + REPLY_S
+    async with http_client(address, REPLY_S) as http:
         while True:
             try:
-                answer = await http.get(f"{gateway.gateway_url}/clients", headers={"Authorization": f"Bearer {token}"})
+                response = await http.get(
+                    f"{gateway.gateway_url}/clients", headers={"Authorization": f"Bearer {token}"}
+                )
             except httpx.HTTPError as error:
                 if problem := certificate_problem(error):
                     raise GatewayUnreachableError(f"no gateway at {gateway.gateway_url}: {problem}") from None
                 raise GatewayUnreachableError(
                     f"the gateway at {gateway.gateway_url} does not answer: {error}", hint="fedbus agent gateway"
                 ) from None
-            if answer.status_code == HTTPStatus.OK:
-                clients: list[ConnectedClient] = answer.json()
+            if response.status_code == HTTPStatus.OK:
+                clients: list[ConnectedClient] = response.json()
                 return clients
-            if not is_fresh or time.monotonic() > give_up or answer.status_code == HTTPStatus.TOO_MANY_REQUESTS:
+            if not is_fresh or time.monotonic() > give_up or response.status_code == HTTPStatus.TOO_MANY_REQUESTS:
                 raise GatewayRefusedError(
-                    f"the gateway refuses: {answer.text.strip()[:200]}",
+                    f"the gateway refuses: {response.text.strip()[:200]}",
                     hint="pass a token with the role admin as --token",
                 )
             await asyncio.sleep(RETRY_S)

@@ -225,9 +225,9 @@ async def _until_moved(target: InstanceInfo, find: Callable[[], InstanceInfo]) -
                 return
             try:
                 # A proxy answers with an error status while its gateway is away.
-                answer = await http.get(f"{url}/healthz")
-                if answer.is_error:
-                    raise httpx.HTTPError(f"HTTP {answer.status_code}")
+                response = await http.get(f"{url}/healthz")
+                if response.is_error:
+                    raise httpx.HTTPError(f"HTTP {response.status_code}")
             except httpx.HTTPError as error:
                 if is_connected:
                     errors.print(

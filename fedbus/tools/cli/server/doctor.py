@@ -42,7 +42,7 @@ BROKER_S = 2.0
 
 
 @dataclass(frozen=True)
-class Finding:
+class CheckResult:
     """The result of one check. ``fedbus doctor`` exits with 1 if something ``needed`` is missing."""
 
     name: str
@@ -64,7 +64,7 @@ def doctor() -> None:
     console.print("Everything that fedbus demo needs is installed.")
 
 
-def lines_about(finding: Finding) -> Iterator[str]:
+def lines_about(finding: CheckResult) -> Iterator[str]:
     """Return a line with the result, and one with advice if the check failed, as rich markup."""
     if finding.good:
         mark = "ok"
@@ -82,11 +82,11 @@ def lines_about(finding: Finding) -> Iterator[str]:
         yield escape(f"{'':9}{finding.advice}")
 
 
-def examine() -> Iterator[Finding]:
+def examine() -> Iterator[CheckResult]:
     """Check this machine, and yield the result of each check."""
     version = ".".join(map(str, sys.version_info[:3]))
     fits = (3, 11) <= sys.version_info[:2] <= (3, 14)
-    yield Finding("Python 3.11 to 3.14", fits, version, "apt-get install -y python3")
+    yield CheckResult("Python 3.11 to 3.14", fits, version, "apt-get install -y python3")
     yield _imported("onnxruntime.capi._pybind_state", "for native clients and evaluation", repair_command())
     yield from _several_builds()
     yield _checked("native engine", _engine)
@@ -109,12 +109,12 @@ def examine() -> Iterator[Finding]:
     yield from _proxies()
 
 
-def _several_builds() -> Iterator[Finding]:
+def _several_builds() -> Iterator[CheckResult]:
     """Yield a failed check if several packages of onnxruntime are installed, since they share one folder."""
     builds = sorted(f"{build.name} {build.version}" for build in installed_builds())
     if len(builds) > 1:
         result = f"{' and '.join(builds)} have overwritten each other's files"
-        yield Finding("a single build of onnxruntime", False, result, repair_command())
+        yield CheckResult("a single build of onnxruntime", False, result, repair_command())
 
 
 def _nats_server() -> str:
@@ -124,17 +124,17 @@ def _nats_server() -> str:
     return version
 
 
-async def _broker() -> Finding:
+async def _broker() -> CheckResult:
     """Check the version of the broker of ``NATS_URL``. One that cannot be reached is only a note."""
     name = "broker of NATS_URL"
     settings = BrokerDiscovery(OPERATOR).settings
     try:
         async with open_connection(settings, name="doctor", wait_s=BROKER_S, on_waiting=None) as link:
-            if warning := check_server_version(link.server_version, link.settings.place):
-                return Finding(name, False, warning, UPGRADE_HINT, needed=False)
-            return Finding(name, True, f"nats-server {link.server_version} at {link.settings.place}")
+            if warning := check_server_version(link.server_version, link.settings.shown_address):
+                return CheckResult(name, False, warning, UPGRADE_HINT, needed=False)
+            return CheckResult(name, True, f"nats-server {link.server_version} at {link.settings.shown_address}")
     except FedbusError as error:
-        return Finding(name, False, error.message, error.hint, needed=isinstance(error, ServerTooOldError))
+        return CheckResult(name, False, error.message, error.hint, needed=isinstance(error, ServerTooOldError))
 
 
 def _engine() -> str:
@@ -143,31 +143,33 @@ def _engine() -> str:
     return f"{choice.name}, {choice.reason}"
 
 
-def _checked(name: str, check: Callable[[], str]) -> Finding:
+def _checked(name: str, check: Callable[[], str]) -> CheckResult:
     """Run a check, which returns its result or raises a ``FedbusError`` with advice."""
     try:
-        return Finding(name, True, check())
+        return CheckResult(name, True, check())
     except FedbusError as error:
-        return Finding(name, False, error.message, error.hint)
+        return CheckResult(name, False, error.message, error.hint)
 
 
-def _imported(module: str, purpose: str, advice: str, *, needed: bool = True) -> Finding:
+def _imported(module: str, purpose: str, advice: str, *, needed: bool = True) -> CheckResult:
     """Check that a module can be imported, and report the version of its package."""
     name = f"{module.split('.')[0]} ({purpose})"
     try:
         importlib.import_module(module)
     except ImportError as error:
-        return Finding(name, False, str(error), advice, needed)
-    return Finding(name, True, getattr(sys.modules[module.split(".")[0]], "__version__", "importable"), needed=needed)
+        return CheckResult(name, False, str(error), advice, needed)
+    return CheckResult(
+        name, True, getattr(sys.modules[module.split(".")[0]], "__version__", "importable"), needed=needed
+    )
 
 
-def _node(*, needed: bool) -> Finding:
+def _node(*, needed: bool) -> CheckResult:
     advice = "Node 22.12 or later (or 20.x from 20.19) is needed only to build the dashboard: make setup installs it"
     node = shutil.which("node")
     if node is None:
-        return Finding("Node", False, "no node on PATH", advice, needed)
+        return CheckResult("Node", False, "no node on PATH", advice, needed)
     version = _version_of(node)
-    return Finding("Node", can_build_page(version), version, advice, needed)
+    return CheckResult("Node", can_build_page(version), version, advice, needed)
 
 
 def can_build_page(version: str) -> bool:
@@ -180,29 +182,29 @@ def can_build_page(version: str) -> bool:
     return (20, 19) <= release < (21, 0) or release >= (22, 12)
 
 
-def _proxies() -> Iterator[Finding]:
+def _proxies() -> Iterator[CheckResult]:
     """Report proxies that environment variables set, without their logins."""
     proxies = getproxies_environment()
     # The scheme "no" is the variable no_proxy, which lists exceptions.
     addresses = sorted({url.rpartition("@")[2] for scheme, url in proxies.items() if scheme != "no"})
     if addresses:
         advice = "fedbus does not use the proxy for addresses of this machine, such as 127.0.0.1"
-        yield Finding("proxy in the environment", False, ", ".join(addresses), advice, needed=False)
+        yield CheckResult("proxy in the environment", False, ", ".join(addresses), advice, needed=False)
 
 
 def _version_of(program: str) -> str:
     try:
-        answer = subprocess.run([program, "--version"], capture_output=True, text=True, timeout=VERSION_S, check=True)
+        finished = subprocess.run([program, "--version"], capture_output=True, text=True, timeout=VERSION_S, check=True)
     except (OSError, subprocess.SubprocessError) as error:
         raise FedbusError(f"{program} does not run: {error}", hint=f"install {program} again") from None
-    lines = answer.stdout.strip().splitlines()
+    lines = finished.stdout.strip().splitlines()
     return lines[-1] if lines else program
 
 
-def _port(name: str, port: int) -> Finding:
+def _port(name: str, port: int) -> CheckResult:
     try:
         check_port_free("127.0.0.1", port, hint="")
     except FedbusError:
         advice = f"choose another port: fedbus up {'--port' if name == 'dashboard' else '--nats-port'} N"
-        return Finding(f"port {port} ({name})", False, "in use", advice, needed=False)
-    return Finding(f"port {port} ({name})", True, "free")
+        return CheckResult(f"port {port} ({name})", False, "in use", advice, needed=False)
+    return CheckResult(f"port {port} ({name})", True, "free")

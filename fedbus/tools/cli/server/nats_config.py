@@ -13,7 +13,6 @@ from typing import Annotated
 
 import typer
 
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import ROLES
 from fedbus.agents.runtime.connection import use_running_fedbus
 from fedbus.bus.broker.cluster import common_config
@@ -26,6 +25,7 @@ from fedbus.bus.process.outputs import check_output
 from fedbus.bus.schemas.payload import GATEWAY
 from fedbus.bus.schemas.subjects import valid_token
 from fedbus.bus.schemas.tokens import own_helpers_token
+from fedbus.data.wording import number_of
 from fedbus.tools.cli.shared.console import console
 from fedbus.tools.run_control.run_lookup import CONNECT_S
 
@@ -139,5 +139,6 @@ def streams(
     settings = settings.model_copy(update={"replicas": replicas or settings.replicas})
     stored_on = asyncio.run(update_streams(settings, wait_s=CONNECT_S))
     console.print(
-        f"the streams at {settings.place} are up to date, each on {number_of(stored_on, 'servers')}", soft_wrap=True
+        f"the streams at {settings.shown_address} are up to date, each on {number_of(stored_on, 'servers')}",
+        soft_wrap=True,
     )

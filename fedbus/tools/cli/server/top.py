@@ -40,7 +40,7 @@ from fedbus.tools.system import AGENTS
 
 POLL_S = 2.0
 """Seconds between two requests to the broker, and to the gateway."""
-ANSWER_S = 1.0
+REPLY_S = 1.0
 """Seconds to wait for an answer of the broker."""
 TOKEN_S = 600.0
 """Seconds until the token for the gateway is replaced. Each token leaves a record on the bus, so tokens
@@ -76,7 +76,7 @@ async def _show(monitor: _BusMonitor, as_json: bool) -> None:
     """Redraw the state in a terminal until cancelled. Elsewhere, print it once."""
     view = monitor.view
     if console.is_interactive and not as_json:
-        await monitor.first_answers()
+        await monitor.first_replies()
         with Live(console=console, auto_refresh=False) as live:
             await keep_drawing(live, lambda height: BusPicture(view, datetime.now(UTC), height))
     # A live display does not get here, because it only ends by being cancelled.
@@ -100,7 +100,7 @@ class _BusMonitor:
     """Collects the state of a bus in ``view``, from heartbeats, events, the broker and the gateway."""
 
     def __init__(self, bus: Bus, gateway: str, token: str) -> None:
-        address = bus.connection.settings.place
+        address = bus.connection.settings.shown_address
         self.view = BusView(address, datetime.now(UTC))
         self._bus = bus
         self._gateway = gateway
@@ -122,9 +122,9 @@ class _BusMonitor:
 
         await _until(has_all, within_s=QUIET_S + CHECK_S)
 
-    async def first_answers(self) -> None:
+    async def first_replies(self) -> None:
         """Wait for the first answers of broker and gateway, so that the first frame does not show missing data."""
-        await _until(lambda: not self._pending, within_s=2 * ANSWER_S)
+        await _until(lambda: not self._pending, within_s=2 * REPLY_S)
 
     async def collect(self) -> None:
         """Keep ``view`` up to date until cancelled."""
@@ -150,9 +150,9 @@ class _BusMonitor:
         while True:
             self.view.connected = self._bus.statistics().connected
             if self.view.connected:
-                self.view.measured = await self._bus.measure_all(within_s=ANSWER_S)
+                self.view.measured = await self._bus.measure_all(within_s=REPLY_S)
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(ANSWER_S):
+                    async with asyncio.timeout(REPLY_S):
                         self.view.counts.append((datetime.now(UTC), await self._bus.last_sequence()))
                 self._pending.discard("queues")
             await asyncio.sleep(POLL_S)

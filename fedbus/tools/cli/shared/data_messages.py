@@ -1,7 +1,7 @@
 """Tell the user what a prepared dataset contains, and what was skipped.
 
 ``PreparedData`` is the result of ``fedbus data prepare``: the users' dataset and, if some examples are held out, a
-second one. ``manifest.images`` lists the examples of any kind. A *quantity* is a numeric label, as in a regression.
+second one. A *quantity* is a numeric label, as in a regression.
 """
 
 from __future__ import annotations
@@ -9,9 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.data.dataset import DatasetManifest
-from fedbus.data.wording import OTHER_DATA, printable, some_of
+from fedbus.data.wording import OTHER_DATA, number_of, printable, some_of
 from fedbus.tools.cli.shared.console import console, print_warnings
 from fedbus.tools.run_control.prepared_data import PreparedData
 
@@ -35,9 +34,9 @@ def print_summary(manifest: DatasetManifest, out: Path, *, with_labels: bool = T
 
     ``with_labels`` is false if the dataset gets its labels later.
     """
-    unlabelled = [entry.source for entry in manifest.images if entry.label is None]
-    labelled = len(manifest.images) - len(unlabelled)
-    size = f"{out}: {len(manifest.images)} {manifest.form}"
+    unlabelled = [entry.source for entry in manifest.entries if entry.label is None]
+    labelled = len(manifest.entries) - len(unlabelled)
+    size = f"{out}: {len(manifest.entries)} {manifest.form}"
     if not with_labels:
         print_line(size)
     elif manifest.quantity:
@@ -56,7 +55,7 @@ def print_summary(manifest: DatasetManifest, out: Path, *, with_labels: bool = T
     # classes of a quantity are only its rounded values, which need not all occur.
     if with_labels and labelled and not manifest.quantity:
         print_names("  without a label:", unlabelled)
-        seen = {entry.label for entry in manifest.images}
+        seen = {entry.label for entry in manifest.entries}
         print_names("  no example of:", [name for name in manifest.classes if name not in seen])
     for skipped in manifest.skipped[:SHOWN_NAMES]:
         print_line(f"  skipped {skipped.source}: {skipped.reason}")

@@ -1,7 +1,7 @@
 """Suggest the commands to run after ``fedbus data prepare``.
 
 A ``Preparation`` has the options of that command, and ``PreparedData`` its result: the training dataset and, if some
-examples are held out, a second one. ``manifest.images`` lists the examples of any kind.
+examples are held out, a second one.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ def suggest_training(request: Preparation, prepared: PreparedData) -> None:
     manifest = prepared.manifests[0]
     suitable = prepared.suitable
     has_held_out = len(prepared.folders) > 1
-    is_trainable = len(manifest.classes) > 1 and not manifest.has_windows and labels_in(manifest.images)
+    is_trainable = len(manifest.classes) > 1 and not manifest.has_windows and labels_in(manifest.entries)
     if suitable is not None and manifest.image is not None:
         print_line(
             f"These images were reduced to {_described(manifest.image)}, as the default model takes them. To keep "

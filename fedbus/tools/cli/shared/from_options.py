@@ -62,5 +62,5 @@ async def successor_of_options(
     changes = convert_counts(changes, earlier.config.users)
     # ``--masked`` is short for several settings of secure aggregation.
     successor = await successor_with(bus, earlier, choice, with_masks_expanded(changes))
-    print_defaults(successor.file)
+    print_defaults(successor.prepared)
     return successor

@@ -16,10 +16,10 @@ from typing import Annotated
 import typer
 
 from fedbus.agents.core.rounds.protected_settings import fewest_users, has_same_protection
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.bus.schemas.invitations import invited_sites
+from fedbus.data.wording import number_of
 from fedbus.tools.cli.shared.bus_commands import connected
 from fedbus.tools.cli.shared.progress_bar import progress_bar
 from fedbus.tools.cli.shared.shared_options import RunArgument
@@ -115,8 +115,8 @@ async def _withdraw(site: str) -> None:
         state = ", and the run is still open" if run.started.run in still_open else ""
         typer.echo(f"  {run.started.run}: {_rounds_with(site, run)}{state}")
         typer.echo(f"    {how_to_repeat(run, valid)}")
-        if owner := run.started.owner:
-            typer.echo(f"    Let the researcher {owner} start it. A researcher sees only their own runs.")
+        if researcher := run.started.owner:
+            typer.echo(f"    Let the researcher {researcher} start it. A researcher sees only their own runs.")
         if run.started.config.row_epsilon:
             # The run is a statistical fit with differential privacy, which each site pays for from its budget.
             typer.echo("    The new fit spends privacy budget again.")
@@ -174,4 +174,5 @@ async def _delete(run: str) -> None:
 
 
 def _counts(erased: Erased) -> str:
-    return f"erased {number_of(erased.events, 'events')} and {number_of(erased.objects, 'objects')}"
+    events = number_of(erased.events, "events", commas=False)
+    return f"erased {events} and {number_of(erased.objects, 'objects', commas=False)}"

@@ -15,7 +15,6 @@ from typing import Annotated
 import typer
 from pydantic import TypeAdapter, ValidationError
 
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_PORT, DEFAULT_STORE, dashboard_url, shared_connection
 from fedbus.agents.runtime.location import EDGE_FILE, SEEN_BY_EDGES
@@ -25,6 +24,7 @@ from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.values import SiteName
 from fedbus.data.dataset import load_dataset
 from fedbus.data.partition import partition
+from fedbus.data.wording import number_of
 from fedbus.tools.cli.server.clients_option import given_clients
 from fedbus.tools.cli.server.serve import DashboardPort
 from fedbus.tools.cli.server.started_clients import StartedClients
@@ -33,7 +33,7 @@ from fedbus.tools.cli.shared.console import console, print_notice
 from fedbus.tools.cli.shared.interruption import until_interrupted
 from fedbus.tools.cli.shared.options import option_of
 from fedbus.tools.cli.shared.shared_options import Clients, DashboardHost, Threads
-from fedbus.tools.run_control.data_defaults import UserExamples
+from fedbus.tools.run_control.data_defaults import PartitionChoice
 from fedbus.tools.run_control.edge_setup import make_edge
 from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.run_control.unused_examples import describe_unused
@@ -74,10 +74,11 @@ def prepare(
     loaded = load_dataset(dataset)
     owned = partition(loaded, users, examples, scheme, seed=seed)
     edge = make_edge(name, loaded, owned, out)
-    counts = f"{number_of(len(edge.users), 'users')} with {number_of(edge.examples, 'examples')} in all"
+    user_count = number_of(len(edge.users), "users", commas=False)
+    counts = f"{user_count} with {number_of(edge.examples, 'examples', commas=False)} in all"
     console.print(f"{name}: {counts}, which stay in {out}", soft_wrap=True)
     if edge.unused:
-        print_notice(spelled(describe_unused(loaded, owned, UserExamples(users, examples, scheme), "The site")))
+        print_notice(spelled(describe_unused(loaded, owned, PartitionChoice(users, examples, scheme), "The site")))
     console.print(f"copy {out / EDGE_FILE} to the hub, and start a run there with --site {EDGE_FILE}", soft_wrap=True)
 
 

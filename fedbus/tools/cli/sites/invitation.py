@@ -18,7 +18,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.site_packages import SITE_DISTRIBUTION
 from fedbus.tools.cli.shared.console import errors
 
-ANSWER_S = 10.0
+REPLY_S = 10.0
 """Seconds to wait for the gateway, which may have to pack the wheel first."""
 _BEFORE_INSTALLING = """\
 # You need Python 3.11 to 3.14. Create an environment in a new folder, and activate it in each terminal:
@@ -69,7 +69,7 @@ async def _offered_wheel() -> SiteWheelInfo | None:
     if not url:
         return None
     try:
-        async with asyncio.timeout(ANSWER_S), http_client(Address(url, authority=ClientSettings().ca)) as http:
+        async with asyncio.timeout(REPLY_S), http_client(Address(url, authority=ClientSettings().ca)) as http:
             return SiteWheelInfo.model_validate_json(await GatewayConnection(http).get(SITE_WHEEL_PATH, {}))
     except (FedbusError, TimeoutError, ValueError, httpx.InvalidURL):
         return None

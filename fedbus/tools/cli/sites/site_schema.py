@@ -20,7 +20,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.outputs import check_output
 from fedbus.bus.process.systems import shell_line
-from fedbus.data.wording import count_of, listed, one_line, quoted, some_of
+from fedbus.data.wording import listed, number_of, one_line, quoted, some_of
 from fedbus.tools.cli.shared.async_commands import asynchronous
 from fedbus.tools.cli.shared.bus_commands import reached
 from fedbus.tools.cli.shared.token_options import for_researchers
@@ -183,7 +183,7 @@ def _left_out_lines(written: dict[str, Any]) -> list[str]:
 def _remark_lines(kind: str, remarks: Sequence[str]) -> list[str]:
     lines = [f"{kind}: {remark}" for remark in remarks[:_SHOWN_REMARKS]]
     if len(remarks) > _SHOWN_REMARKS:
-        lines.append(f"and {count_of(len(remarks) - _SHOWN_REMARKS, f'more {kind}')}")
+        lines.append(f"and {number_of(len(remarks) - _SHOWN_REMARKS, f'more {kind}s')}")
     return lines
 
 

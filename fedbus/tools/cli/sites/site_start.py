@@ -26,7 +26,7 @@ from fedbus.bus.process.logs import escaped, escaped_json
 from fedbus.bus.process.tasks import EXIT_TIMEOUT_S, run_until, set_by_signals
 from fedbus.bus.schemas.tokens import id_of
 from fedbus.tools.cli.shared.console import errors
-from fedbus.tools.sites.budget import Budget, Ledger
+from fedbus.tools.sites.budget import Ledger, RowBudget
 from fedbus.tools.sites.data_watch import DataWatch
 from fedbus.tools.sites.earlier_protections import earlier_protections
 from fedbus.tools.sites.file_versions import ParsedTables
@@ -94,14 +94,14 @@ def _what_runs_send(setup: SiteSetup) -> str:
     )
 
 
-def budget_of(folder: Path, epsilon: float | None, share_noise: int) -> Budget | None:
+def budget_of(folder: Path, epsilon: float | None, share_noise: int) -> RowBudget | None:
     """Return the site's budget, or None. Without ``--epsilon``, the budget stored in the folder still applies."""
     if epsilon is None:
         ledger = Ledger.of_site(folder)
-        return Budget(folder, ledger.epsilon, share_noise) if ledger else None
+        return RowBudget(folder, ledger.epsilon, share_noise) if ledger else None
     if not MIN_ROW_EPSILON <= epsilon <= MAX_ROW_EPSILON:
         raise typer.BadParameter(f"--epsilon takes {MIN_ROW_EPSILON:g} to {MAX_ROW_EPSILON:g}; usual values are 1 to 8")
-    return Budget(folder, epsilon, share_noise)
+    return RowBudget(folder, epsilon, share_noise)
 
 
 def _with_mapping(setup: SiteSetup, rules: tuple[str, ...]) -> SiteSetup:

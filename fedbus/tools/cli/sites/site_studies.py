@@ -27,7 +27,9 @@ from fedbus.tools.sites.budget import Ledger
 from fedbus.tools.sites.study_book import INEXACT, SUMMARY, Decision, Request, StudyBook
 
 Folder = Annotated[Path, typer.Option("--out", "-o", file_okay=False, help="The site's folder, as in site join.")]
-Study = Annotated[str, typer.Argument(metavar="NAME", help=f"Name of a run, or {SUMMARY} for the summary of the data.")]
+StudyName = Annotated[
+    str, typer.Argument(metavar="NAME", help=f"Name of a run, or {SUMMARY} for the summary of the data.")
+]
 _NOISY_COUNTS = re.compile(r'(?<="magnitudes":)\[[-\d,]*\]')
 """Finds the long lists in a summary with noise, which would fill the screen."""
 _SMALL_CELLS = (
@@ -37,7 +39,7 @@ _SMALL_CELLS = (
 )
 
 
-def studies(name: Study = "", out: Folder = Path()) -> None:
+def studies(name: StudyName = "", out: Folder = Path()) -> None:
     """At a site: list what it was asked, or show one study in full."""
     book = _book_in(out)
     if name:
@@ -48,7 +50,7 @@ def studies(name: Study = "", out: Folder = Path()) -> None:
 
 
 def approve(
-    name: Study,
+    name: StudyName,
     small_cells: Annotated[
         bool,
         typer.Option(
@@ -79,7 +81,7 @@ def approve(
     _print_held_back(book)
 
 
-def refuse(name: Study, out: Folder = Path()) -> None:
+def refuse(name: StudyName, out: Folder = Path()) -> None:
     """At a site: send nothing more for a study, even if it is running."""
     book = _book_in(out)
     book.decide(book.named(name), approves=False)

@@ -11,7 +11,6 @@ simulated, or *sites* (institutions that keep their data, ``view.real_users``), 
 from __future__ import annotations
 
 from fedbus.agents.core.rounds.removal_words import parts_in
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import (
     HARMLESS_REJECTIONS,
     EvaluationFailed,
@@ -44,7 +43,7 @@ from fedbus.agents.core.views.round import RoundView, seconds_between
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.visitors import VisitorsView
 from fedbus.bus.schemas.envelope import Stored
-from fedbus.data.wording import first_of
+from fedbus.data.wording import first_of, number_of
 from fedbus.tools.cli.watching.run_phrases import (
     SHOWN_USERS,
     attack_text,
@@ -68,7 +67,9 @@ def log_line(stored: Stored, view: RunView) -> str | None:
             return f"helper {data.helper} joined, with the key {data.signed.key}"
         # A site has accepted the run, or has named the ``problem`` that keeps it out.
         case UserJoined() as data:
-            examples = "" if data.examples is None else f" with {number_of(data.examples, 'training examples')}"
+            examples = (
+                "" if data.examples is None else f" with {number_of(data.examples, 'training examples', commas=False)}"
+            )
             return f"{data.user} does not take part: {data.reason}" if data.problem else f"{data.user} joined{examples}"
         # A site has scored a model on its own held-out examples.
         case UserEvaluated() as data if data.user in view.real_users:
@@ -149,12 +150,12 @@ def _visitors_model_line(data: ModelPublished, visitors: VisitorsView, *, has_cl
     source = f"without {parts_in(removal)}" if removal else f"of {number_of(data.updates, 'visitors')}"
     line = f"round {data.round}: new model {source}"
     if new := visitors.examples[data.round]:
-        line += f", who report {number_of(new, 'new examples')}"
+        line += f", who report {number_of(new, 'new examples', commas=False)}"
         if has_classes:
-            line += f" and {number_of(visitors.corrections[data.round], 'corrections')}"
+            line += f" and {number_of(visitors.corrections[data.round], 'corrections', commas=False)}"
     if data.head:
         # The model is a linear head, solved from sums over the answers. The trusted examples are the operator's.
-        line += f"; it rests on {number_of(data.head.answers, 'answers')}"
+        line += f"; it rests on {number_of(data.head.answers, 'answers', commas=False)}"
         if data.head.doubted:
             line += f", without {data.head.doubted:,} that the trusted examples contradict"
     return line
@@ -199,13 +200,14 @@ def detailed_line(stored: Stored, view: RunView) -> str | None:
             trained = f"{data.metrics.trained_images} {noun_of(view)} trained" if view.has.user_figures else "masked"
             return f"round {data.round}: {marked_user(view, data.user)} by {data.client}, {trained}"
         case RoundClosed() as data if data.reason != "deadline":
-            return f"round {data.round} closed: {number_of(data.accepted, 'updates')} accepted, {data.missing} missing"
+            updates = number_of(data.accepted, "updates", commas=False)
+            return f"round {data.round} closed: {updates} accepted, {data.missing} missing"
         # After a masked round has closed, each helper checks that it can open the seals, the encrypted seeds of the
         # masks. It then sends the sum of the masks.
         case SealsChecked() as data:
             bad = f", and leaves out {first_of(data.bad, SHOWN_REJECTIONS)}" if data.bad else ""
-            answer = f"refuses: {data.refusal}" if data.refusal else f"checked the seals{bad}"
-            return f"round {data.round}: helper {data.helper} {answer}"
+            reply = f"refuses: {data.refusal}" if data.refusal else f"checked the seals{bad}"
+            return f"round {data.round}: helper {data.helper} {reply}"
         case MasksSummed() as data:
             return f"round {data.round}: helper {data.helper} sent its sum of masks"
         # Two kinds of model get the log's line, which says more: a linear head that is solved from visitors' examples
@@ -225,12 +227,12 @@ def _labelling_line(view: RunView) -> str | None:
     labels = view.labels
     if labels is None or len(view.labelled) != view.users:
         return None
-    labelled = number_of(labels.labelled_images, noun_of(view))
+    labelled = number_of(labels.labelled_examples, noun_of(view), commas=False)
     reasons = ", ".join(f"{count} {reason.replace('_', ' ')}" for reason, count in labels.dropped.most_common())
     if view.started is not None and view.started.config.labelling.provider == "model":
         # This rewords the reason with the code "unknown" in the joined text.
         reasons = reasons.replace("unknown", "that the labeller was unsure of; see FEDBUS_LABELLER_MIN_PROBABILITY")
-    line = f"labelled {labelled} of {number_of(view.users, 'users')}, {labels.dropped.total()} dropped"
+    line = f"labelled {labelled} of {number_of(view.users, 'users', commas=False)}, {labels.dropped.total()} dropped"
     return f"{line} ({reasons})" if reasons else line
 
 
@@ -252,7 +254,7 @@ def _own_accuracy_line(view: RunView, round_number: int) -> str | None:
         return None
     gain = ""
     if round_number and 0 in accuracies and not view.has.untrained_base:
-        examples = view.rounds[round_number + 1].compared_images
+        examples = view.rounds[round_number + 1].compared_examples
         gain = f" ({change_text(ACCURACY, accuracies[0], accuracy, examples)})"
     model = f"round {round_number}" if round_number else "base model"
     return f"{model}: {view.has.worded_on_own(ACCURACY).named(accuracy)} on own {noun_of(view)}{gain}"

@@ -6,7 +6,6 @@ held-out examples when to end, and reports its result on the other half. *Hostil
 
 from __future__ import annotations
 
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import (
     RunStarted,
@@ -17,7 +16,7 @@ from fedbus.agents.core.views.best import ScoredRound, choice_note
 from fedbus.agents.core.views.metric import criterion_text, further_criterion
 from fedbus.agents.core.views.run import RunView
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
-from fedbus.data.wording import first_of
+from fedbus.data.wording import first_of, number_of
 
 SHOWN_USERS = 8
 """Most sites that a line of either display names."""

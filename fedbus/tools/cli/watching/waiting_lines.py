@@ -13,11 +13,10 @@ from __future__ import annotations
 from datetime import datetime
 from statistics import fmean
 
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.views.pace import about, time_left
 from fedbus.agents.core.views.round import RoundView
 from fedbus.agents.core.views.run import RunView
-from fedbus.data.wording import first_of
+from fedbus.data.wording import first_of, number_of
 from fedbus.tools.cli.watching.run_phrases import (
     SHOWN_USERS,
     noun_of,
@@ -52,7 +51,7 @@ def waiting_line(view: RunView) -> str:
         return "waiting for its first event"
     # Before the first round, the server labels each user's examples.
     if (round_ is None or round_.phase == "asked") and view.unlabelled_users > 0:
-        return f"labelling: {len(view.labelled)} of {number_of(view.users, 'users')}"
+        return f"labelling: {len(view.labelled)} of {number_of(view.users, 'users', commas=False)}"
     if lines := awaited_helpers(view):
         return "; ".join(lines.values())
     if round_ is None:
@@ -114,7 +113,7 @@ def _first_tasks_line(view: RunView, round_: RoundView) -> str:
     line = f"round {round_.number}: {number_of(len(reports), 'clients')} {verb} on the first tasks"
     # Clients that mask their updates report no counts.
     if view.has.user_figures:
-        examples = sum(round_.tasks[report.user].assigned_images for report in reports if report.user in round_.tasks)
+        examples = sum(round_.tasks[report.user].assigned_examples for report in reports if report.user in round_.tasks)
         seen = sum(report.images_seen for report in reports)
         line += f"; {seen} of {examples} {noun_of(view)} predicted"
         if trained := sum(report.trained_images for report in reports):

@@ -57,7 +57,7 @@ def _own_examples_row(view: RunView, accuracies: dict[int, float], width: int, *
         return labelled_row("own", f"{metric.named(accuracies[newest])} on own {noun_of(view)} with {model}")
     values = list(accuracies.values())
     when = f" after round {newest}"
-    examples = view.rounds[newest + 1].compared_images
+    examples = view.rounds[newest + 1].compared_examples
     span = least_span(metric, values[-1], examples)
     curve = sparkline(values, max(1, width - len(when)), plain=plain, span=span)
     return _chart_row("own", metric, values, curve, when + _change_clause(view, metric, values, examples))

@@ -14,7 +14,6 @@ from itertools import islice
 
 from rich.console import Group, RenderableType
 
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import Progress
 from fedbus.agents.core.schemas.measures import MEASURES
@@ -23,6 +22,7 @@ from fedbus.agents.core.views.best import marks_for
 from fedbus.agents.core.views.metric import MetricColumns, epsilon_text
 from fedbus.agents.core.views.round import RoundView
 from fedbus.agents.core.views.run import RunView
+from fedbus.data.wording import number_of
 from fedbus.tools.analysis.report import build_report
 from fedbus.tools.analysis.report.build import round_report
 from fedbus.tools.analysis.report.real_text import absences, pooled_table, sites_table
@@ -145,7 +145,7 @@ def _round_cells(round_: RoundView, scores: Sequence[str]) -> tuple[str, ...]:
     return (
         str(round_.number),
         *scores,
-        spent if round_.has.budget else str(round_.trained_images),
+        spent if round_.has.budget else str(round_.trained_examples),
         f"{round_.counted}/{round_.users}",
         f"{round_.seconds:.1f}" if round_.seconds is not None else "",
     )

@@ -14,7 +14,6 @@ from typing import NamedTuple
 
 from rich.console import Console, ConsoleOptions, RenderableType, RenderResult
 
-from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.obstacles import Obstacle
 from fedbus.agents.core.views.metric import BEST_MARK
@@ -22,6 +21,7 @@ from fedbus.agents.core.views.pace import about, time_left
 from fedbus.agents.core.views.privacy import privacy_of
 from fedbus.agents.core.views.round import RoundView, seconds_between
 from fedbus.agents.core.views.run import RunView
+from fedbus.data.wording import number_of
 from fedbus.tools.analysis.report.build import visitors_report
 from fedbus.tools.analysis.report.visitor_text import visitor_lines
 from fedbus.tools.cli.shared.console import one_line
@@ -192,18 +192,18 @@ class RunPicture:
         if not with_updates or not view.has.pace:
             return ""
         if view.finished is not None:
-            text = number_of(sum(round_.submitted for round_ in with_updates), "updates")
+            text = number_of(sum(round_.submitted for round_ in with_updates), "updates", commas=False)
             if rejected := sum(round_.rejections for round_ in view.rounds.values()):
                 text += f", {rejected} rejected"
             # With ``user_counts``, the server learns how many examples each task has trained on.
             if view.has.user_counts:
-                text += f", {sum(round_.trained_images for round_ in with_updates)} {trained}"
+                text += f", {sum(round_.trained_examples for round_ in with_updates)} {trained}"
             return text
         round_ = with_updates[-1]
         seconds = seconds_between(round_.planned_at, round_.ended_at or self.now) or 0
         text = rate(round_.submitted, seconds, "updates")
         if view.has.user_counts:
-            text += f", {rate(round_.trained_images, seconds, trained)}"
+            text += f", {rate(round_.trained_examples, seconds, trained)}"
         return text
 
 
@@ -214,7 +214,7 @@ def _rounds_clause(view: RunView) -> str:
     done = sum(round_.published_at is not None for round_ in view.rounds.values())
     # A run that is endless, or that ends when it has converged, has no ``planned_rounds`` to show.
     if view.started.config.planned_rounds:
-        rounds = f"{done} of {number_of(view.rounds_planned, 'rounds')}"
+        rounds = f"{done} of {number_of(view.rounds_planned, 'rounds', commas=False)}"
     else:
         rounds = number_of(done, "rounds")
     return f", {rounds}" if view.finished else f", {rounds} done"

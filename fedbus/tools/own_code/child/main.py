@@ -1,7 +1,7 @@
 """Answer the calls of fedbus in the child process that runs a user's own code.
 
 ``CodeProcess`` in the parent starts ``serve``, and ``messages`` describes the calls. The user's code is either a Python
-file with functions such as ``train`` (a ``Study``) or a Flower app. Whatever it raises goes back as a reply.
+file with functions such as ``train`` (a ``TrainingFile``) or a Flower app. Whatever it raises goes back as a reply.
 """
 
 from __future__ import annotations
@@ -21,17 +21,17 @@ from typing import TYPE_CHECKING, Any
 from . import messages
 from .confinement import Confinement
 from .importing import import_file, use_sources
-from .messages import Answered, AnswerT, Call, Done, FirstModel, Loaded, RunFacts, SeededCall, Seeds, Selected
+from .messages import Call, Done, FirstModel, Loaded, ResultT, RunFacts, SeededCall, Seeds, Selected, Succeeded
 from .seeding import Seeder
 from .tensors import first_model
-from .training_file import Study
+from .training_file import TrainingFile
 from .wire import Message, Wire
 from .wrong_result import WrongResult
 
 if TYPE_CHECKING:
     from .flower import FlowerApp
 
-    Code = Study | FlowerApp
+    Code = TrainingFile | FlowerApp
 
 
 def serve(connection: socket.socket) -> None:
@@ -63,7 +63,7 @@ class _Session:
         # A simulation selects its users in turn, and each loads its data once.
         self._loaded_users: dict[str, tuple[Code, Loaded]] = {}
 
-    def reply_to(self, call: Message) -> Answered[Message] | messages.Failure:
+    def reply_to(self, call: Message) -> Succeeded[Message] | messages.Failure:
         """Return the answer to a call, or the description of its failure."""
         assert isinstance(call, Call)
         reply = self._attempt(call)
@@ -72,14 +72,14 @@ class _Session:
             return messages.WroteOutside(self._confinement.refused)
         return reply
 
-    def _attempt(self, call: Call[Any]) -> Answered[Message] | messages.Failure:
+    def _attempt(self, call: Call[Any]) -> Succeeded[Message] | messages.Failure:
         """Seed the random generators and carry out a call. Turn any exception, even ``SystemExit``, into a reply."""
         seeds = call.seeds if isinstance(call, SeededCall) else Seeds()
         try:
             self._seeder.seed(seeds.seed, seeds.entropy)
             began = time.process_time()
-            answer = self._answer(call)
-            return Answered(answer, cpu_s=time.process_time() - began)
+            result = self._result_of(call)
+            return Succeeded(result, cpu_s=time.process_time() - began)
         except WrongResult as error:
             return messages.ReturnedWrongResult(error.message, error.hint)
         except BaseException as error:
@@ -89,41 +89,41 @@ class _Session:
                 lacks_key=isinstance(error, KeyError),
             )
 
-    def _answer(self, call: Call[Any]) -> Message:
+    def _result_of(self, call: Call[Any]) -> Message:
         """Carry out a call. ``self._code`` wraps the user's code, and converts its arguments and results."""
         # The first three calls set the child up: restrict its writes, import the code, and switch to a simulated user.
         if isinstance(call, messages.Confine):
-            return _answering(call, self._confine(call))
+            return _as_result(call, self._confine(call))
         if isinstance(call, messages.Import):
-            return _answering(call, self._import(call))
+            return _as_result(call, self._import(call))
         if isinstance(call, messages.Select):
-            return _answering(call, self._select(call))
+            return _as_result(call, self._select(call))
         if isinstance(call, messages.ReadStateDict):
             # Read a run's first model from a file of ``torch.save``, with the user's torch. This needs no ``Import``.
-            return _answering(call, _read_state_dict(call.path))
+            return _as_result(call, _read_state_dict(call.path))
         if isinstance(call, messages.Describe):
             # Report whether the code's ``load`` accepts a separate file of held-out examples.
-            return _answering(call, self._code.describe())
+            return _as_result(call, self._code.describe())
         if isinstance(call, messages.Load):
             # Let the code read its own data files, and report the numbers of examples.
-            return _answering(call, self._load(call))
+            return _as_result(call, self._load(call))
         if isinstance(call, messages.Train):
             # Train the call's parameters on the training examples, and return the new ones.
-            return _answering(call, self._code.train(call))
+            return _as_result(call, self._code.train(call))
         if isinstance(call, messages.Evaluate):
             # Return the metrics of the call's parameters on the held-out examples.
-            return _answering(call, self._code.evaluate(call))
+            return _as_result(call, self._code.evaluate(call))
         # The parent sends none of the following to a Flower app.
-        if isinstance(self._code, Study):
+        if isinstance(self._code, TrainingFile):
             if isinstance(call, messages.Initial):
                 # Return the model that a run starts from, which the file's ``initial`` creates.
-                return _answering(call, self._code.initial())
+                return _as_result(call, self._code.initial())
             if isinstance(call, messages.Take):
                 # Keep the examples that fedbus has read, because the file has no ``load``.
-                return _answering(call, self._code.take(call))
+                return _as_result(call, self._code.take(call))
             if isinstance(call, messages.Save):
                 # Let the file's ``save`` write a trained model into a folder, in its own format.
-                return _answering(call, self._code.save(call))
+                return _as_result(call, self._code.save(call))
         raise NotImplementedError(call.name)
 
     def _confine(self, call: messages.Confine) -> Done:
@@ -140,7 +140,7 @@ class _Session:
             self._new_code = functools.partial(FlowerApp, call)
         else:
             main_file = next(iter(call.sources))
-            self._new_code = functools.partial(Study, import_file(main_file))
+            self._new_code = functools.partial(TrainingFile, import_file(main_file))
         self._run = call.run
         self._code = self._new_code(call.run)
         return Done()
@@ -167,9 +167,9 @@ class _Session:
         return loaded
 
 
-def _answering(call: Call[AnswerT], answer: AnswerT) -> Message:
+def _as_result(call: Call[ResultT], result: ResultT) -> Message:
     """Return the answer as it is. The signature makes mypy check that it has the type which the call names."""
-    return answer
+    return result
 
 
 def _read_state_dict(path: str) -> FirstModel:

@@ -1,9 +1,9 @@
 """Define the messages between fedbus (the parent) and the child process that runs a user's own code.
 
 The parent is a site, a simulation, or the command that starts a run. It sends one ``Call`` at a time, and the child
-replies with ``Answered`` or with a ``Failure``. Each call names the type of its answer, as in ``Call[Loaded]``, so mypy
-checks both ends. A site sends ``Import``, then ``Load`` or ``Take``, and then ``Train`` and ``Evaluate`` in each round.
-A simulation serves all its users with one child, and sends ``Select`` to switch between them.
+replies with ``Succeeded`` or with a ``Failure``. Each call names the type of its result, as in ``Call[Loaded]``, so
+mypy checks both ends. A site sends ``Import``, then ``Load`` or ``Take``, and then ``Train`` and ``Evaluate`` in each
+round. A simulation serves all its users with one child, and sends ``Select`` to switch between them.
 
 The code is either a Flower app or a *file*: one Python module with ``train``, and any of ``initial``, ``load``,
 ``evaluate`` and ``save``. A *site* is an institution that runs the code on its own data.
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     Params = Mapping[str, bool | int | float | str]
     Metrics = dict[str, float | list[float]]
 
-AnswerT = TypeVar("AnswerT", bound=Message)
+ResultT = TypeVar("ResultT", bound=Message)
 
 
 # Parts of other messages
@@ -138,14 +138,14 @@ class TrainedModel(Message):
 # Calls
 
 
-class Call(Message, Generic[AnswerT]):
+class Call(Message, Generic[ResultT]):
     """A request of the parent. Error messages refer to it by its ``name``."""
 
     name: ClassVar[str]
 
 
 @dataclass
-class SeededCall(Call[AnswerT]):
+class SeededCall(Call[ResultT]):
     """A call during which the user's code may draw random numbers. All other calls get the seed 0."""
 
     seeds: Seeds
@@ -233,7 +233,7 @@ class Take(Call[Loaded]):
 
 
 @dataclass
-class TaskCall(SeededCall[AnswerT]):
+class TaskCall(SeededCall[ResultT]):
     """The arguments that a training and an evaluation share.
 
     Attributes:
@@ -275,10 +275,10 @@ class Save(SeededCall[Done]):
 
 
 @dataclass
-class Answered(Message, Generic[AnswerT]):
+class Succeeded(Message, Generic[ResultT]):
     """The reply to a call that succeeded, with the CPU seconds that the child spent on it."""
 
-    answer: AnswerT
+    result: ResultT
     cpu_s: float
 
 

@@ -47,7 +47,7 @@ class _Part(NamedTuple):
     labels: tuple[int | None, ...] = ()
 
 
-class Study:
+class TrainingFile:
     """A file with ``train``, and any of ``initial``, ``load``, ``evaluate`` and ``save``."""
 
     # `load` or `take` sets these.

@@ -42,7 +42,7 @@ TRIES = 3
 """Most starts of a job whose worker or process dies. A job's own error ends it, unless ``_LACK`` matches."""
 CONNECT_S = 10.0
 """Seconds to reach the scheduler."""
-ANSWER_S = 60.0
+REPLY_S = 60.0
 """Seconds for a short answer of the scheduler or of a worker."""
 LOOK_S = 0.5
 """Seconds between two checks for new and lost workers."""
@@ -58,11 +58,11 @@ Such a job fails at once and frees its place. So one incomplete worker would oth
 
 @dataclass
 class _Worker:
-    """A Dask worker. ``places`` is 0 if it cannot be used, and ``parcels`` has the digests of those on its disk."""
+    """A Dask worker. ``slots`` is 0 if it cannot be used, and ``parcels`` has the digests of those on its disk."""
 
     address: str
     name: str
-    places: int = 0
+    slots: int = 0
     has_gpu: bool = False
     parcels: set[str] = field(default_factory=set)
     jobs: set[asyncio.Task[bytes | str]] = field(default_factory=set)
@@ -171,10 +171,10 @@ class Cluster:
                 self._client.unsubscribe_topic(remote.TOPIC)
 
     @property
-    def places(self) -> int:
+    def slots(self) -> int:
         """How many jobs can run at a time. It is at least 1, so that a job waits for the first worker."""
-        places = max(1, sum(worker.places for worker in self._usable(needs_gpu=False)))
-        return min(places, self._most or places)
+        slots = max(1, sum(worker.slots for worker in self._usable(needs_gpu=False)))
+        return min(slots, self._most or slots)
 
     def submit(
         self, job: bytes, parcels: Parcels, device: str | None, watch: Callable[[Any], object] = lambda step: None
@@ -227,7 +227,7 @@ class Cluster:
     async def _look(self) -> list[str]:
         """Update the list of workers. Return why new ones cannot be used."""
         try:
-            threads = await asyncio.wait_for(self._client.scheduler.ncores(), ANSWER_S)
+            threads = await asyncio.wait_for(self._client.scheduler.ncores(), REPLY_S)
         except Exception:
             hint = "start it and its workers, and run the command again; a sweep keeps its finished runs"
             raise ClusterError("the scheduler does not answer", hint=hint) from None
@@ -239,8 +239,8 @@ class Cluster:
     async def _admit(self, address: str, threads: int) -> str:
         """Add a new worker to the list. Return why it cannot be used, or an empty text."""
         try:
-            answers = await asyncio.wait_for(self._client.run(remote.describe, workers=[address]), ANSWER_S)
-            about = answers[address]
+            replies = await asyncio.wait_for(self._client.run(remote.describe, workers=[address]), REPLY_S)
+            about = replies[address]
         except OSError:
             # It may be about to leave. Otherwise, the next look asks it again.
             self._warn_once(f"worker {address} does not answer the scheduler")
@@ -256,7 +256,7 @@ class Cluster:
         # "has" lists the parcels on the worker's disk. A GPU runs one job at a time, and a CPU one in each thread.
         worker.has_gpu = about["has_gpu"]
         worker.parcels = set(about["has"])
-        worker.places = 1 if worker.has_gpu else threads
+        worker.slots = 1 if worker.has_gpu else threads
         return ""
 
     def _compare_software(self, versions: dict[str, str]) -> str:
@@ -274,8 +274,8 @@ class Cluster:
 
     def _usable(self, needs_gpu: bool) -> list[_Worker]:
         """Return the workers that can take a job. Skip those that lack a package or file, unless no other remains."""
-        # The list is a copy, because `places` calls this from another thread.
-        usable = [worker for worker in list(self._workers.values()) if worker.places]
+        # The list is a copy, because `slots` calls this from another thread.
+        usable = [worker for worker in list(self._workers.values()) if worker.slots]
         if needs_gpu:
             usable = [worker for worker in usable if worker.has_gpu]
         lacking = self._lacking or set()
@@ -304,9 +304,9 @@ class Cluster:
             wanted = "a worker with a GPU" if needs_gpu else "a worker"
             self._warn_once(f"waiting for {wanted} to join the cluster")
         running = sum(len(worker.jobs) for worker in self._workers.values())
-        if running >= self.places:
+        if running >= self.slots:
             return None
-        free = [worker for worker in usable if len(worker.jobs) < worker.places]
+        free = [worker for worker in usable if len(worker.jobs) < worker.slots]
         return min(free, key=lambda worker: len(worker.jobs), default=None)
 
     async def _on_free_worker(
@@ -337,10 +337,10 @@ class Cluster:
         """
         left = TRIES
         while left:
-            worker, answer = await self._on_free_worker(job, parcels, needs_gpu, watch)
+            worker, reply = await self._on_free_worker(job, parcels, needs_gpu, watch)
             # Bytes are the job's pickled result or error. A text explains why the job was lost.
-            if isinstance(answer, bytes):
-                result = pickle.loads(answer)
+            if isinstance(reply, bytes):
+                result = pickle.loads(reply)
                 if not isinstance(result, FedbusError):
                     return result
                 if self._leave_to_others(worker, result, needs_gpu):
@@ -350,11 +350,11 @@ class Cluster:
             worker.parcels.clear()
             left -= 1
             if left and not self._failure:
-                self._warn_once(f"{worker.name}: {answer}, so its work is repeated")
+                self._warn_once(f"{worker.name}: {reply}, so its work is repeated")
         if self._failure:
             raise self._failure
         raise WorkerFailedError(
-            f"{TRIES} attempts failed, the last because {answer!s}",
+            f"{TRIES} attempts failed, the last because {reply!s}",
             hint="read the log of the workers; if they lack memory, raise their --memory-limit, or give them fewer "
             "threads",
         )
@@ -370,7 +370,7 @@ class Cluster:
                 await self._deliver(parcels, digest, worker)
             # Dask copies bytes several times on their way, but no array.
             array = np.frombuffer(job, np.uint8)
-            answer: bytes | str = await self._call(worker, "carry_out", self._name, array, tuple(parcels), key=key)
+            reply: bytes | str = await self._call(worker, "carry_out", self._name, array, tuple(parcels), key=key)
         except ClusterError:
             raise
         except Exception as error:
@@ -382,7 +382,7 @@ class Cluster:
             return f"Dask reported {type(error).__name__} ({str(error)[:200]})"
         finally:
             del self._watchers[key]
-        return answer
+        return reply
 
     async def _call(self, worker: _Worker, function: str, *arguments: object, key: str) -> Any:
         """Call a function of the module ``worker`` on a worker."""

@@ -84,7 +84,7 @@ class ClusterCrew:
         jobs = (_training_job(part, shared) for part in self._parts(tasks, shared))
         begun = deque[Future[Any]]()
         while True:
-            room = max(0, AHEAD * self._cluster.places - len(begun))
+            room = max(0, AHEAD * self._cluster.slots - len(begun))
             begun += map(self._submit, islice(jobs, room))
             if not begun:
                 return
@@ -110,7 +110,7 @@ class ClusterCrew:
         shortest_s = SHORTEST_S + shared.base.nbytes / MODEL_BYTES_S
         fewest_calls = min(most_calls, math.ceil(shortest_s / self._user_s / per_call))
         all_calls = math.ceil(len(tasks) / per_call)
-        for calls in shrinking_parts(all_calls, self._cluster.places, fewest_calls, most_calls):
+        for calls in shrinking_parts(all_calls, self._cluster.slots, fewest_calls, most_calls):
             yield tasks[per_call * calls.start : per_call * calls.stop]
 
     def evaluate(self, model: Vector, end: RoundEnd) -> None:
@@ -125,7 +125,7 @@ class ClusterCrew:
     def time_shares(self) -> TimeShares:
         """Return what the cores of the workers and of this process have done so far."""
         this_process = CpuSeconds(total=time.process_time() - self._cpu_before_s)
-        return TimeShares.of(time.monotonic() - self._began_at, self._cluster.places, [this_process, *self._spent])
+        return TimeShares.of(time.monotonic() - self._began_at, self._cluster.slots, [this_process, *self._spent])
 
     def _submit(self, work: Callable[[SimulatedLearner], object]) -> Future[Any]:
         job = pickle.dumps(partial(_work, self._learner, work), pickle.HIGHEST_PROTOCOL)

@@ -12,12 +12,12 @@ from typing import NamedTuple
 import numpy as np
 
 from fedbus.agents.core.fits.description import LONGEST_NAME
-from fedbus.agents.core.fits.formula import Study
+from fedbus.agents.core.fits.formula import Formula
 from fedbus.agents.core.fits.table_fit import TableFit
 from fedbus.agents.core.schemas.fits import MAX_REMARKS, OBSTACLES, FitAnswer, Remark
 from fedbus.data.findings import CODES, REPEATED_PERSONS
 from fedbus.data.tables.schema import CategoryColumn, TableSchema, names_of
-from fedbus.data.wording import count_of, listed, quoted
+from fedbus.data.wording import listed, number_of, quoted
 from fedbus.tools.sites.fits.reading import ReadRows
 from fedbus.tools.sites.fits.rows import SiteRows, are_offered, exact_rows, guarded_rows
 from fedbus.tools.sites.fits.small_cells import small_cells
@@ -84,7 +84,7 @@ def admission_of(read: ReadRows, fit: TableFit, setup: SiteSetup, run: SiteRun) 
     remarks.sort(key=lambda remark: remark.kind not in OBSTACLES)
     remarks += _on_findings(read, fit)
     remarks += _on_gaps(read, setup.min_count) if fit.is_for_estimates else []
-    label_index = len(read.rows.study.inputs)
+    label_index = len(read.rows.formula.inputs)
     counts_unlisted = fit.is_for_estimates and label_index in stops
     return Admission(
         rows=rows,
@@ -108,16 +108,16 @@ def _stopping_variables(schema: TableSchema) -> set[int]:
 
 def _on_misfits(read: ReadRows, fit: TableFit, stops: set[int], own_minimum: int, min_count: int) -> Iterator[Remark]:
     """Yield a remark for each column with cells that do not fit. An additive model counts them as gaps."""
-    study = read.rows.study
+    formula = read.rows.formula
     for index, misfit in read.misfits.items():
-        variable = study.variables[index]
+        variable = formula.variables[index]
         # Telling of a rare class that the schema lacks would confirm a guess. It counts as a small cell instead.
         fewest = own_minimum if variable.levels else 1
         cells = {cell: count for cell, count in misfit.cells.items() if count >= fewest}
         if not cells:
             continue
         if variable.levels and index in stops and not fit.is_for_estimates:
-            _check_classes(study, [cell for cell, count in cells.items() if count >= min_count])
+            _check_classes(formula, [cell for cell, count in cells.items() if count >= min_count])
         rows = sum(cells.values())
         yield Remark(
             kind="misfits" if fit.is_for_estimates and index in stops else "missing_misfits",
@@ -126,9 +126,9 @@ def _on_misfits(read: ReadRows, fit: TableFit, stops: set[int], own_minimum: int
         )
 
 
-def _check_classes(study: Study, unknown: list[str]) -> None:
+def _check_classes(formula: Formula, unknown: list[str]) -> None:
     if unknown:
-        classes = listed(study.label.levels, 20)
+        classes = listed(formula.label.levels, 20)
         message = f"this site has the class {listed(map(quoted, sorted(unknown)))}, and the run only {classes}"
         raise SiteProblemError("unknown_class", message, hint=MAP_HINT)
 
@@ -144,7 +144,7 @@ def _on_findings(read: ReadRows, fit: TableFit) -> Iterator[Remark]:
 
 def _on_gaps(read: ReadRows, min_count: int) -> Iterator[Remark]:
     """Yield the inputs whose gaps remove most rows. The few complete rows then have small cells everywhere."""
-    for variable, values in zip(read.rows.study.inputs, read.rows.columns, strict=False):
+    for variable, values in zip(read.rows.formula.inputs, read.rows.columns, strict=False):
         gaps = int(np.count_nonzero(np.isnan(values)))
         if gaps >= min_count and 2 * gaps > len(values):
             yield Remark(kind="mostly_gaps", column=variable.name[:LONGEST_NAME])
@@ -152,7 +152,7 @@ def _on_gaps(read: ReadRows, min_count: int) -> Iterator[Remark]:
 
 def _misfits_in_words(read: ReadRows) -> Iterator[str]:
     for index, misfit in read.misfits.items():
-        name = quoted(read.rows.study.variables[index].name)
+        name = quoted(read.rows.formula.variables[index].name)
         examples = listed(quoted(cell) for cell, _ in misfit.cells.most_common())
-        rows = count_of(misfit.cells.total(), "row")
-        yield f"{name} does not fit the study in {rows} ({examples}), first in {misfit.place}"
+        rows = number_of(misfit.cells.total(), "rows")
+        yield f"{name} does not fit the study in {rows} ({examples}), first in {misfit.location}"

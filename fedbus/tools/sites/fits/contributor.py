@@ -16,7 +16,7 @@ import numpy as np
 from pydantic import BaseModel
 
 from fedbus.agents.core.fits.basis import Basis
-from fedbus.agents.core.fits.contributor import Owner
+from fedbus.agents.core.fits.contributor import Contributor
 from fedbus.agents.core.fits.derivatives import Derivatives, packed_length
 from fedbus.agents.core.fits.description import Description, Totals
 from fedbus.agents.core.fits.families import family_of
@@ -33,7 +33,7 @@ from fedbus.tools.sites.learner import SiteProblemError, SiteRun
 log = logging.getLogger(__name__)
 
 
-class _Answered(BaseModel):
+class _ReleasedSteps(BaseModel):
     """The digests of the steps that the site has answered in each attempt, and whether it has refused one."""
 
     # The key is the model's ``attempt``, which counts how often the coordinator has begun the fit.
@@ -41,8 +41,8 @@ class _Answered(BaseModel):
     has_refused: bool = False
 
 
-class GuardedOwner(Owner):
-    """Adds a site's privacy checks to ``Owner``, which computes plain sums. The record of steps survives a restart.
+class GuardedContributor(Contributor):
+    """Adds a site's privacy checks to ``Contributor``. The record of steps survives a restart.
 
     Args:
         has_grids: whether the description has histograms of the numeric inputs, which a fit with splines needs.
@@ -60,9 +60,9 @@ class GuardedOwner(Owner):
         self._started = run.started
         self._min_count = min_count
         self._record = run.folder / "steps.json"
-        self._answered = _Answered()
+        self._released = _ReleasedSteps()
         if self._record.exists():
-            self._answered = _Answered.model_validate_json(self._record.read_bytes())
+            self._released = _ReleasedSteps.model_validate_json(self._record.read_bytes())
         # Scoring a model needs the derivatives of the step that led to it. Scoring can lag several rounds behind
         # answering, so all steps are cached.
         self.step = lru_cache(maxsize=MAX_STEPS)(self._step)
@@ -76,9 +76,9 @@ class GuardedOwner(Owner):
     @property
     def has_refused(self) -> bool:
         """Whether the site has refused a step of this run."""
-        return self._answered.has_refused
+        return self._released.has_refused
 
-    def answer(self, model: TableModel) -> Floats:
+    def sums_at(self, model: TableModel) -> Floats:
         """Return the description and the derivatives as one array. Raise SiteProblemError after too many steps.
 
         The answers of all sites are added up, so each has the same length. Flags in ``Totals`` thus count the sites
@@ -95,7 +95,7 @@ class GuardedOwner(Owner):
         derivatives, support = self.step(model.basis, model.coefficients)
         if objection := self._objection(support):
             log.warning("%s: this site refuses a step: %s", self._started.run, objection)
-            self._answered.has_refused = True
+            self._released.has_refused = True
             self._save()
             refusal = self._describe(self._described, Totals(refusing=1))
             return np.append(refusal.packed(), self._spoiled(length))
@@ -106,7 +106,7 @@ class GuardedOwner(Owner):
     def _step(self, basis: Basis, coefficients: tuple[float, ...]) -> tuple[Derivatives, Support]:
         """Return the gradient and the Hessian, and a ``Support`` with the number of rows that carry their weight."""
         support = Support()
-        derivatives = family_of(self.rows.study).derivatives
+        derivatives = family_of(self.rows.formula).derivatives
         projection = self._projection(basis)
         if projection is None:
             return derivatives(self.rows, basis, np.array(coefficients), support), support
@@ -121,7 +121,7 @@ class GuardedOwner(Owner):
         return projection_of(basis, self.rows, self._merges, self._min_count)
 
     def _for_grid(self, numbers: Floats) -> Floats:
-        """Move rare numbers to values that enough rows share. ``Owner`` calls this before it counts a histogram."""
+        """Move rare numbers to values that enough rows share. This precedes the counting of a histogram."""
         if self._merges is None or not len(numbers):
             return numbers
         return grouped(numbers, np.sort(numbers), self._min_count).astype(np.float64)
@@ -140,7 +140,7 @@ class GuardedOwner(Owner):
 
     def _count_step(self, model: TableModel) -> None:
         """Record a step, and raise SiteProblemError for one too many. A repeated step counts once."""
-        steps = self._answered.steps.setdefault(model.attempt, set())
+        steps = self._released.steps.setdefault(model.attempt, set())
         steps.add(hashlib.sha256(model.model_dump_json(include={"basis", "coefficients"}).encode()).hexdigest())
         if len(steps) > MAX_STEPS:
             message = f"the coordinator asks for more than {MAX_STEPS} steps, which fedbus itself never does"
@@ -148,7 +148,7 @@ class GuardedOwner(Owner):
         self._save()
 
     def _save(self) -> None:
-        write_atomically(self._record, self._answered.model_dump_json().encode())
+        write_atomically(self._record, self._released.model_dump_json().encode())
 
     def _spoiled(self, length: int) -> Floats:
         """Return random numbers in place of the refused sums, which make the round's total useless.

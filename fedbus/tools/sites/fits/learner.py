@@ -9,7 +9,7 @@ from pathlib import Path
 from pydantic import ValidationError
 
 from fedbus.agents.core.fits.calibration import calibration_of, calibration_of_risks
-from fedbus.agents.core.fits.formula import Rows, Study, study_of
+from fedbus.agents.core.fits.formula import Formula, Rows, formula_of
 from fedbus.agents.core.fits.interface import FitFailedError, SumsTooLargeError, as_integers
 from fedbus.agents.core.fits.local import fitted_alone, without_held_out
 from fedbus.agents.core.fits.model import TableModel, read_model
@@ -31,11 +31,11 @@ from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.wording import listed
 from fedbus.tools.sites.fits.admission import admission_of
-from fedbus.tools.sites.fits.contributor import GuardedOwner
+from fedbus.tools.sites.fits.contributor import GuardedContributor
 from fedbus.tools.sites.fits.reading import read_rows
 from fedbus.tools.sites.learner import LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained, Vector
 from fedbus.tools.sites.outdated import unreadable_error
-from fedbus.tools.sites.participant import Measured, OwnCells, Participant
+from fedbus.tools.sites.participant import OwnCells, Participant, SiteScores
 
 _REMEDY = "to take part, approve its small cells (fedbus site approve --small-cells)"
 _ROWS_FOR_PROGRESS = 1_000
@@ -43,16 +43,16 @@ _ROWS_FOR_PROGRESS = 1_000
 log = logging.getLogger(__name__)
 
 
-def checked_model(parameters: Vector, name: FitName, study: Study) -> TableModel:
+def checked_model(parameters: Vector, name: FitName, formula: Formula) -> TableModel:
     """Parse the coordinator's model, which arrives as JSON in the bytes of ``parameters``.
 
-    Raise SiteProblemError unless it has this ``name`` and ``study``, the description of the columns and the label.
+    Raise SiteProblemError unless it has this ``name`` and ``formula``, the description of the columns and the label.
     """
     try:
         model = read_model(parameters.tobytes())
     except ValidationError as error:
         raise unreadable_error("the model is invalid", error) from None
-    if (model.fit, model.study) != (name, study):
+    if (model.fit, model.formula) != (name, formula):
         raise SiteProblemError("failed", "the model does not belong to the run's schema")
     return model
 
@@ -62,7 +62,7 @@ class FitLearner:
 
     Attributes:
         admission: the rows with which the site takes part, and what it says about them.
-        owner: computes the sums of each step, unless they would single out a few rows.
+        contributor: computes the sums of each step, unless they would single out a few rows.
         sizes: the numbers of used and of held-out rows, which the site reports when it joins.
     """
 
@@ -75,14 +75,14 @@ class FitLearner:
         self._fit = fit_named(name)
         self._solver = shared_minimum_fit_of(run.started.config) or self._fit
         self._shares_min_count = setup.shares_min_count_in(run.started.config)
-        self._study = study_of(run.dataset.table, run.dataset.scaling)
+        self._formula = formula_of(run.dataset.table, run.dataset.scaling)
         # This refuses a study beyond the limits before the site reads its table.
-        self._fit.start(self._study)
-        self.admission = admission_of(read_rows(setup, run, self._study), self._fit, setup, run)
+        self._fit.start(self._formula)
+        self.admission = admission_of(read_rows(setup, run, self._formula), self._fit, setup, run)
         self.rows = self.admission.rows
-        self.owner = GuardedOwner(self.admission, run, setup.min_count, has_grids=self._fit.has_curves)
+        self.contributor = GuardedContributor(self.admission, run, setup.min_count, has_grids=self._fit.has_curves)
         self.sizes = len(self.rows.used), len(self.rows.held_out)
-        if merged := [self._study.variables[index].name for index in sorted(self.rows.merged)]:
+        if merged := [self._formula.variables[index].name for index in sorted(self.rows.merged)]:
             log.info("%s: --min-count merges or leaves out rare values of %s", run.started.run, listed(merged, 20))
         if shortage := self.rows.shortage:
             # The rows are too few to send sums. Normally, the site stays in the run with empty updates. With secure
@@ -93,11 +93,11 @@ class FitLearner:
 
     def model_in(self, parameters: Vector) -> TableModel:
         """Return a model of the run. Raise SiteProblemError if it is one of another study."""
-        return checked_model(parameters, self._fit.name, self._study)
+        return checked_model(parameters, self._fit.name, self._formula)
 
     def is_included_in(self, model: TableModel) -> bool:
         """Return whether the site's sums went into a model."""
-        return self.owner.sends_sums and self._run.site not in model.absent
+        return self.contributor.sends_sums and self._run.site not in model.absent
 
     def train(self, parameters: Vector, task: LocalTask) -> Trained:
         """Return the site's gradient and Hessian at a model, together with the counts and moments of its columns."""
@@ -108,7 +108,7 @@ class FitLearner:
         if self._shares_min_count:
             self._check_total(model, task.spec)
         try:
-            float_sums = self._solver.sums(self.owner, parameters.tobytes())
+            float_sums = self._solver.sums(self.contributor, parameters.tobytes())
             # Sums travel in fixed point, and must be small enough that those of all sites can be added.
             sums = as_integers(float_sums, self._run.started.config.users)
         except SumsTooLargeError as error:
@@ -131,7 +131,7 @@ class FitLearner:
         If these rows went into the model, their influence is first removed from it.
         """
         model = self.model_in(parameters)
-        if self.owner.has_refused and self._fit.is_for_estimates and not model.has_converged:
+        if self.contributor.has_refused and self._fit.is_for_estimates and not model.has_converged:
             # The site has refused a step that would single out rows. The fit may fail for this reason, and the
             # coordinator then has to know which site it was.
             return "refused_step"
@@ -145,7 +145,7 @@ class FitLearner:
         # model that lacks one of them has taken no step yet, so there is no influence to remove.
         if has_seen_held_out and model.basis and model.origin:
             # Compute again the derivatives that the site has sent for that step.
-            sent, _ = self.owner.step(model.basis, model.origin.coefficients)
+            sent, _ = self.contributor.step(model.basis, model.origin.coefficients)
             model = without_held_out(model, self.rows.training, rows, sent)
         sums = self.sums_of(model, rows)
         if sums is None:
@@ -158,7 +158,7 @@ class FitLearner:
             return None
         predictors = model.predictors(rows)  # The linear predictors [outputs, rows].
         # Only a study of survival times has an ``event`` column.
-        if self._study.event is None:
+        if self._formula.event is None:
             return score_sums(self._manifest, rows, predictors)
         # A survival model has one predictor, the log-hazard, and its score is the concordance index.
         share = concordance(rows, predictors[0])
@@ -171,7 +171,7 @@ class FitLearner:
         """Return groups of held-out rows with their predicted and observed outcomes."""
         scored = self.admission.for_scores.held_out
         predictors = model.predictors(scored)
-        if self._study.event is None:
+        if self._formula.event is None:
             return calibration_of(scored, predictors, self._min_count)
         training = self.rows.training
         risks = predicted_risks(predictors[0], training, model.predictors(training)[0])
@@ -206,7 +206,7 @@ class FitParticipant(Participant):
         return OwnCells(self.learner.admission.small_cells, self.learner.admission.misfits)
 
     @one_thread()
-    def evaluate(self, number: int, model: Ref, check: Callable[[], None]) -> Measured:
+    def evaluate(self, number: int, model: Ref, check: Callable[[], None]) -> SiteScores:
         """Measure the model of a round. For the converged one, add the description of the site's rows for the report.
 
         The coordinator got that description with the site's first sums. With secure aggregation, it saw only the total
@@ -219,7 +219,7 @@ class FitParticipant(Participant):
         is_in_result = fitted.has_converged and self.learner.is_included_in(fitted)
         if not is_in_result or contents_of(self.run.started).helpers:
             return measured
-        description = self.learner.owner.description.for_report()
+        description = self.learner.contributor.description.for_report()
         if len(description.model_dump_json().encode()) > MAX_ROWS_DESCRIPTION_BYTES:
             log.info(
                 "%s: the report gets no column for this site, because the schema is too large", self.run.started.run

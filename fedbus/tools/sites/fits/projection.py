@@ -19,7 +19,7 @@ from fedbus.agents.core.fits.basis import Basis, Curve, Levels
 from fedbus.agents.core.fits.derivatives import Derivatives
 from fedbus.agents.core.fits.formula import Rows, Variable
 from fedbus.agents.core.fits.interface import Floats
-from fedbus.agents.core.fits.merging_additive import Merge
+from fedbus.agents.core.fits.merging_additive import LevelMerge
 from fedbus.agents.core.fits.row_support import ROWS_PER_PARAMETER, effective_count
 from fedbus.data.sites.rare_values import grouped
 
@@ -85,7 +85,7 @@ class _OwnTerm(ABC):
         """Return about the sums of products of the term's columns, from groups of rows alone."""
 
 
-def projection_of(basis: Basis, rows: Rows, merges: Mapping[int, Merge], min_count: int) -> Projection:
+def projection_of(basis: Basis, rows: Rows, merges: Mapping[int, LevelMerge], min_count: int) -> Projection:
     """Return the projection for rows whose rare categories have ``merges``, by input.
 
     It has at most one column for every ``ROWS_PER_PARAMETER`` rows. To get there, the finest curves lose knots. If
@@ -95,7 +95,7 @@ def projection_of(basis: Basis, rows: Rows, merges: Mapping[int, Merge], min_cou
     for term in basis.terms:
         values = rows.columns[term.input]
         if isinstance(term, Levels):
-            variable = rows.study.inputs[term.input]
+            variable = rows.formula.inputs[term.input]
             terms[term.input] = _OwnLevels(term, variable, values, merges.get(term.input), min_count)
         else:
             assert isinstance(term, Curve)
@@ -132,7 +132,7 @@ def _missing_detail(basis: Basis, terms: Mapping[int, _OwnTerm], kept: set[int])
 
 def _label_weights(rows: Rows) -> Floats:
     """Return a row's weights [outputs, outputs] in the Hessian, if the model predicted the site's class shares."""
-    classes = len(rows.study.label.levels)
+    classes = len(rows.formula.label.levels)
     if not classes:
         return np.ones((1, 1))
     shares = np.bincount(rows.labels.astype(np.int64), minlength=classes)[1:] / len(rows)
@@ -158,7 +158,9 @@ def _assembled(basis: Basis, rows: Rows, terms: Mapping[int, _OwnTerm], kept: se
 class _OwnLevels(_OwnTerm):
     """Spreads the rows that the site has merged over all categories to which they may belong."""
 
-    def __init__(self, term: Levels, variable: Variable, values: Floats, merge: Merge | None, min_count: int) -> None:
+    def __init__(
+        self, term: Levels, variable: Variable, values: Floats, merge: LevelMerge | None, min_count: int
+    ) -> None:
         self._levels = term.levels
         self._merge = merge
         self._min_count = min_count

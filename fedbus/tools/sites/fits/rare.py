@@ -12,7 +12,7 @@ import numpy as np
 
 from fedbus.agents.core.fits.formula import Rows, Variable
 from fedbus.agents.core.fits.interface import Floats
-from fedbus.agents.core.fits.merging_additive import Merge
+from fedbus.agents.core.fits.merging_additive import LevelMerge
 from fedbus.data.sites.rare_values import grouped
 from fedbus.data.sites.summary import FEW_VALUES
 
@@ -27,15 +27,15 @@ class Merged(NamedTuple):
 
     training: Rows
     held_out: Rows
-    merges: dict[int, Merge]
+    merges: dict[int, LevelMerge]
     changed: set[int]
 
 
 def merge_rare_values(training: Rows, held_out: Rows, min_count: int) -> Merged:
     """Merge the values that fewer than ``min_count`` training rows have, in both parts."""
-    study = training.study
-    merged = Merged(Rows(study, training.columns.copy()), Rows(study, held_out.columns.copy()), {}, set())
-    for index, variable in enumerate(study.inputs):
+    formula = training.formula
+    merged = Merged(Rows(formula, training.columns.copy()), Rows(formula, held_out.columns.copy()), {}, set())
+    for index, variable in enumerate(formula.inputs):
         values = merged.training.columns[index]
         scored = merged.held_out.columns[index]
         if variable.levels:
@@ -50,8 +50,8 @@ def with_grouped_numbers(rows: Rows, training: Rows, min_count: int) -> Rows:
 
     Such a number is like a category: the column's sum would show how many rows have it.
     """
-    copy = Rows(rows.study, rows.columns.copy())
-    for variable, values, deciding in zip(rows.study.inputs, copy.columns, training.columns, strict=False):
+    copy = Rows(rows.formula, rows.columns.copy())
+    for variable, values, deciding in zip(rows.formula.inputs, copy.columns, training.columns, strict=False):
         ranked = np.sort(deciding[~np.isnan(deciding)])
         if not variable.levels and 0 < len(np.unique(ranked)) <= FEW_VALUES:
             is_filled = ~np.isnan(values)
@@ -68,7 +68,7 @@ def _merge_levels(merged: Merged, index: int, variable: Variable, min_count: int
     # "Other" has about the average effect, which predicts a rare word better than any frequent category does.
     scored = merged.held_out.columns[index]
     scored[counts[variable.codes(scored)] < min_count] = other
-    merge = Merge.of(counts, min_count)
+    merge = LevelMerge.of(counts, min_count)
     if merge is None:
         return
     values[merge.is_rare[codes]] = np.nan if merge.host == gap else merge.host

@@ -13,7 +13,7 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.fits.formula import Rows, Study, Variable
+from fedbus.agents.core.fits.formula import Formula, Rows, Variable
 from fedbus.agents.core.fits.interface import LARGEST_TOTAL
 from fedbus.agents.runtime.prepared_rows import PreparedRows
 from fedbus.data.class_names import as_classes
@@ -45,16 +45,16 @@ class Misfit(NamedTuple):
     Attributes:
         rows: whether each of ``ReadRows.rows`` has such a cell.
         cells: how many rows have each of them.
-        place: the file and the first such row in it, for the site's operator.
+        location: the file and the first such row in it, for the site's operator.
     """
 
     rows: NDArray[np.bool]
     cells: Counter[str]
-    place: str
+    location: str
 
 
 class ReadRows(NamedTuple):
-    """A site's rows. The keys of ``words`` and ``misfits`` are indices of ``study.variables``.
+    """A site's rows. The keys of ``words`` and ``misfits`` are indices of ``formula.variables``.
 
     Attributes:
         rows: every row, also those without a label, training rows first. A gap, a cell that does not fit and a class
@@ -83,7 +83,7 @@ class _Part(NamedTuple):
     rows: Indices
 
 
-def read_rows(setup: SiteSetup, run: SiteRun, study: Study) -> ReadRows:
+def read_rows(setup: SiteSetup, run: SiteRun, formula: Formula) -> ReadRows:
     """Return the site's rows. Store the findings, and the split into training and held-out rows for later runs.
 
     Raises:
@@ -92,7 +92,7 @@ def read_rows(setup: SiteSetup, run: SiteRun, study: Study) -> ReadRows:
     with opened_data(setup) as (source, note):
         division = source.divided(read_split(run))
         are_tables = isinstance(source.data, Table) and isinstance(source.held_out, Table | None)
-        read = (_read_tables if are_tables else _read_prepared)(division, setup, run, study, note)
+        read = (_read_tables if are_tables else _read_prepared)(division, setup, run, formula, note)
         findings = read.findings
         if run.started.config.uses_all_rows:
             # The study's question chooses the inputs for estimates, so a better predictor beside them is expected.
@@ -102,7 +102,7 @@ def read_rows(setup: SiteSetup, run: SiteRun, study: Study) -> ReadRows:
     return read
 
 
-def _read_tables(division: Division, setup: SiteSetup, run: SiteRun, study: Study, note: Note) -> ReadRows:
+def _read_tables(division: Division, setup: SiteSetup, run: SiteRun, formula: Formula, note: Note) -> ReadRows:
     source = division.source
     schema = run.dataset.table
     assert schema is not None
@@ -119,23 +119,23 @@ def _read_tables(division: Division, setup: SiteSetup, run: SiteRun, study: Stud
     examples = [side.table.examples(_checked_rows(side), run.dataset.scaling) for side in sides]
     findings = checked_findings([*filter(len, examples)], source, setup, run, note) if len(examples[0]) else ()
 
-    shape = len(study.variables), sum(len(part.rows) for part in parts)
+    shape = len(formula.variables), sum(len(part.rows) for part in parts)
     # The fit makes a copy of the rows that it uses.
     check_memory(setup.data, 2 * np.dtype(np.float64).itemsize * math.prod(shape))
     variables = [_variables_of(part.table) for part in parts]
     columns = np.empty(shape)
     words = {}
     misfits = {}
-    for index, variable in enumerate(study.variables):
+    for index, variable in enumerate(formula.variables):
         read = [of_part[index] for of_part in variables]
-        is_time = study.event is not None and variable is study.label
+        is_time = formula.event is not None and variable is formula.label
         read = [_within_limits(column, variable, run.started.config.users, is_time=is_time) for column in read]
         np.concatenate([column.values[part.rows] for column, part in zip(read, parts, strict=True)], out=columns[index])
         if variable.levels:
-            words[index] = _words(read, parts, is_label=variable is study.label)
+            words[index] = _words(read, parts, is_label=variable is formula.label)
         if any(column.is_misfit.any() for column in read):
             misfits[index] = _misfit(read, parts)
-    return ReadRows(Rows(study, columns), len(training), words, misfits, findings)
+    return ReadRows(Rows(formula, columns), len(training), words, misfits, findings)
 
 
 def _checked_rows(side: _Part) -> Indices:
@@ -185,20 +185,20 @@ def _words(columns: Sequence[ReadColumn], parts: Sequence[_Part], *, is_label: b
 def _misfit(columns: Sequence[ReadColumn], parts: Sequence[_Part]) -> Misfit:
     masks = []
     cells = Counter[str]()
-    places: list[str] = []
+    locations: list[str] = []
     for column, part in zip(columns, parts, strict=True):
         masks.append(column.is_misfit[part.rows])
         rows = np.flatnonzero(column.is_misfit)
         cells += column.texts(rows)
-        places += map(part.table.place, rows[:1].tolist())
-    return Misfit(np.concatenate(masks), cells, places[0])
+        locations += map(part.table.location, rows[:1].tolist())
+    return Misfit(np.concatenate(masks), cells, locations[0])
 
 
-def _read_prepared(division: Division, setup: SiteSetup, run: SiteRun, study: Study, note: Note) -> ReadRows:
+def _read_prepared(division: Division, setup: SiteSetup, run: SiteRun, formula: Formula, note: Note) -> ReadRows:
     """Restore the rows of ``fedbus data prepare``, which no longer has the original cells."""
     encoder = Encoder(setup, run, division.source, note)
     parts = [encoder.examples(part) for part in division.parts()]
-    if study.event:
+    if formula.event:
         raise PreparationError("a prepared table has no events", hint="name the table itself")
     labels = as_classes([entry.label or "" for part in parts for entry in part.entries], run.dataset.classes)
     index_of = {name: index for index, name in enumerate(dict.fromkeys([*run.dataset.classes, *labels]))}
@@ -211,11 +211,11 @@ def _read_prepared(division: Division, setup: SiteSetup, run: SiteRun, study: St
 
     words = {
         index: np.nan_to_num(rows.columns[index], nan=-1).astype(np.int32)
-        for index, variable in enumerate(study.inputs)
+        for index, variable in enumerate(formula.inputs)
         if variable.levels
     }
-    label_index = len(study.inputs)
-    if study.label.levels:
+    label_index = len(formula.inputs)
+    if formula.label.levels:
         words[label_index] = indices.astype(np.int32)
     misfits = {}
     if is_unlisted.any():

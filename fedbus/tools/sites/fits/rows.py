@@ -11,9 +11,9 @@ from typing import Literal, NamedTuple
 import numpy as np
 
 from fedbus.agents.core.fits.formula import Rows
-from fedbus.agents.core.fits.merging_additive import Merge
+from fedbus.agents.core.fits.merging_additive import LevelMerge
 from fedbus.agents.core.fits.table_fit import TableFit
-from fedbus.data.wording import count_of
+from fedbus.data.wording import number_of
 from fedbus.tools.sites.fits.rare import merge_rare_values, with_grouped_numbers
 from fedbus.tools.sites.fits.reading import ReadRows
 from fedbus.tools.sites.fits.small_cells import Mask, have_rare_word
@@ -44,16 +44,16 @@ class SiteRows(NamedTuple):
     held_out: Rows
     incomplete: Rows
     merged: frozenset[int] = frozenset()
-    merges: dict[int, Merge] | None = None
+    merges: dict[int, LevelMerge] | None = None
     shortage: Shortage | None = None
 
 
 def are_offered(read: ReadRows, fit: TableFit) -> Mask:
     """Return for each row whether it would go into the sums, if the schema listed its class and no rule applied."""
     rows = read.rows
-    label_index = len(rows.study.inputs)
+    label_index = len(rows.formula.inputs)
     is_filled = ~np.isnan(rows.columns)
-    if rows.study.label.levels:
+    if rows.formula.label.levels:
         is_filled[label_index] = read.words[label_index] >= 0
     if fit.is_for_estimates:
         return np.asarray(is_filled.all(axis=0))
@@ -62,10 +62,10 @@ def are_offered(read: ReadRows, fit: TableFit) -> Mask:
 
 def have_rare_class(read: ReadRows, fit: TableFit, min_count: int) -> Mask:
     """Return for each row whether fewer than ``min_count`` offered rows have its class, listed or not."""
-    study = read.rows.study
-    if not study.label.levels:
+    formula = read.rows.formula
+    if not formula.label.levels:
         return np.zeros(len(read.rows), bool)
-    words = read.words[len(study.inputs)]
+    words = read.words[len(formula.inputs)]
     return np.asarray((words >= 0) & have_rare_word(words, are_offered(read, fit), min_count))
 
 
@@ -81,7 +81,7 @@ def exact_rows(read: ReadRows, fit: TableFit, min_count: int = 1) -> SiteRows:
 
 def guarded_rows(read: ReadRows, fit: TableFit, min_count: int) -> SiteRows:
     """Return the rows of an additive model after the site's rules."""
-    study = read.rows.study
+    formula = read.rows.formula
     is_usable = fit.are_usable(read.rows)
     is_offered = are_offered(read, fit)
     # The first gradient reveals the sum of the inputs in each class. For a rare class, that describes a few people.
@@ -89,11 +89,11 @@ def guarded_rows(read: ReadRows, fit: TableFit, min_count: int) -> SiteRows:
     kept = _divided(read, fit, is_usable & ~has_rare_class)
     training, held_out, merges, changed = merge_rare_values(kept.training, kept.held_out, min_count)
     described = with_grouped_numbers(training, training, min_count)
-    for index in range(len(study.inputs)):
+    for index in range(len(formula.inputs)):
         if not np.array_equal(described.columns[index], training.columns[index], equal_nan=True):
             changed.add(index)
     if (is_offered & has_rare_class).any():
-        changed.add(len(study.inputs))
+        changed.add(len(formula.inputs))
     return SiteRows(
         used=training,
         described=described,
@@ -122,7 +122,7 @@ def _shortage(used: int, offered: int, min_count: int) -> Shortage | None:
     """Return why the rows are too few to send sums, if they are. ``offered`` also counts those of rare classes."""
     needed = 2 * min_count
     if offered < needed:
-        return Shortage("few_rows", f"this site has {count_of(offered, 'training row')}, and needs {needed}")
+        return Shortage("few_rows", f"this site has {number_of(offered, 'training rows')}, and needs {needed}")
     if used < needed:
         return Shortage("few_cases", f"only {used} training rows are in classes with {min_count} rows (--min-count)")
     return None

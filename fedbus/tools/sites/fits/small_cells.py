@@ -17,7 +17,7 @@ from fedbus.agents.core.fits.formula import MISSING, Variable
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.row_support import fewest_rows
 from fedbus.agents.core.schemas.fits import Remark, RemarkKind
-from fedbus.data.wording import count_of, quoted, some_of
+from fedbus.data.wording import number_of, quoted, some_of
 from fedbus.tools.sites.fits.reading import ReadRows, Words
 
 Mask = NDArray[np.bool]
@@ -39,20 +39,20 @@ def have_rare_word(words: Words, is_counted: Mask, min_count: int) -> Mask:
 
 def small_cells(read: ReadRows, is_offered: Mask, min_count: int) -> list[SmallCell]:
     """Return the small cells among the offered rows: those that the fit would use if the schema listed each class."""
-    study = read.rows.study
+    formula = read.rows.formula
     if min_count <= 1 or not is_offered.any():
         return []
     cells: list[SmallCell] = []
     is_counted = is_offered & ~np.isnan(read.rows.labels)
-    if study.label.levels:
-        has_rare_class = is_offered & have_rare_word(read.words[len(study.inputs)], is_offered, min_count)
+    if formula.label.levels:
+        has_rare_class = is_offered & have_rare_word(read.words[len(formula.inputs)], is_offered, min_count)
         cells += _of_classes(read, is_counted, has_rare_class)
         # The other counts must be the same whether or not the schema lists a rare class.
         is_counted |= has_rare_class
-    if study.event and (events := int(read.rows.events[is_counted].sum())) < min_count:
-        cells.append(_cell("few_events", study.event, count_of(events, "event")))
-    parameters = 0 if study.event else 1
-    for index, variable in enumerate(study.inputs):
+    if formula.event and (events := int(read.rows.events[is_counted].sum())) < min_count:
+        cells.append(_cell("few_events", formula.event, number_of(events, "events")))
+    parameters = 0 if formula.event else 1
+    for index, variable in enumerate(formula.inputs):
         values = read.rows.columns[index][is_counted]
         if variable.levels:
             is_rare = have_rare_word(read.words[index], is_counted, min_count)[is_counted]
@@ -64,7 +64,9 @@ def small_cells(read: ReadRows, is_offered: Mask, min_count: int) -> list[SmallC
             cells.append(_cell("rare_values", variable, counts))
     rows = int(np.count_nonzero(is_counted))
     if rows < (needed := fewest_rows(parameters, min_count)):
-        cells.append(SmallCell(Remark(kind="few_rows"), f"{count_of(rows, 'usable row')}, and the rules need {needed}"))
+        cells.append(
+            SmallCell(Remark(kind="few_rows"), f"{number_of(rows, 'usable rows')}, and the rules need {needed}")
+        )
     return cells
 
 
@@ -73,18 +75,18 @@ def _cell(kind: RemarkKind, variable: Variable, counts: str) -> SmallCell:
 
 
 def _in_rows(value: str, count: int) -> str:
-    return f"{quoted(value)} in {count_of(count, 'row')}"
+    return f"{quoted(value)} in {number_of(count, 'rows')}"
 
 
 def _of_classes(read: ReadRows, is_counted: Mask, has_rare_class: Mask) -> Iterator[SmallCell]:
     """Yield a cell for rare classes, and for a single class, which would tell the outcome of every row."""
-    label = read.rows.study.label
+    label = read.rows.formula.label
     counts = np.bincount(read.rows.labels[is_counted].astype(np.int64), minlength=len(label.levels))
     if has_rare_class.any() or np.count_nonzero(counts) < 2:
         unlisted = int(np.count_nonzero(has_rare_class & ~is_counted))
         texts = [*map(_in_rows, label.levels, counts.tolist())]
         if unlisted:
-            texts.append(f"other classes in {count_of(unlisted, 'row')}")
+            texts.append(f"other classes in {number_of(unlisted, 'rows')}")
         yield _cell("rare_class", label, some_of(texts, _SHOWN_CELLS))
 
 
@@ -101,7 +103,7 @@ def _of_categories(variable: Variable, values: Floats, is_rare: Mask, min_count:
     texts = [_in_rows(names[index], int(counts[index])) for index in small]
     may_be_guessed = has_rare_words and not of_frequent_words[:other].all()
     if may_be_guessed and not small:
-        rare_rows = count_of(int(is_rare.sum()), "row")
+        rare_rows = number_of(int(is_rare.sum()), "rows")
         texts = [f"the sums would show that none of its {rare_rows} with rare words has a word of the study"]
     return max(0, groups - 1), some_of(texts, _SHOWN_CELLS)
 
@@ -118,4 +120,4 @@ def _of_numbers(variable: Variable, values: Floats, min_count: int) -> tuple[int
     is_nearly_constant = 0 < differing < min_count and 2 * differing <= len(values)
     if not is_nearly_constant:
         return min(1, differing), ""
-    return 1, f"another value than {variable.text(usual)} in {count_of(differing, 'row')}"
+    return 1, f"another value than {variable.text(usual)} in {number_of(differing, 'rows')}"

@@ -17,7 +17,7 @@ from pathlib import Path
 
 import numpy as np
 
-from fedbus.agents.core.fits.formula import study_of
+from fedbus.agents.core.fits.formula import formula_of
 from fedbus.agents.core.fits.interface import UNIT
 from fedbus.agents.core.fits.local import fitted_alone
 from fedbus.agents.core.fits.model import TableModel
@@ -36,14 +36,14 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.runtime.fit_examples import score_sums
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.bus.schemas.values import Ref
-from fedbus.tools.sites.budget import Budget
+from fedbus.tools.sites.budget import RowBudget
 from fedbus.tools.sites.fits.learner import checked_model
 from fedbus.tools.sites.fits.rare import with_grouped_numbers
 from fedbus.tools.sites.fits.reading import read_rows
 from fedbus.tools.sites.fits.rows import are_offered, exact_rows, guarded_rows
 from fedbus.tools.sites.fits.small_cells import small_cells
 from fedbus.tools.sites.learner import LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained, Vector
-from fedbus.tools.sites.participant import Measured, Participant
+from fedbus.tools.sites.participant import Participant, SiteScores
 from fedbus.tools.sites.private.reading import DividedRows, read_divided
 from fedbus.tools.sites.private.releases import Releases
 from fedbus.tools.sites.private.terms import admitted_fit
@@ -67,11 +67,11 @@ class NoisyLearner:
         fit = admitted_fit(setup, run)
         self._fit = fit
         assert run.dataset.table is not None
-        self._study = study_of(run.dataset.table, run.dataset.scaling)
+        self._formula = formula_of(run.dataset.table, run.dataset.scaling)
         # The study describes the model's variables. Building its first model refuses one that is too large, before the
         # site reads its table.
-        fit.start(self._study)
-        budget = setup.budget or Budget(run.folder, fit.epsilon)
+        fit.start(self._formula)
+        budget = setup.budget or RowBudget(run.folder, fit.epsilon)
         # With secure aggregation, ``fit.sharing`` sites each add a part of the noise. With 1, each adds all of it.
         self._releases = Releases(budget, run, fit.epsilon, fit.sharing)
         self.rows = self._all_usable_rows(run) if setup.budget else self._guarded_rows(run)
@@ -84,7 +84,7 @@ class NoisyLearner:
         change what the nine others add, and so have more influence than that.
         """
         # ``version`` is a digest of the site's files. The seed decides which rows are held out.
-        training, held_out, version = read_divided(self._setup, run, self._study, self._releases.seed)
+        training, held_out, version = read_divided(self._setup, run, self._formula, self._releases.seed)
         # ``exact`` is the same kind of fit without noise.
         are_usable = self._fit.exact.are_usable
         return DividedRows(training[are_usable(training)], held_out[are_usable(held_out)], version)
@@ -95,7 +95,7 @@ class NoisyLearner:
         Raises:
             SiteProblemError: a linear model has small cells, or too few rows are left for an additive one.
         """
-        read = read_rows(self._setup, run, self._study)
+        read = read_rows(self._setup, run, self._formula)
         fit = self._fit.exact
         min_count = self._setup.min_count
         if fit.is_for_estimates:
@@ -113,7 +113,7 @@ class NoisyLearner:
 
     def model_in(self, parameters: Vector) -> TableModel:
         """Parse the model, which is JSON in these bytes. Raise SiteProblemError if it has other variables."""
-        return checked_model(parameters, self._fit.exact.name, self._study)
+        return checked_model(parameters, self._fit.exact.name, self._formula)
 
     def train(self, parameters: Vector, task: LocalTask) -> Trained:
         """Pay for the site's sums, and return them with noise."""
@@ -124,9 +124,9 @@ class NoisyLearner:
         sums = self._fit.sums(self.rows.training, parameters.tobytes())
         share = self._fit.stages[stage].share
         # A repeated question gets the stored answer at no cost. With fresh noise, repeats could be averaged.
-        answer = self._releases.of_training(self._question(task.spec), share, self.rows.version, sums)
+        release = self._releases.of_training(self._question(task.spec), share, self.rows.version, sums)
         # The update consists only of sums. The constant 1 stands in for the number of rows, which must stay secret.
-        return Trained(NO_DELTA, examples=1, sums=answer)
+        return Trained(NO_DELTA, examples=1, sums=release)
 
     def _question(self, spec: TaskSpec) -> str:
         """Return a text that identifies a task, so that a repeated one gets the same answer.
@@ -162,13 +162,13 @@ class NoisyLearner:
         if self._setup.keeps_scores:
             return "kept"
         sums = bounded_scores(state.predictor, self.rows.held_out)
-        answer = self._releases.of_held_out(f"scores of {task.spec.base_model.sha256}", self.rows.version, sums)
-        if answer is None:
+        release = self._releases.of_held_out(f"scores of {task.spec.base_model.sha256}", self.rows.version, sums)
+        if release is None:
             # The budget pays for one scoring, on rows that no training step has used. Either the run was scored before,
             # or its training has divided the rows differently.
             return "kept"
         # The answer is in fixed point, where ``UNIT`` stands for 1.
-        scores = scores_in(answer / UNIT, deviation_for(self._releases.cost), state.predictor, self._study)
+        scores = scores_in(release / UNIT, deviation_for(self._releases.cost), state.predictor, self._formula)
         return UserSums(parts=(scores,)) if scores else "too_noisy"
 
     def save(self, parameters: Vector, folder: Path) -> None:
@@ -197,18 +197,18 @@ class NoisyParticipant(Participant):
         return replace(super().train(task, spec, check), metrics=metrics)
 
     @one_thread()
-    def evaluate(self, number: int, model: Ref, check: Callable[[], None]) -> Measured:
+    def evaluate(self, number: int, model: Ref, check: Callable[[], None]) -> SiteScores:
         """Return the message on the model of round ``number``, and the score for the site's own log, if it has one."""
         event = UserEvaluated(run=self.run.started.run, round=number, user=self.run.site, model=model.sha256)
         sums = self._held_out_sums(number, model, check)
         if not isinstance(sums, UserSums):
             # The learner has returned the reason why it sends no scores.
-            return Measured(SiteEvaluation(event=event.model_copy(update={"problem": sums})))
+            return SiteScores(SiteEvaluation(event=event.model_copy(update={"problem": sums})))
         score = self._score(sums)
         # The learner returns a single part, whose number of examples has noise too.
         event = event.model_copy(update={"examples": sums.parts[0].examples, "score": score})
         log.info("%s: the next scores have noise, as the coordinator gets them", self.run.started.run)
-        return Measured(SiteEvaluation(event=event, sums=sums), score)
+        return SiteScores(SiteEvaluation(event=event, sums=sums), score)
 
     @one_thread()
     def own_scores(self, model: Ref) -> dict[str, Score]:

@@ -1,6 +1,6 @@
 """Read the table of a site with a privacy budget (``--epsilon``), for a differentially private fit.
 
-A *fit* is a linear or additive model, and its ``Study`` lists the inputs and the label. The run's *schema* says how
+A *fit* is a linear or additive model, and its ``Formula`` lists the inputs and the label. The run's *schema* says how
 to read each column. The coordinator, who runs the server, learns the kind of each error, and no noise covers that. So
 no error here depends on a cell, and the files are read in a fixed format (``fixed_formats.py``). A cell that does not
 match the schema counts as missing (a *gap*) or as "other", and only the site's operator is told (``misfits``).
@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from fedbus.agents.core.fits.formula import Rows, Study
+from fedbus.agents.core.fits.formula import Formula, Rows
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.noisy.forecast import HELD_OUT_SHARE
 from fedbus.data.sites.single_cells import Declared, ReadColumn, is_named_id, read_column
@@ -23,7 +23,7 @@ from fedbus.data.tables.notation import find_notation
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, QuantityLabel, TableSchema
 from fedbus.data.tables.spellings import folded
 from fedbus.data.tables.table import Table
-from fedbus.data.wording import count_of, quoted
+from fedbus.data.wording import number_of, quoted
 from fedbus.tools.sites.data_files import opened_data
 from fedbus.tools.sites.fixed_formats import read_formats
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
@@ -44,7 +44,7 @@ def tables_of(source: SiteSource) -> list[Table]:
     return [part for part in (source.data, source.held_out) if isinstance(part, Table)]
 
 
-def read_divided(setup: SiteSetup, run: SiteRun, study: Study, seed: int) -> DividedRows:
+def read_divided(setup: SiteSetup, run: SiteRun, formula: Formula, seed: int) -> DividedRows:
     """Return all rows, divided into training and held-out ones.
 
     Without a separate held-out table, the secret ``seed`` decides for each row independently. With the usual split by
@@ -55,7 +55,7 @@ def read_divided(setup: SiteSetup, run: SiteRun, study: Study, seed: int) -> Div
     version = _digest_of_files(setup)
     with opened_data(setup) as (source, _):
         # ``separate`` has the rows of the held-out table, or is empty.
-        rows, *separate = [Rows(study, _columns(table, schema, setup)) for table in tables_of(source)]
+        rows, *separate = [Rows(formula, _columns(table, schema, setup)) for table in tables_of(source)]
         # Keep the site's own headers and notation of numbers and dates, so that the exported model can read its files.
         write_own_schema(setup, run, source, schema.model_copy(update=source.contents.notation._asdict()))
     if setup.budget and read_formats(setup.budget).has_other_rows:
@@ -127,4 +127,4 @@ def _misfit(column: Declared, read: ReadColumn) -> str:
         fate = "are left out" if isinstance(column, ClassLabel | QuantityLabel) else "count as gaps"
     if not is_misfit.any():
         return ""
-    return f"{column.name}: values that the study does not expect {fate} ({count_of(int(is_misfit.sum()), 'row')})"
+    return f"{column.name}: values that the study does not expect {fate} ({number_of(int(is_misfit.sum()), 'rows')})"

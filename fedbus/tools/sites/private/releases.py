@@ -23,7 +23,7 @@ import numpy as np
 from fedbus.agents.core.fits.interface import Floats, Integers
 from fedbus.agents.core.privacy.row_budget import cost_of, epsilon_affordable, with_noise
 from fedbus.bus.process.files import write_atomically
-from fedbus.tools.sites.budget import ROUNDING, Account, Budget
+from fedbus.tools.sites.budget import ROUNDING, Account, RowBudget
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun
 
 _SEED_BYTES = 16
@@ -34,7 +34,7 @@ def key_of(run: SiteRun) -> str:
     return f"{run.started.run}/{run.folder.name}"
 
 
-def too_costly(budget: Budget, run: SiteRun) -> SiteProblemError:
+def too_costly(budget: RowBudget, run: SiteRun) -> SiteProblemError:
     """Return the error for a run that needs more than is left."""
     left = epsilon_affordable(budget.available(key_of(run)))
     return SiteProblemError(
@@ -56,7 +56,7 @@ class Releases:
         seed: the secret that decides which rows the study holds out.
     """
 
-    def __init__(self, budget: Budget, run: SiteRun, epsilon: float, sharing: int) -> None:
+    def __init__(self, budget: RowBudget, run: SiteRun, epsilon: float, sharing: int) -> None:
         self._budget = budget
         self._run = run
         self._key = key_of(run)
@@ -103,8 +103,8 @@ class Releases:
                 message = "the coordinator asks for more answers than the study's ε pays for"
                 raise SiteProblemError("many_steps", message, hint="ask the coordinator why")
             # Multiplying the cost divides the variance, so this adds only this site's share of the noise.
-            answer = with_noise(sums, cost * self._sharing, self._budget.random_bytes)
-            return self._paid(question, answer, account)
+            release = with_noise(sums, cost * self._sharing, self._budget.random_bytes)
+            return self._paid(question, release, account)
 
     def of_held_out(self, question: str, version: str, sums: Floats) -> Integers | None:
         """Return sums over the held-out rows, to which this site adds the whole noise itself.
@@ -122,8 +122,8 @@ class Releases:
             account.cost = max(account.cost, self.cost)
             account.unshared = max(account.unshared, self.cost)
             account.is_scored = True
-            answer = with_noise(sums, self.cost, self._budget.random_bytes)
-            return self._paid(question, answer, account)
+            release = with_noise(sums, self.cost, self._budget.random_bytes)
+            return self._paid(question, release, account)
 
     def _division(self, version: str) -> str:
         """Return a digest of all that decides which rows are held out."""
@@ -146,14 +146,14 @@ class Releases:
         # The account lists the digests of paid answers. Any other file was never sent, and can be replaced.
         return np.frombuffer(content, "<i8") if _digest(content) in self._account.answers else None
 
-    def _paid(self, question: str, answer: Integers, account: Account) -> Integers:
+    def _paid(self, question: str, release: Integers, account: Account) -> Integers:
         """Store an answer, and then pay for it. In the other order, a crash would make the site pay twice."""
-        content = answer.astype("<i8").tobytes()
+        content = release.astype("<i8").tobytes()
         write_atomically(self._file(question), content)
         account.answers |= {_digest(content)}
         if not self._budget.pay(self._key, account):
             raise too_costly(self._budget, self._run)
-        return answer
+        return release
 
 
 def _digest(content: bytes) -> str:

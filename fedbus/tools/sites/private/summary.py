@@ -22,7 +22,7 @@ from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.systems import create_private_folder
 from fedbus.data.sites.noisy_summary import Noise, noisy_summary
-from fedbus.tools.sites.budget import BUDGET, Account, Budget
+from fedbus.tools.sites.budget import BUDGET, Account, RowBudget
 from fedbus.tools.sites.data_files import opened_data
 from fedbus.tools.sites.learner import SiteSetup
 from fedbus.tools.sites.private.reading import tables_of
@@ -44,7 +44,7 @@ class _Draft(BaseModel):
         return hashlib.sha256(self.content).hexdigest()
 
 
-def _drafts(budget: Budget) -> list[_Draft]:
+def _drafts(budget: RowBudget) -> list[_Draft]:
     return [_read(path) for path in sorted((budget.folder / BUDGET).glob("summary-*.json"))]
 
 
@@ -56,7 +56,7 @@ def _read(path: Path) -> _Draft:
         raise WrongUsageError(f"cannot read {path.absolute()}", hint=hint) from None
 
 
-def private_summary(setup: SiteSetup, budget: Budget) -> bytes:
+def private_summary(setup: SiteSetup, budget: RowBudget) -> bytes:
     """Return the summary that the site would send. Raise SiteProblemError if the noise cannot protect its data."""
     cost = SUMMARY_SHARE * cost_of(budget.epsilon)
     drafts = _drafts(budget)
@@ -91,7 +91,7 @@ def private_summary(setup: SiteSetup, budget: Budget) -> bytes:
     return draft.content
 
 
-def pay_for_summary(content: bytes, budget: Budget) -> bool:
+def pay_for_summary(content: bytes, budget: RowBudget) -> bool:
     """Charge the budget for a result of ``private_summary``, unless it is paid. Return whether it may leave.
 
     It may not if too little budget is left, or if no draft has this content.

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fedbus.agents.core.fits.formula import study_of
+from fedbus.agents.core.fits.formula import formula_of
 from fedbus.agents.core.fits.noisy.fit import NoisyFit, noisy_fit_of
 from fedbus.agents.core.fits.noisy.forecast import cost_in_words
 from fedbus.agents.core.privacy.accounting import LARGEST_USEFUL_EPSILON
@@ -71,5 +71,5 @@ def noisy_lines(setup: SiteSetup, run: SiteRun) -> Iterator[str]:
     left = max(0.0, budget.available(key_of(run)))
     yield f"budget: it takes {cost / whole:.0%} of your ε = {budget.epsilon:g}, of which {left / whole:.0%} was left"
     # Unlike the privacy cost above, this estimates how much the noise will worsen the model.
-    forecast = cost_in_words(fit, study_of(table, run.dataset.scaling), budget.rows * fit.sites)
+    forecast = cost_in_words(fit, formula_of(table, run.dataset.scaling), budget.rows * fit.sites)
     yield f"cost of the noise: if each site has as many rows as this one, {forecast}"

@@ -16,7 +16,7 @@ from fedbus.agents.core.schemas.results import UpdateMetrics
 async def test_the_verdict_on_a_large_update_may_take_longer_than_other_answers(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("fedbus.agents.client.uploader.ANSWER_S", 0)
+    monkeypatch.setattr("fedbus.agents.client.uploader.REPLY_S", 0)
     metrics = UpdateMetrics(predictions=(1,), examples=1, mismatched_images=0, trained_images=0)
     uploader, update = Uploader(), TaskUpload(bytes(20_000_000), metrics)
     verdict = UploadRejected(lease="one", upload=1, code="stale", reason="the task was over")

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.core.rounds.helper_rules import AnsweredRound, NewAnswer
+from fedbus.agents.core.rounds.helper_rules import NewSum, SummedRound
 from fedbus.agents.helper import folder as module
 from fedbus.agents.helper.folder import (
     IDENTITY,
@@ -26,8 +26,8 @@ from tests.unit.agents.core.privacy.protected_run import protected_config
 STARTED = run_started(protected_config())
 
 
-def answer(number: int) -> NewAnswer:
-    return NewAnswer(AnsweredRound(round=number, inputs="0" * 64, tasks={"user": number}), b"sum\n%d" % number)
+def answer(number: int) -> NewSum:
+    return NewSum(SummedRound(round=number, inputs="0" * 64, tasks={"user": number}), b"sum\n%d" % number)
 
 
 @pytest.fixture
@@ -38,7 +38,7 @@ def folder(tmp_path: Path) -> HelperFolder:
 @pytest.fixture
 def place(folder: HelperFolder) -> Path:
     """Return the folder of a run with two answers."""
-    path = folder.place_of(STARTED, "event")
+    path = folder.folder_of(STARTED, "event")
     stored = folder.create(path, STARTED)
     stored.write(answer(1))
     stored.write(answer(2))
@@ -47,7 +47,7 @@ def place(folder: HelperFolder) -> Path:
 
 def test_identity_and_answers_survive_a_restart(folder: HelperFolder, place: Path) -> None:
     assert HelperFolder(folder.path, "north").pin == folder.pin == f"north:{StoredRun(place).signed.key}"
-    assert [line.record for line in StoredRun(place).answers.values()] == [answer(1).record, answer(2).record]
+    assert [line.record for line in StoredRun(place).summed.values()] == [answer(1).record, answer(2).record]
     assert StoredRun(place).sum_of(2) == answer(2).sum
     with pytest.raises(HelperFolderError, match="no longer has the sum"):
         StoredRun(place).sum_of(1)
@@ -76,7 +76,7 @@ def test_a_second_helper_can_print_the_key_but_not_lock_the_folder(folder: Helpe
 
 def test_runs_of_the_same_name_have_their_own_folders(folder: HelperFolder) -> None:
     other = STARTED.model_copy(update={"config_digest": "1" * 64})
-    places = {folder.place_of(STARTED, "a"), folder.place_of(STARTED, "../b"), folder.place_of(other, "a")}
+    places = {folder.folder_of(STARTED, "a"), folder.folder_of(STARTED, "../b"), folder.folder_of(other, "a")}
     assert len(places) == 3
     assert {place.parent for place in places} == {folder.path / "runs"}
 
@@ -118,7 +118,7 @@ def test_an_interrupted_answer_does_not_count(place: Path) -> None:
     with (place / JOURNAL).open("ab") as journal:
         journal.write(b'{"record": {"round": 3' + b" " * 500)
     StoredRun(place).write(answer(4))
-    assert list(StoredRun(place).answers) == [1, 2, 4]
+    assert list(StoredRun(place).summed) == [1, 2, 4]
 
 
 def test_the_key_is_deleted_before_the_journal(
@@ -134,6 +134,6 @@ def test_the_number_of_stored_runs_is_limited(
     folder: HelperFolder, place: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(module, "MAX_STORED_RUNS", 2)
-    folder.create(folder.place_of(STARTED, "second"), STARTED)
+    folder.create(folder.folder_of(STARTED, "second"), STARTED)
     with pytest.raises(HelperFolderError, match="keys of 2 runs"):
-        folder.create(folder.place_of(STARTED, "third"), STARTED)
+        folder.create(folder.folder_of(STARTED, "third"), STARTED)

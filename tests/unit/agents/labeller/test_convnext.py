@@ -14,7 +14,7 @@ from safetensors.torch import load_file
 from transformers import ConvNextConfig, ConvNextForImageClassification, ViTConfig
 from transformers.utils import cached_file
 
-from fedbus.agents.core.labels.labels import Answer
+from fedbus.agents.core.labels.labels import RawLabel
 from fedbus.agents.core.labels.sources import image_digest
 from fedbus.agents.core.schemas.run_config import CONVNEXT, LabellingSpec
 from fedbus.agents.labeller.cache import open_cache
@@ -78,8 +78,8 @@ def test_the_graph_computes_what_transformers_computes_and_int8_stays_near_it(of
 
 def test_a_photo_gets_its_class_also_in_grey_and_an_empty_picture_gets_none(officer):
     classifier = ImageClassifier(CONVNEXT, ("zebra", "military uniform"), 0.2)
-    assert classifier.classify([np.asarray(officer)]) == [Answer("military uniform", "")]
-    assert classifier.classify([np.asarray(officer.convert("L"))[..., None]]) == [Answer("military uniform", "")]
+    assert classifier.classify([np.asarray(officer)]) == [RawLabel("military uniform", "")]
+    assert classifier.classify([np.asarray(officer.convert("L"))[..., None]]) == [RawLabel("military uniform", "")]
     (empty,) = classifier.classify([np.zeros((8, 8, 3), np.uint8)])
     assert empty.failure == "unknown"
 

@@ -14,7 +14,7 @@ from PIL import Image
 from transformers import AutoImageProcessor, ViTForImageClassification, ViTImageProcessor, ViTModel, pipeline
 
 from fedbus.agents.core.labels.errors import LabelModelError, NothingLabelledError
-from fedbus.agents.core.labels.labels import Answer
+from fedbus.agents.core.labels.labels import RawLabel
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.labeller import providers
 from fedbus.agents.labeller import providers as model_provider
@@ -22,7 +22,7 @@ from fedbus.agents.labeller.image_classifier import ImageClassifier
 from fedbus.agents.labeller.label_images import label_dataset
 from fedbus.agents.labeller.providers import check_provider
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.data.dataset import Dataset, DatasetManifest, ImageEntry, load_dataset, write_dataset
+from fedbus.data.dataset import Dataset, DatasetManifest, ExampleEntry, load_dataset, write_dataset
 from fedbus.data.image_format import ImageFormat
 from tests.unit.artifacts.conftest import CLASSES, tiny_model
 
@@ -47,7 +47,7 @@ def dataset(folder: Path, *classes: str, channels: int = 3) -> Path:
     form = ImageFormat(size=8, channels=channels)
     header = DatasetManifest(name="photos", licence="none", notice="", image=form, classes=classes)
     pixels = np.random.default_rng(5).integers(0, 256, (IMAGES, 8, 8, channels), np.uint8)
-    write_dataset(folder, header, [ImageEntry(id=f"{i}", source=f"{i}.png") for i in range(IMAGES)], pixels)
+    write_dataset(folder, header, [ExampleEntry(id=f"{i}", source=f"{i}.png") for i in range(IMAGES)], pixels)
     return folder
 
 
@@ -63,7 +63,7 @@ async def test_images_get_the_labels_that_a_pipeline_of_transformers_gives_them(
     count, found = await label(folder, model, tmp_path, progress=lambda done, total: shown.append((done, total)))
     classify = pipeline("image-classification", model=str(model))
     expected = [classify(Image.fromarray(image))[0]["label"] for image in found.images]
-    assert [entry.label for entry in found.manifest.images] == expected
+    assert [entry.label for entry in found.manifest.entries] == expected
     assert len(set(expected)) > 1
     assert count == IMAGES
     assert shown == sorted(set(shown))
@@ -78,7 +78,7 @@ async def test_images_of_which_the_classifier_is_unsure_get_no_label(model: Path
     least = (scores[3] + scores[4]) / 2
     count, found = await label(folder, model, tmp_path, least)
     assert count == IMAGES - 4
-    assert [entry.label for entry in found.manifest.images] == [
+    assert [entry.label for entry in found.manifest.entries] == [
         answer["label"] if answer["score"] > least else None for answer in best
     ]
     # The cache does not answer for another limit.
@@ -103,7 +103,7 @@ async def test_the_most_probable_of_the_known_classes_is_chosen(
     with torch.inference_mode():
         logits = classifier(**processor(list(found.images), return_tensors="pt")).logits
     bee, eel = CLASSES.index("bee"), CLASSES.index("eel")
-    assert [entry.label for entry in found.manifest.images] == [
+    assert [entry.label for entry in found.manifest.entries] == [
         "bee" if row[bee] > row[eel] else "eel" for row in logits
     ]
     assert "knows only 2 of the 3 classes, so no image gets these labels: zebra." in caplog.text
@@ -123,9 +123,9 @@ def with_probabilities(folder: Path, probabilities: dict[str, float]) -> str:
 def test_the_limit_counts_the_classes_that_the_run_lacks(tmp_path: Path) -> None:
     names = {"banana": 0.1, "orange": 0.05, "screen": 0.35, "tabby, cat": 0.25, "tomcat, cat": 0.25}
     model, image = with_probabilities(tmp_path, names), np.zeros((8, 8, 3), np.uint8)
-    assert ImageClassifier(model, ("orange", "banana"), 0.4).classify([image]) == [Answer("banana", "unknown")]
-    assert ImageClassifier(model, ("orange", "banana"), 0.09).classify([image]) == [Answer("banana", "")]
-    assert ImageClassifier(model, ("screen", "cat"), 0.4).classify([image]) == [Answer("cat", "")]
+    assert ImageClassifier(model, ("orange", "banana"), 0.4).classify([image]) == [RawLabel("banana", "unknown")]
+    assert ImageClassifier(model, ("orange", "banana"), 0.09).classify([image]) == [RawLabel("banana", "")]
+    assert ImageClassifier(model, ("screen", "cat"), 0.4).classify([image]) == [RawLabel("cat", "")]
 
 
 @pytest.mark.parametrize(("classes", "is_kept"), [(CLASSES, True), (("bee", "eel"), False)])

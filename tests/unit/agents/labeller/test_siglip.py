@@ -6,7 +6,7 @@ from matplotlib.cbook import get_sample_data
 from PIL import Image
 
 from fedbus.agents.core.labels.errors import LabelModelError
-from fedbus.agents.core.labels.labels import Answer
+from fedbus.agents.core.labels.labels import RawLabel
 from fedbus.agents.core.schemas.run_config import SIGLIP
 from fedbus.agents.labeller.classifiers import open_classifier
 from fedbus.agents.labeller.siglip import Siglip
@@ -39,7 +39,7 @@ def test_siglip_agrees_with_transformers_and_labels_only_photos_of_the_classes()
 
         described = open_classifier(SIGLIP, classes, 0.4, descriptions)
         grey = np.asarray(officer.convert("L"))[..., None]
-        assert described.classify([np.asarray(officer), grey]) == [Answer("B7", "")] * 2
+        assert described.classify([np.asarray(officer), grey]) == [RawLabel("B7", "")] * 2
         without_her = open_classifier(SIGLIP, classes[:2], 0.4)
         assert without_her.classify([np.asarray(officer)])[0].failure == "unknown"
         with pytest.raises(LabelModelError, match="reads 64 tokens"):
@@ -66,13 +66,13 @@ class GivenLogits:
     ("at_a_glance", "expected"),
     [
         # The logits are those of leek, onion and a broad name.
-        ([0, -2, -9], Answer("leek", "")),
-        ([-8, -9, -9], Answer("leek", "unknown")),
-        ([-4.5, -9, -9], Answer("leek", "")),
-        ([-5.5, -9, -1], Answer("leek", "unknown")),
-        ([-2.5, -9, -1], Answer("leek", "")),
-        ([0, -0.5, -9], Answer("onion", "")),
-        ([-6, -9, -9], Answer("onion", "")),
+        ([0, -2, -9], RawLabel("leek", "")),
+        ([-8, -9, -9], RawLabel("leek", "unknown")),
+        ([-4.5, -9, -9], RawLabel("leek", "")),
+        ([-5.5, -9, -1], RawLabel("leek", "unknown")),
+        ([-2.5, -9, -1], RawLabel("leek", "")),
+        ([0, -0.5, -9], RawLabel("onion", "")),
+        ([-6, -9, -9], RawLabel("onion", "")),
     ],
 )
 def test_a_clear_glance_decides_and_an_unclear_one_is_followed_by_a_full_pass(at_a_glance, expected):

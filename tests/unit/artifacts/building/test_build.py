@@ -21,7 +21,7 @@ from fedbus.artifacts.ort_training.building.graphs import export_forward
 from fedbus.artifacts.ort_training.engine import NativeTrainer
 from fedbus.artifacts.sources.image_classifier import ImageModel
 from fedbus.artifacts.train_mode import parse_mode
-from fedbus.data.dataset import DatasetManifest, ImageEntry, load_dataset, write_dataset
+from fedbus.data.dataset import DatasetManifest, ExampleEntry, load_dataset, write_dataset
 from fedbus.data.errors import DatasetError
 from tests.unit.artifacts.conftest import SHARED_OPTIONS, Built, tiny_model
 
@@ -152,7 +152,7 @@ def test_artifacts_and_datasets_never_overwrite_each_other(tiny_base: ImageModel
     artifacts, data = tmp_path / "artifacts", tmp_path / "data"
     shutil.copytree(DEFAULT_DIRECTORY, artifacts)
     dataset = DatasetManifest(name="x", licence="x", notice="", classes=("a",), values=1)
-    entry, values = ImageEntry(id="0", source="0"), np.zeros((1, 1), np.float32)
+    entry, values = ExampleEntry(id="0", source="0"), np.zeros((1, 1), np.float32)
     with pytest.raises(DatasetError, match="does not belong to a dataset"):
         write_dataset(artifacts, dataset, [entry], values)
     assert load_manifest(artifacts)

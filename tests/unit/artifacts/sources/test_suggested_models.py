@@ -11,7 +11,7 @@ from fedbus.artifacts.example_form import form_of
 from fedbus.artifacts.model_specs import QuantitySpec, VectorSpec
 from fedbus.artifacts.sources.declared_model import Images, Model, Vectors, with_labels
 from fedbus.artifacts.sources.suggested_models import _rate_for_vectors, suggest_model
-from fedbus.data.dataset import DatasetManifest, ImageEntry
+from fedbus.data.dataset import DatasetManifest, ExampleEntry
 from fedbus.data.image_format import ImageFormat
 from fedbus.data.tables.schema import CategoryColumn, NumberColumn, QuantityLabel, TableSchema
 
@@ -28,7 +28,7 @@ def dataset(**form: object) -> DatasetManifest:
 
 
 def prices(*labels: str) -> DatasetManifest:
-    entries = tuple(ImageEntry(id=str(at), source="", label=label) for at, label in enumerate(labels))
+    entries = tuple(ExampleEntry(id=str(at), source="", label=label) for at, label in enumerate(labels))
     parts = ({"path": "vectors-00000.safetensors", "first": 0, "count": len(labels), "sha256": "0" * 64},)
     return dataset(values=1, classes=("10", "20", "40"), table=PRICES, images=entries, parts=parts)
 

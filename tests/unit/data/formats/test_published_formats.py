@@ -56,7 +56,7 @@ def prepared(source: str, held_out: float | None = None, **options: Any) -> list
 def assert_images(datasets: list[Any], *rows: range, names: Any = "01") -> None:
     """Assert that each dataset has exactly these rows of X, with their labels."""
     for dataset, own in zip(datasets, rows, strict=True):
-        found = [(dataset.examples[at].tobytes(), entry.label) for at, entry in enumerate(dataset.manifest.images)]
+        found = [(dataset.examples[at].tobytes(), entry.label) for at, entry in enumerate(dataset.manifest.entries)]
         assert sorted(found) == sorted((X[row].tobytes(), names[Y[row]]) for row in own)
 
 
@@ -91,8 +91,8 @@ def test_files_that_belong_together_row_by_row_become_one_table() -> None:
     training, held_out = prepared("har", standardise=False)
     assert training.manifest.table.value_names == ("mean", "energy (1)", "energy (2)")
     for dataset, users in ((training, {"1", "2"}), (held_out, {"3"})):
-        assert {entry.user for entry in dataset.manifest.images} == users
-        for at, entry in enumerate(dataset.manifest.images):
+        assert {entry.user for entry in dataset.manifest.entries} == users
+        for at, entry in enumerate(dataset.manifest.entries):
             assert dataset.examples[at][:2].tolist() == [-int(entry.user), entry.label == "SITTING"]
     assert prepared("har/train/X_train.txt")[0].manifest.classes == ("WALKING", "SITTING")
     assert sum(map(len, prepared("har", 0.3))) == 6
@@ -223,7 +223,7 @@ def test_hdf5_with_a_user_block_and_matlab_4_are_read() -> None:
         assert_images(prepared("a.h5"), range(12))
     savemat("a.mat", {"x": [[1.5, 2], [3, 4]], "y": ["cat", "dog"]}, format="4")
     (dataset,) = prepared("a.mat", standardise=False)
-    found = {entry.label: dataset.examples[at].tolist() for at, entry in enumerate(dataset.manifest.images)}
+    found = {entry.label: dataset.examples[at].tolist() for at, entry in enumerate(dataset.manifest.entries)}
     assert found == {"cat": [1.5, 2], "dog": [3, 4]}
 
 

@@ -32,7 +32,7 @@ def prepared(folder: Path, out: Path, target: Target = TARGET) -> dict[str, tupl
     """Prepare a folder, and return the darkest and the brightest pixel of each image."""
     prepare(folder_sources(folder), out, target)
     dataset = load_dataset(out)
-    named = zip(dataset.manifest.images, dataset.images, strict=True)
+    named = zip(dataset.manifest.entries, dataset.images, strict=True)
     return {entry.source: (int(image.min()), int(image.max())) for entry, image in named}
 
 

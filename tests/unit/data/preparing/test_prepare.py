@@ -37,7 +37,7 @@ def test_images_in_class_folders_become_a_labelled_dataset(tmp_path: Path) -> No
     folder, out = fill(tmp_path / "in"), tmp_path / "out"
     run(folder, out)
     dataset = load_dataset(out)
-    assert [(entry.source, entry.label) for entry in dataset.manifest.images] == [
+    assert [(entry.source, entry.label) for entry in dataset.manifest.entries] == [
         ("cat/0.png", "cat"),
         ("cat/2.png", "cat"),
         ("cat/4.png", "cat"),
@@ -45,7 +45,7 @@ def test_images_in_class_folders_become_a_labelled_dataset(tmp_path: Path) -> No
         ("dog/3.png", "dog"),
     ]
     assert dataset.classes == ("cat", "dog")
-    for index, entry in enumerate(dataset.manifest.images):
+    for index, entry in enumerate(dataset.manifest.entries):
         assert np.array_equal(dataset.images[index], read_image(folder / entry.source, TARGET.image, Resizing()))
     assert {path.name for path in out.iterdir()} == {"manifest.json", "images-00000.safetensors"}
 
@@ -53,7 +53,7 @@ def test_images_in_class_folders_become_a_labelled_dataset(tmp_path: Path) -> No
 def test_images_directly_in_the_folder_have_no_label(tmp_path: Path) -> None:
     save(picture(0), tmp_path / "in" / "a.png")
     manifest = run(tmp_path / "in", tmp_path / "out")
-    assert [entry.label for entry in manifest.images] == [None]
+    assert [entry.label for entry in manifest.entries] == [None]
     assert manifest.classes == ()
 
 
@@ -64,7 +64,7 @@ def test_labels_are_matched_with_the_models_classes_and_others_are_reported(tmp_
     sources, unclear = labelled_as(folder_sources(folder), classes)
     assert unclear == {"cat": ()}
     manifest = prepare(sources, tmp_path / "out", Target(TARGET.image, TARGET.resizing, classes))
-    assert [entry.label for entry in manifest.images] == ["eel", None, "dog"]
+    assert [entry.label for entry in manifest.entries] == ["eel", None, "dog"]
     assert manifest.classes == classes
 
 
@@ -87,7 +87,7 @@ def test_unreadable_files_are_skipped_with_a_reason(tmp_path: Path) -> None:
         "note.txt": "not an image that Pillow can read",
         "pipe.png": "not a regular file",
     }
-    assert [entry.source for entry in load_dataset(out).manifest.images] == ["cat/0.png", "dog/1.png"]
+    assert [entry.source for entry in load_dataset(out).manifest.entries] == ["cat/0.png", "dog/1.png"]
 
 
 def test_an_interrupted_preparation_is_continued(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -150,7 +150,7 @@ def test_a_second_preparation_adds_new_images_and_retries_skipped_ones(tmp_path:
     save(picture(7), folder / "later.png")
     save(picture(8), folder / "eel" / "8.png")
     manifest = run(folder, out)
-    assert [entry.source for entry in manifest.images] == ["cat/0.png", "dog/1.png", "later.png", "eel/8.png"]
+    assert [entry.source for entry in manifest.entries] == ["cat/0.png", "dog/1.png", "later.png", "eel/8.png"]
     assert manifest.skipped == ()
     assert manifest.classes == ("cat", "dog", "eel")
     assert np.array_equal(load_dataset(out).images[:2], before)
@@ -165,7 +165,7 @@ def test_the_dataset_is_prepared_again_if_images_were_removed_or_renamed(
     (folder / "cat").rename(folder / "kitten")
     (folder / "dog" / "1.png").unlink()
     manifest = run(folder, out)
-    assert [entry.source for entry in manifest.images] == ["dog/3.png", *(f"kitten/{at}.png" for at in (0, 2, 4))]
+    assert [entry.source for entry in manifest.entries] == ["dog/3.png", *(f"kitten/{at}.png" for at in (0, 2, 4))]
     assert manifest.classes == ("dog", "kitten")
     run(folder, tmp_path / "new")
     assert np.array_equal(load_dataset(out).images, load_dataset(tmp_path / "new").images)
@@ -246,11 +246,11 @@ def test_labels_follow_the_chosen_folders_without_reading_the_images_again(tmp_p
         save(picture(at), tmp_path / "in" / name / "1.png")
     out = tmp_path / "out"
     manifest = run(tmp_path / "in", out)
-    assert [(entry.label, entry.user) for entry in manifest.images] == [("cat", "ada"), ("dog", "ada"), ("cat", "bo")]
+    assert [(entry.label, entry.user) for entry in manifest.entries] == [("cat", "ada"), ("dog", "ada"), ("cat", "bo")]
     for path in (tmp_path / "in").rglob("*.png"):
         path.write_bytes(b"damaged")
     manifest = prepare(folder_sources(tmp_path / "in", classes_from=1), out, TARGET)
-    assert [(entry.label, entry.user) for entry in manifest.images] == [("ada", "cat"), ("ada", "dog"), ("bo", "cat")]
+    assert [(entry.label, entry.user) for entry in manifest.entries] == [("ada", "cat"), ("ada", "dog"), ("bo", "cat")]
     assert manifest.classes == ("ada", "bo")
 
 
@@ -281,7 +281,7 @@ def test_an_output_folder_inside_the_input_folder_is_not_read(tmp_path: Path) ->
     folder = fill(tmp_path / "in")
     for _ in range(2):
         manifest = run(folder, folder / "out")
-        assert len(manifest.images) == 5
+        assert len(manifest.entries) == 5
         assert manifest.skipped == ()
 
 
@@ -322,7 +322,7 @@ def test_links_to_folders_are_followed_except_links_to_a_parent_folder(tmp_path:
     (folder / "cat" / "back").symlink_to(folder)
     (folder / "itself").symlink_to(folder / "itself")
     manifest = run(folder, folder / "out")
-    assert [(entry.source, entry.label) for entry in manifest.images] == [
+    assert [(entry.source, entry.label) for entry in manifest.entries] == [
         ("cat/3.png", "cat"),
         ("dog/1.png", "dog"),
         ("dog/deeper/2.png", "dog"),
@@ -331,7 +331,7 @@ def test_links_to_folders_are_followed_except_links_to_a_parent_folder(tmp_path:
         "cat/back": "a link to one of its parent folders",
         "itself": "cannot be read",
     }
-    assert len(run(folder, folder / "out").images) == 3
+    assert len(run(folder, folder / "out").entries) == 3
 
 
 @pytest.mark.parametrize(("characters", "kept"), [(0, False), (1, True), (500, True), (501, False), (5000, False)])
@@ -339,7 +339,7 @@ def test_only_images_with_too_long_names_are_skipped(tmp_path: Path, characters:
     save(picture(0), tmp_path / "0.png")
     source = ImageSource("other", None, lambda: tmp_path / "0.png")
     manifest = prepare([replace(source, name="x" * characters), source], tmp_path / "out", TARGET)
-    assert len(manifest.images) == 1 + kept
+    assert len(manifest.entries) == 1 + kept
     assert kept or "characters" in manifest.skipped[0].reason
 
 
@@ -348,5 +348,5 @@ def test_only_images_with_too_long_class_names_are_skipped(tmp_path: Path, chara
     save(picture(0), tmp_path / "0.png")
     source = ImageSource("one", "x" * characters, lambda: tmp_path / "0.png")
     manifest = prepare([source, replace(source, name="other", label="cat")], tmp_path / "out", TARGET)
-    assert len(manifest.images) == 1 + kept
+    assert len(manifest.entries) == 1 + kept
     assert kept or "class name has 201 characters" in manifest.skipped[0].reason

@@ -37,7 +37,7 @@ async def test_every_format_has_the_classes_and_the_preprocessing_of_images(tmp_
     pixels = ((held_out.examples / 255 - info["mean"]) / info["std"]).transpose(0, 3, 1, 2).astype("float32")
     (logits,) = InferenceSession(str(tmp_path / "onnx" / "inference.onnx")).run(None, {"pixel_values": pixels})
     predicted = np.array(info["classes"])[logits.argmax(axis=1)]
-    assert np.mean(predicted == [entry.label for entry in held_out.manifest.images]) == accuracy
+    assert np.mean(predicted == [entry.label for entry in held_out.manifest.entries]) == accuracy
 
     reported = events_of(run, ModelEvaluated)[-1].updated_halves.report.of_class
     assert f"It has recall of bag {reported:.1%} on the half" in (tmp_path / "raw" / "README.md").read_text()

@@ -74,7 +74,7 @@ def predictions(prepared: PreparedData, weights: np.ndarray) -> list[str]:
     predicted: dict[int, str] = {}
     for folder in prepared.folders:
         part = load_dataset(folder)
-        for entry, at in zip(part.manifest.images, (part.examples @ weights).argmax(axis=1).tolist(), strict=True):
+        for entry, at in zip(part.manifest.entries, (part.examples @ weights).argmax(axis=1).tolist(), strict=True):
             predicted[int(entry.source.removeprefix("row "))] = CLASSES[at]
     assert set(predicted.values()) == set(CLASSES)
     return [predicted[row] for row in sorted(predicted)]

@@ -6,7 +6,7 @@ import shlex
 
 import pytest
 
-from fedbus.tools.dashboard.embedding import MAX_OWNER, OwnersPage
+from fedbus.tools.dashboard.embedding import MAX_OWNER, EmbeddingPage
 from fedbus.tools.dashboard.visitor_form import VisitorForm
 
 PAGE = {"address": "shop.example", "owner": "x" * MAX_OWNER, "gateway": "https://fl.example/"}
@@ -39,12 +39,12 @@ def test_unusable_classes_are_found_before_the_build(typed: str) -> None:
 
 @pytest.mark.parametrize("wrong", [{}, {"address": "*"}, {"owner": "x" * (MAX_OWNER + 1)}, {"policy": "javascript:a"}])
 def test_a_problem_of_the_page_names_its_field(wrong: dict[str, str]) -> None:
-    assert OwnersPage(**PAGE | wrong).problems().keys() == wrong.keys()
+    assert EmbeddingPage(**PAGE | wrong).problems().keys() == wrong.keys()
 
 
 def test_the_owner_is_warned_if_visitors_cannot_reach_the_gateway() -> None:
     def warning(**changes: str) -> str:
-        return OwnersPage(**PAGE | changes).warning()
+        return EmbeddingPage(**PAGE | changes).warning()
 
     assert warning() == warning(gateway="http://127.0.0.1:8700/", address="localhost:8000") == ""
     assert "Only this machine" in warning(gateway="http://127.0.0.1:8700/")

@@ -12,8 +12,8 @@ from fedbus.tools.lesson.classroom import (
     SILENT_S,
     Classroom,
     LessonError,
+    LessonModel,
     Phone,
-    RoundModel,
     quorum_among,
 )
 from fedbus.tools.lesson.messages import (
@@ -31,8 +31,8 @@ READY = PhoneReport(photos=(5, 5), is_loaded=True)
 CHOICE = random.Random(0)
 
 
-def model(**fields: object) -> RoundModel:
-    return RoundModel(ANY_REF, ANY_REF, **fields)
+def model(**fields: object) -> LessonModel:
+    return LessonModel(ANY_REF, ANY_REF, **fields)
 
 
 def class_of(phones: int, report: PhoneReport = READY) -> tuple[Classroom, list[Phone]]:

@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 from fedbus.agents.core.schemas.run_config import LabellingSpec
-from fedbus.data.dataset import ImageEntry, load_dataset
+from fedbus.data.dataset import ExampleEntry, load_dataset
 from fedbus.data.examples import Examples, write_examples
 from fedbus.data.tables.schema import (
     CategoryColumn,
@@ -75,7 +75,7 @@ def test_a_schema_may_differ_in_what_changes_no_example() -> None:
 
 def write(folder: Path, labels: Sequence[str | None], table: TableSchema | None = None) -> Path:
     """Write vectors of two values with these labels."""
-    entries = [ImageEntry(id=str(row), source=f"row {row}", label=label) for row, label in enumerate(labels)]
+    entries = [ExampleEntry(id=str(row), source=f"row {row}", label=label) for row, label in enumerate(labels)]
     values = np.zeros((len(labels), 2), np.float32)
     examples = Examples(values, entries, ("a", "b", "c", "A"), table=table)
     write_examples(folder, examples, name=folder.name, licence="MIT")

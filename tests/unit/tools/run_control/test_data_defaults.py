@@ -12,15 +12,15 @@ import pytest
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import load_manifest
-from fedbus.data.dataset import Dataset, DatasetManifest, ImageEntry, load_dataset, write_dataset
+from fedbus.data.dataset import Dataset, DatasetManifest, ExampleEntry, load_dataset, write_dataset
 from fedbus.data.partition import partition
-from fedbus.tools.run_control.data_defaults import UserExamples, partition_for
+from fedbus.tools.run_control.data_defaults import PartitionChoice, partition_for
 from fedbus.tools.run_control.default_model import ensure_artifacts, fits
 
 
 def write(folder: Path, owners: list[str | None]) -> Dataset:
     header = DatasetManifest(name="x", licence="x", notice="", classes=("a", "b"), values=1)
-    entries = [ImageEntry(id=str(at), source="", label="a", user=owner) for at, owner in enumerate(owners)]
+    entries = [ExampleEntry(id=str(at), source="", label="a", user=owner) for at, owner in enumerate(owners)]
     write_dataset(folder, header, entries, np.zeros((len(owners), 1), np.float32))
     return load_dataset(folder)
 
@@ -51,7 +51,7 @@ def test_the_chosen_partition_is_possible(
 
 
 def test_the_choice_is_shown_with_its_options() -> None:
-    assert str(UserExamples(3, 7, "by-user")) == (
+    assert str(PartitionChoice(3, 7, "by-user")) == (
         "3 users with up to 7 examples each (`users=3` `examples_per_user=7` `sources.partition=by-user`)"
     )
 

@@ -20,7 +20,7 @@ from fedbus.agents.runtime.location import EDGE_FILE, SEEN_BY_EDGES
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
-from fedbus.data.dataset import DatasetManifest, ImageEntry, load_dataset, write_dataset
+from fedbus.data.dataset import DatasetManifest, ExampleEntry, load_dataset, write_dataset
 from fedbus.testing import START
 from fedbus.tools.cli.main import app
 from fedbus.tools.dashboard.settings_form import read_form
@@ -43,7 +43,7 @@ def table(folder: Path, labels: str, owners: Sequence[str] = ()) -> Path:
     """Write a dataset with one example for each letter of ``labels``."""
     header = DatasetManifest(name="rows", licence="", notice="", classes=("a", "b", "c"), values=1)
     entries = [
-        ImageEntry(id=str(at), source="", label=label, user=owners[at] if owners else None)
+        ExampleEntry(id=str(at), source="", label=label, user=owners[at] if owners else None)
         for at, label in enumerate(labels)
     ]
     write_dataset(folder, header, entries, np.zeros((len(labels), 1), np.float32))
@@ -56,7 +56,7 @@ def own(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder, sample = tmp_path_factory.mktemp("own"), load_dataset(DEFAULT_USERS_DATA)
     header = sample.manifest.model_copy(update={"name": "mine"})
     for name in ("users", "held_out"):
-        write_dataset(folder / name, header, sample.manifest.images[:30], sample.examples[:30])
+        write_dataset(folder / name, header, sample.manifest.entries[:30], sample.examples[:30])
     return folder / "users"
 
 

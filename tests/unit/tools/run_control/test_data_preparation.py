@@ -45,7 +45,7 @@ def test_a_further_table_is_prepared_like_an_earlier_one(tmp_path: Path) -> None
         assert manifest.scaling is not None
         raw = load_dataset(tmp_path / "second").examples * manifest.scaling.deviation + manifest.scaling.mean
         assert sorted(np.round(raw, 3).tolist()) == [[1.5, 0, 0, 1, 12], [100, 1, 0, 0, 14]]
-        assert [entry.label for entry in sorted(manifest.images, key=lambda entry: entry.id)] == ["a", "b"]
+        assert [entry.label for entry in sorted(manifest.entries, key=lambda entry: entry.id)] == ["a", "b"]
         assert {
             "skipped 1 row whose class the schema does not have: c",
             "job: 1 word not in the schema, such as 'pilot'",
@@ -86,7 +86,7 @@ def test_images_like_earlier_ones_have_their_size_and_classes(tmp_path: Path) ->
     first = prepare(tmp_path / "in", tmp_path / "first").manifests[0]
     second = prepare(tmp_path / "more", tmp_path / "second", like=tmp_path / "first").manifests[0]
     assert (second.image, second.classes) == (first.image, ("cup", "fork"))
-    assert [entry.label for entry in second.images] == ["cup"]
+    assert [entry.label for entry in second.entries] == ["cup"]
     prepare(FIRST, tmp_path / "table")
     with pytest.raises(PreparationError, match="has images, but the earlier dataset has none"):
         prepare(tmp_path / "more", tmp_path / "third", like=tmp_path / "table")

@@ -10,7 +10,7 @@ from typing import Any
 import numpy as np
 from PIL import Image
 
-from fedbus.data.dataset import DatasetManifest, ImageEntry, load_dataset, write_dataset
+from fedbus.data.dataset import DatasetManifest, ExampleEntry, load_dataset, write_dataset
 from fedbus.data.image_format import ImageFormat
 from fedbus.data.preparing.options import Preparation
 from fedbus.tools.run_control.data_preparation import prepare_data
@@ -73,7 +73,7 @@ def test_oblong_images_keep_their_shape(tmp_path: Path) -> None:
     manifest = DatasetManifest(
         name="tones", licence="", notice="", image=ImageFormat(size=(64, 256), channels=1), classes=("a",)
     )
-    write_dataset(tmp_path, manifest, [ImageEntry(id=name, source=name, label="a") for name in "xy"], examples)
+    write_dataset(tmp_path, manifest, [ExampleEntry(id=name, source=name, label="a") for name in "xy"], examples)
     images = summarise("tones", load_dataset(tmp_path)).images
     assert images is not None
     assert images.size == (32, 128)

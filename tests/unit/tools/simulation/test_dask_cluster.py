@@ -225,7 +225,7 @@ def test_a_gpu_has_one_place_and_other_software_is_named(empty, tmp_path, caplog
     with connect(empty.address, None) as connected:
         empty.add("old", PYTHONPATH=str(package.parent))
         until(lambda: "so it gets no work" in caplog.text)
-        assert connected.places == 1
+        assert connected.slots == 1
     with pytest.raises(
         ClusterError, match=r"worker tcp://\S+ \(old\) has onnxruntime 1\.0 .*this machine has onnxruntime 1\.\d\d"
     ):

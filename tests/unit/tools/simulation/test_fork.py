@@ -130,8 +130,8 @@ def test_the_settings_file_of_a_fork_starts_the_same_run_again(run: SimulatedBus
 def test_a_new_run_from_the_model_of_a_fork_is_no_fork(run: SimulatedBus, tmp_path: Path) -> None:
     fork = forked(run, 2, tmp_path)
     successor = run_to_end(successor_of(fork.bus, fork.started, None, {}))
-    assert successor.file.sources.forked_from is None
-    started = run_to_end(start_run(fork.bus, "new", successor.file.config, successor.file.sources))
+    assert successor.prepared.sources.forked_from is None
+    started = run_to_end(start_run(fork.bus, "new", successor.prepared.config, successor.prepared.sources))
     assert started.dataset == run.started.dataset
 
 

@@ -21,7 +21,7 @@ from fedbus.data.sites.single_cells import cells_of, numbers_of
 from fedbus.data.tables.data_frames import table_of_frame
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.schema import QuantityLabel, SchemaFile
-from fedbus.tools.sites.budget import Budget
+from fedbus.tools.sites.budget import RowBudget
 from fedbus.tools.sites.common_schema import merged_schema
 from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
 from fedbus.tools.sites.opening import first_summary
@@ -36,7 +36,7 @@ SHARED = {"share_noise": 3, "protection": ProtectionSpec(noise=0, min_users=3)}
 
 
 def restarted(site: SiteSetup, share_noise: int = 1) -> SiteSetup:
-    return replace(site, budget=Budget(site.budget.folder, site.budget.epsilon, share_noise))
+    return replace(site, budget=RowBudget(site.budget.folder, site.budget.epsilon, share_noise))
 
 
 @pytest.mark.parametrize(("epsilon", "by_dp_accounting"), [(1, 0.9972), (3, 2.9949), (8, 7.9851)])
@@ -161,7 +161,7 @@ def test_a_rehearsal_is_near_the_pooled_rows_and_replays(label, settings):
     tables = [cohort(seed, label, 1500) for seed in range(3)]
     for rows, file in zip(tables, SITES.values(), strict=True):
         rows.to_csv(file, index=False)
-    budgets = {name: Budget(Path(name), 3, 1, np.random.default_rng(seed).bytes) for seed, name in enumerate(SITES)}
+    budgets = {name: RowBudget(Path(name), 3, 1, np.random.default_rng(seed).bytes) for seed, name in enumerate(SITES)}
     summaries = {name: first_summary(SiteSetup(file, budget=budgets[name])) for name, file in SITES.items()}
     schema, conflicts = merged_schema(summaries, label)
     Path("schema.json").write_bytes(schema)

@@ -9,7 +9,7 @@ import pytest
 
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.tools.sites import data_watch
-from fedbus.tools.sites.released_data import ANSWERED, compare_rows
+from fedbus.tools.sites.released_data import RELEASED, compare_rows
 from fedbus.tools.sites.summaries import summary_of
 from tests.unit.tools.sites.test_site_data import own_folder, patients, photos, site
 
@@ -51,8 +51,8 @@ def test_every_answered_version_counts_and_options_or_notation_are_no_change() -
     ROWS[1:].to_csv("bern.csv", sep=";", decimal=",", index=False)
     assert "only 1 row" in compare_rows(setup, Path()).objection()
     assert not compare_rows(replace(setup, min_count=1), Path()).objection()
-    assert b"north" not in b"".join(path.read_bytes() for path in Path(ANSWERED).iterdir())
-    Path(ANSWERED, "key").unlink()
+    assert b"north" not in b"".join(path.read_bytes() for path in Path(RELEASED).iterdir())
+    Path(RELEASED, "key").unlink()
     with pytest.raises(WrongUsageError, match="damaged"):
         objection(ROWS)
 
@@ -77,6 +77,6 @@ async def test_a_site_waits_for_a_whole_file_and_goes_on_by_itself(monkeypatch: 
         Path("bern.csv").write_text(text)
         await watch.look()
         assert (watch.usable is not None) == is_usable
-    shutil.rmtree(ANSWERED)
+    shutil.rmtree(RELEASED)
     await watch.look()
     assert watch.usable

@@ -18,7 +18,7 @@ from fedbus.data.tables.schema import CategoryColumn, NumberColumn
 from fedbus.tools.cli.sites.site_studies import approve, refuse, studies
 from fedbus.tools.sites.audit import SENT_LOG
 from fedbus.tools.sites.audit_text import audit_lines
-from fedbus.tools.sites.budget import Budget
+from fedbus.tools.sites.budget import RowBudget
 from fedbus.tools.sites.connection import SiteGateway, SiteSocket
 from fedbus.tools.sites.consent import Consent, PausedError
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
@@ -164,7 +164,7 @@ def test_class_sums_need_an_approval_of_class_sums_and_leave_once(run: SiteRun) 
 
 
 def test_a_site_with_a_budget_refuses_class_sums(run: SiteRun) -> None:
-    setup = replace(TERMS.setup, budget=Budget(Path(), 3.0))
+    setup = replace(TERMS.setup, budget=RowBudget(Path(), 3.0))
     with_sums = configured(run, strategy="class-sums", code_digest="")
     for step in (check_noise, open_learner):
         with pytest.raises(SiteProblemError, match="noise protects only"):

@@ -212,7 +212,7 @@ def test_an_exposure_that_is_rare_at_every_site_stays_an_input() -> None:
 def test_a_table_can_be_prepared_like_a_schema_with_a_rare_value() -> None:
     merged(rows(100, dose=[7] + [5] * 24 + [None]))
     prepared = prepare_data(Preparation(Path("s0.csv"), Path("prepared"), like=SCHEMA)).manifests[0]
-    assert (len(prepared.images), prepared.scaling) == (100, read_schema(SCHEMA)[0].scaling)
+    assert (len(prepared.entries), prepared.scaling) == (100, read_schema(SCHEMA)[0].scaling)
 
 
 def test_a_value_that_only_held_out_rows_have_is_not_denied() -> None:

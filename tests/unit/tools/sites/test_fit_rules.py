@@ -11,11 +11,11 @@ from pydantic import ValidationError
 
 from fedbus.agents.core.fits.basis import Basis, Curve, Levels, Slope
 from fedbus.agents.core.fits.derivatives import Derivatives, packed_length
-from fedbus.agents.core.fits.formula import Rows, Study, Variable
+from fedbus.agents.core.fits.formula import Formula, Rows, Variable
 from fedbus.agents.core.fits.interface import FitFailedError
 from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.fits.registry import fit_named
-from fedbus.tools.sites.fits.contributor import GuardedOwner
+from fedbus.tools.sites.fits.contributor import GuardedContributor
 from fedbus.tools.sites.fits.reading import ReadRows
 from fedbus.tools.sites.fits.rows import exact_rows, guarded_rows
 from fedbus.tools.sites.learner import SiteProblemError
@@ -28,7 +28,7 @@ DIAGNOSIS = Levels(input=2, levels=(0, 1, 2), reference=0)
 
 @pytest.fixture
 def site(tmp_path: Path):
-    def owner(rows: Rows, name: str = "linear", min_count: int = 10, folder: str = "lyon") -> GuardedOwner:
+    def contributor(rows: Rows, name: str = "linear", min_count: int = 10, folder: str = "lyon") -> GuardedContributor:
         fit = fit_named(name)
         (tmp_path / folder).mkdir(exist_ok=True)
         started = SimpleNamespace(run="heart", config=SimpleNamespace(users=3))
@@ -38,43 +38,45 @@ def site(tmp_path: Path):
         applies_rules = min_count > 1 and name == "additive"
         admitted = guarded_rows(read, fit, min_count) if applies_rules else exact_rows(read, fit)
         admission = SimpleNamespace(rows=admitted, guards_steps=min_count > 1, unlisted=0)
-        return GuardedOwner(admission, run, min_count, has_grids=fit.has_curves)
+        return GuardedContributor(admission, run, min_count, has_grids=fit.has_curves)
 
-    return owner
+    return contributor
 
 
-def model_of(owner: GuardedOwner, *terms, coefficients=None) -> TableModel:
+def model_of(contributor: GuardedContributor, *terms, coefficients=None) -> TableModel:
     basis = Basis(has_intercept=True, terms=terms)
     name = "linear" if any(isinstance(term, Slope) for term in terms) else "additive"
-    return TableModel(fit=name, study=owner.rows.study, basis=basis, coefficients=coefficients or (0,) * basis.width)
+    return TableModel(
+        fit=name, formula=contributor.rows.formula, basis=basis, coefficients=coefficients or (0,) * basis.width
+    )
 
 
-def step(owner: GuardedOwner, *terms, coefficients=None) -> Derivatives:
-    model = model_of(owner, *terms, coefficients=coefficients)
+def step(contributor: GuardedContributor, *terms, coefficients=None) -> Derivatives:
+    model = model_of(contributor, *terms, coefficients=coefficients)
     size = len(model.coefficients)
-    return Derivatives.unpacked(owner.answer(model)[-packed_length(size) :], size)
+    return Derivatives.unpacked(contributor.sums_at(model)[-packed_length(size) :], size)
 
 
 def with_diagnoses(codes: np.ndarray) -> Rows:
     rows = rows_of(0)
     rows.columns[2] = codes
-    inputs = (*rows.study.inputs[:2], Variable(name="diagnosis", levels=("flu", "guessed", "other")))
-    return Rows(rows.study.model_copy(update={"inputs": inputs}), rows.columns)
+    inputs = (*rows.formula.inputs[:2], Variable(name="diagnosis", levels=("flu", "guessed", "other")))
+    return Rows(rows.formula.model_copy(update={"inputs": inputs}), rows.columns)
 
 
-def hessian_of_rows(owner: GuardedOwner, *terms) -> np.ndarray:
+def hessian_of_rows(contributor: GuardedContributor, *terms) -> np.ndarray:
     """Return the Hessian without the site's penalty, which follows from its histograms."""
-    projection = owner._projection(model_of(owner, *terms).basis)
-    return step(owner, *terms).hessian - (projection.penalty if projection else 0)
+    projection = contributor._projection(model_of(contributor, *terms).basis)
+    return step(contributor, *terms).hessian - (projection.penalty if projection else 0)
 
 
-def rows_apart(owner: GuardedOwner, *terms) -> np.ndarray:
+def rows_apart(contributor: GuardedContributor, *terms) -> np.ndarray:
     """Return each row's leverage in the columns that the sums describe. With 1, a combination shows it alone."""
-    model = model_of(owner, *terms)
-    design = model.basis.design(owner.rows)
-    if projection := owner._projection(model.basis):
+    model = model_of(contributor, *terms)
+    design = model.basis.design(contributor.rows)
+    if projection := contributor._projection(model.basis):
         design = projection.spread.T @ projection.simplified @ design
-    np.testing.assert_allclose(4 * hessian_of_rows(owner, *terms), design @ design.T, atol=1e-9)
+    np.testing.assert_allclose(4 * hessian_of_rows(contributor, *terms), design @ design.T, atol=1e-9)
     return (design * (np.linalg.pinv(design @ design.T, rcond=1e-12) @ design)).sum(axis=0)
 
 
@@ -111,10 +113,12 @@ def test_an_additive_answer_does_not_count_the_few_rows_of_a_flag(site):
     for ones in (2, 7):
         rows = rows_of(0)
         rows.columns[1] = np.arange(400) < ones
-        owner = site(rows, "additive")
-        answers.append(owner.answer(model_of(owner, LINE, Curve(input=1, knots=(0, 1), median=0, has_flag=False))))
+        contributor = site(rows, "additive")
+        answers.append(
+            contributor.sums_at(model_of(contributor, LINE, Curve(input=1, knots=(0, 1), median=0, has_flag=False)))
+        )
 
-    assert owner.description.inputs[1].merging
+    assert contributor.description.inputs[1].merging
     np.testing.assert_allclose(*answers, atol=1e-10)
 
 
@@ -124,44 +128,46 @@ def test_the_answer_does_not_tell_whether_a_row_lies_at_a_knot(site):
         rows = rows_of(0)
         rows.columns[0, 7] = value
         narrow = Curve(input=0, knots=(-3, 0.5 - 1e-6, 0.5, 0.5 + 1e-6, 3), median=0, has_flag=False)
-        owner = site(rows, "additive")
-        answers.append(step(owner, narrow).hessian.diagonal() > 0)
-        assert owner.description.inputs[0].counts[owner.description.inputs[0].counts > 0].min() >= 10
+        contributor = site(rows, "additive")
+        answers.append(step(contributor, narrow).hessian.diagonal() > 0)
+        assert contributor.description.inputs[0].counts[contributor.description.inputs[0].counts > 0].min() >= 10
 
     np.testing.assert_array_equal(*answers)
     with pytest.raises(ValidationError, match="two terms"):
-        model_of(owner, narrow, narrow)
+        model_of(contributor, narrow, narrow)
 
 
 @pytest.mark.parametrize(("count", "min_count"), [(45, 2), (9, 2)])
 def test_a_small_site_sets_at_most_a_third_as_many_parameters_as_it_has_rows(site, count, min_count):
     knots = tuple(np.linspace(-2, 2, 16))
     curves = [Curve(input=index, knots=knots, median=8, has_flag=False) for index in range(3)]
-    owner = site(rows_of(0, "quantity", count), "additive", min_count)
+    contributor = site(rows_of(0, "quantity", count), "additive", min_count)
 
-    assert 1 < np.linalg.matrix_rank(hessian_of_rows(owner, *curves), tol=1e-9) <= count // 3
-    assert "1 site sent sums for simpler curves" in solve("additive", [rows_of(1, "quantity"), owner])[1].warnings[0]
+    assert 1 < np.linalg.matrix_rank(hessian_of_rows(contributor, *curves), tol=1e-9) <= count // 3
+    assert (
+        "1 site sent sums for simpler curves" in solve("additive", [rows_of(1, "quantity"), contributor])[1].warnings[0]
+    )
 
 
 def test_sites_that_differ_in_their_outcomes_do_not_teach_the_model_to_tell_them_apart(site):
     def with_noise(seed: int, count: int) -> Rows:
         random = np.random.default_rng(seed)
         values = random.normal(size=(count, 20))
-        study = Study(inputs=tuple(Variable(name=f"x{index}") for index in range(20)), label=Variable(name="cost"))
-        return Rows.of_encoded(study, values, values[:, :4].sum(axis=1) / 2 + random.normal(size=count) / 2)
+        formula = Formula(inputs=tuple(Variable(name=f"x{index}") for index in range(20)), label=Variable(name="cost"))
+        return Rows.of_encoded(formula, values, values[:, :4].sum(axis=1) / 2 + random.normal(size=count) / 2)
 
     rows, test = with_noise(0, 800), with_noise(1, 2000)
     parts = [rows[chosen] for chosen in np.split(np.argsort(rows.labels), [40, 240, 560, 720])]
-    owners = [site(part, "additive", folder=f"site{number}") for number, part in enumerate(parts)]
-    guarded, pooled = (solve("additive", sites)[0].predictors(test)[0] for sites in (owners, parts))
+    contributors = [site(part, "additive", folder=f"site{number}") for number, part in enumerate(parts)]
+    guarded, pooled = (solve("additive", sites)[0].predictors(test)[0] for sites in (contributors, parts))
 
     assert np.mean((guarded - test.labels) ** 2) - np.mean((pooled - test.labels) ** 2) < 0.015 * test.labels.var()
 
 
 @pytest.mark.parametrize(("coefficients", "reason"), [((-25, 8), "weights rest on"), ((0, 20), "beyond ±30")])
 def test_a_steep_model_gets_random_sums(site, caplog, coefficients, reason):
-    owner = site(rows_of(0))
-    first, second = (step(owner, A, coefficients=coefficients).gradient for _ in range(2))
+    contributor = site(rows_of(0))
+    first, second = (step(contributor, A, coefficients=coefficients).gradient for _ in range(2))
 
     assert np.abs(first - second).max() > 1000
     assert reason in caplog.text

@@ -12,7 +12,7 @@ import pytest
 from fedbus.agents.core.fits.noisy_plan import ROUNDS
 from fedbus.agents.core.privacy.client_rules import ClientPolicy
 from fedbus.data.tables.schema import DateColumn, NumberColumn
-from fedbus.tools.sites.budget import Budget
+from fedbus.tools.sites.budget import RowBudget
 from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
 from fedbus.tools.sites.opening import first_summary
 from fedbus.tools.sites.private.summary import pay_for_summary
@@ -27,7 +27,7 @@ COLUMNS = NumberColumn(name="density", low=0, high=2), DateColumn(name="day", fi
 
 
 def private(*lines: str, **choices: object) -> SiteSetup:
-    return written(*lines, budget=Budget(Path(), 3), **choices)
+    return written(*lines, budget=RowBudget(Path(), 3), **choices)
 
 
 def paid(*lines: str) -> bytes:
@@ -85,8 +85,8 @@ def test_a_later_file_may_have_a_title_another_column_or_no_rows() -> None:
     assert source_of(private("Export", f"{HEADER},ward", f"{LINES[0]},north")).data.columns["ward"].tolist() == [
         "north"
     ]
-    study = Asked(private(HEADER), row_epsilon=2)
-    assert np.isfinite(study.sums(study.state())).all()
+    formula = Asked(private(HEADER), row_epsilon=2)
+    assert np.isfinite(formula.sums(formula.state())).all()
 
 
 def test_another_format_is_taken_only_until_something_has_left() -> None:
@@ -100,31 +100,31 @@ def test_another_format_is_taken_only_until_something_has_left() -> None:
 
 def test_a_held_out_file_has_a_format_of_its_own() -> None:
     Path("test.csv").write_text("ill;density\n1;1,5\n")
-    study = Asked(private(HEADER, *LINES, held_out=Path("test.csv")), COLUMNS[:1])
-    assert study.site.learner.rows.held_out.columns.tolist() == [[1.5], [1]]
+    formula = Asked(private(HEADER, *LINES, held_out=Path("test.csv")), COLUMNS[:1])
+    assert formula.site.learner.rows.held_out.columns.tolist() == [[1.5], [1]]
 
 
 @pytest.mark.parametrize(("last", "is_scored"), [(LINES[0], True), ("Total,204.1,,,100", False)])
 def test_a_folder_without_formats_keeps_its_summary_and_scores_only_the_same_held_out_rows(last, is_scored) -> None:
     summary = paid(HEADER, *LINES, last)
     site = private(HEADER, *LINES, last)
-    study = Asked(site, row_epsilon=2)
-    study.sums(study.state())
+    formula = Asked(site, row_epsilon=2)
+    formula.sums(formula.state())
     FORMATS.unlink()
 
-    site = replace(site, budget=Budget(Path(), 3))
+    site = replace(site, budget=RowBudget(Path(), 3))
     assert first_summary(site) == summary
-    assert (Asked(site, row_epsilon=2).scores(study.state(ROUNDS)).problem != "kept") == is_scored
+    assert (Asked(site, row_epsilon=2).scores(formula.state(ROUNDS)).problem != "kept") == is_scored
 
 
 def test_broken_json_is_refused_with_its_cause() -> None:
     Path("rows.json").write_text('[\n{"age": 1},\n{"age": 2},\n]')
     with pytest.raises(SiteProblemError, match=r"rows\.json is not JSON: .* line [34]"):
-        first_summary(SiteSetup(Path("rows.json"), budget=Budget(Path(), 3)))
+        first_summary(SiteSetup(Path("rows.json"), budget=RowBudget(Path(), 3)))
 
 
 def test_data_that_are_no_plain_table_are_refused() -> None:
     Path("rows.txt").write_text("+1 3:0.5 7:1\n-1 2:1 4:2\n" * 20)
     for data in Path("rows.txt"), Path():
         with pytest.raises(SiteProblemError, match="--epsilon protects only a file with a plain table"):
-            first_summary(SiteSetup(data, budget=Budget(Path(), 3)))
+            first_summary(SiteSetup(data, budget=RowBudget(Path(), 3)))

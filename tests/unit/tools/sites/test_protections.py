@@ -19,7 +19,7 @@ from fedbus.tools.cli.sites import site_start
 from fedbus.tools.sites import service
 from fedbus.tools.sites.audit import append_entry
 from fedbus.tools.sites.audit_text import audit_lines
-from fedbus.tools.sites.budget import Account, Budget
+from fedbus.tools.sites.budget import Account, RowBudget
 from fedbus.tools.sites.context import SiteContext
 from fedbus.tools.sites.learner import SiteProblemError
 from fedbus.tools.sites.study_book import Request, StudyBook
@@ -218,4 +218,4 @@ def test_the_copy_restores_a_ledger_and_a_preview_with_noise_starts_no_budget(si
     with pytest.raises(BadParameter, match=r"restore it from .*ledger-copy\.json"):
         site.join()
     shutil.copy(".studies/ledger-copy.json", LEDGER)
-    assert Budget(Path(), 3).ledger.cost == 0.01
+    assert RowBudget(Path(), 3).ledger.cost == 0.01

@@ -16,7 +16,7 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from fedbus.agents.core.fits.formula import study_of
+from fedbus.agents.core.fits.formula import formula_of
 from fedbus.data.formats.table_files import read_table
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.sites.split_rule import Split
@@ -53,7 +53,7 @@ def source_of(setup: SiteSetup) -> SiteSource:
 def rows_of(setup: SiteSetup) -> ReadRows:
     run = code_run()
     run = replace(run, started=run.started.model_copy(update={"config": Mock(users=3)}))
-    return read_rows(setup, run, study_of(run.dataset.table, run.dataset.scaling))
+    return read_rows(setup, run, formula_of(run.dataset.table, run.dataset.scaling))
 
 
 @pytest.mark.parametrize("without", [(), ("notes",)])
@@ -121,7 +121,7 @@ def test_dates_that_stand_for_open_do_not_fit() -> None:
     days = ["9999-12-31", "0001-01-01", *(f"2024-03-{1 + row % 28:02}" for row in range(198))]
     agree(setup := site("bern", patients().assign(day=days)))
     (misfit,) = rows_of(setup).misfits.values()
-    assert (misfit.cells, misfit.place) == ({"9999-12-31": 1, "0001-01-01": 1}, "bern.csv, row 2")
+    assert (misfit.cells, misfit.location) == ({"9999-12-31": 1, "0001-01-01": 1}, "bern.csv, row 2")
     assert np.isnan(days_in(["31.12.9999 23:59:59"], day_first=True)).all()
 
 

@@ -68,10 +68,10 @@ def test_a_targeted_row_stays_far_below_the_noise(way):
     answers, told = [], []
     for rows in (OTHERS, with_target(**plan.get("cells", {}))):
         site = site_with(rows, held_out=Path("held_out.csv"))
-        study = Asked(site, **{name: plan[name] for name in ("columns", "label") if name in plan})
+        formula = Asked(site, **{name: plan[name] for name in ("columns", "label") if name in plan})
         model = {"constant": 0} | plan.get("model", {})
-        answers.append([study.sums(study.state(stage, plan["features"], **model)) for stage in stages])
-        told.append(study.told)
+        answers.append([formula.sums(formula.state(stage, plan["features"], **model)) for stage in stages])
+        told.append(formula.told)
 
     assert told[0] == told[1]
     for stage, without, with_row in zip(stages, *answers, strict=True):
@@ -81,9 +81,9 @@ def test_a_targeted_row_stays_far_below_the_noise(way):
 
 def test_the_noise_is_as_large_as_the_ledger_says():
     site = site_with(OTHERS)
-    study = Asked(site)
+    formula = Asked(site)
     empty = Histogram(knots=tuple(range(1000, 2000)))
-    noise = study.sums(study.state(0).model_copy(update={"histograms": (empty, empty)})).reshape(2, -1)[:, 1:]
+    noise = formula.sums(formula.state(0).model_copy(update={"histograms": (empty, empty)})).reshape(2, -1)[:, 1:]
 
     assert noise.std() == pytest.approx(site.budget.ledger.cost**-0.5, rel=0.05)
 
@@ -94,11 +94,11 @@ def test_the_whole_budget_on_one_label_guesses_no_better_than_the_site_is_told()
     probe = Features(input=0, knots=(101.4, 101.5), values=((0, 2, 0), *[(0, 0, 0)] * 900))
     means = []
     for ill in (0, 1):
-        study = Asked(site_with(with_target(ill=ill), held_out=Path("held_out.csv")))
-        states = [study.state(features=(probe,), constant=0, hessian_scale=1 / number) for number in range(1, 20)]
-        means.append(np.mean([study.sums(state)[3:] for state in states[:-1]], axis=0))
+        formula = Asked(site_with(with_target(ill=ill), held_out=Path("held_out.csv")))
+        states = [formula.state(features=(probe,), constant=0, hessian_scale=1 / number) for number in range(1, 20)]
+        means.append(np.mean([formula.sums(state)[3:] for state in states[:-1]], axis=0))
         with pytest.raises(SiteProblemError, match="more answers"):
-            study.sums(states[-1])
+            formula.sums(states[-1])
 
     right_guesses = np.mean(means[0][1:] < (means[1][0] - means[0][0]) / 2)
     assert right_guesses == pytest.approx(best_guess(cost_of(3)), abs=0.04)
@@ -106,18 +106,18 @@ def test_the_whole_budget_on_one_label_guesses_no_better_than_the_site_is_told()
 
 
 def test_a_crafted_model_gets_scores_once_and_with_noise():
-    study = Asked(site_with(cohort(0, count=2000), 1), row_epsilon=1)
-    study.sums(study.state())
-    assert study.scores(study.state()).problem == "last_only"
-    first = study.scores(study.state(ROUNDS))
+    formula = Asked(site_with(cohort(0, count=2000), 1), row_epsilon=1)
+    formula.sums(formula.state())
+    assert formula.scores(formula.state()).problem == "last_only"
+    first = formula.scores(formula.state(ROUNDS))
 
     assert first.score.auc != 0.5
-    assert first.examples != len(study.site.learner.rows.held_out)
+    assert first.examples != len(formula.site.learner.rows.held_out)
     assert (first.alone, first.description) == (None, None)
-    assert study.scores(study.state(ROUNDS)) == first
-    assert study.scores(study.state(ROUNDS, constant=2)).score is None
+    assert formula.scores(formula.state(ROUNDS)) == first
+    assert formula.scores(formula.state(ROUNDS, constant=2)).score is None
     with pytest.raises(SiteProblemError, match="more answers"):
-        study.sums(study.state(constant=2))
+        formula.sums(formula.state(constant=2))
 
 
 @pytest.mark.parametrize("name", ["patient_id", "Patient_ID", "ward", "WARD"])

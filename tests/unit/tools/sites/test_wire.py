@@ -29,7 +29,7 @@ def test_nested_messages_keep_their_types_and_shapes_stay_tuples():
 def test_arrays_in_an_answer_keep_their_values_and_can_be_changed():
     every_other = np.arange(6, dtype=np.float32)[::2]
     trained = messages.TrainedModel(every_other, np.zeros(0, np.uint8), messages.Measured({"loss": [0.5]}, 7))
-    answer = sent(messages.Answered(trained, cpu_s=0.1)).answer
+    answer = sent(messages.Succeeded(trained, cpu_s=0.1)).result
     np.testing.assert_array_equal(answer.parameters, every_other, strict=True)
     np.testing.assert_array_equal(answer.state, trained.state, strict=True)
     assert answer.measured == trained.measured

@@ -139,7 +139,7 @@ def test_the_classes_of_a_model_settle_an_unclear_layout(shop: Path, server: Lab
         write_photos(tmp_path / path, thing, range(5))
     settings = {"labelling": OPENAI, "sources": {"data": tmp_path, "model": "vit"}}
     run = RunPreparer(data_folder=shop / "out").prepare(RunRequest.from_settings(settings, RUN_FILE, shop))
-    assert {photo.label for photo in manifest_in(run.files.evaluated_on).images} == {"cat", "bee"}
+    assert {photo.label for photo in manifest_in(run.files.evaluated_on).entries} == {"cat", "bee"}
     assert run.config.strategy == "fedavg"
 
 
@@ -169,7 +169,7 @@ def test_a_wrong_combination_is_refused_before_any_work(
 @pytest.mark.parametrize("total", [1, 7, 39, 211, 419, 1_777])
 def test_nearly_all_photos_are_used(total: int) -> None:
     sample = manifest_in(DEFAULT_USERS_DATA)
-    users, examples, _ = partition_of_all(sample.model_copy(update={"images": sample.images[:total]}))
+    users, examples, _ = partition_of_all(sample.model_copy(update={"entries": sample.entries[:total]}))
     assert total - 3 <= users * examples <= total
 
 
@@ -218,7 +218,7 @@ def test_sorted_test_photos_are_held_out_beside_albums_with_the_classes_of_the_m
         write_photos(tmp_path / "photos/test" / name, thing, range(3, 21, 6))
     preparation = Preparation(tmp_path / "photos", tmp_path / "data")
     data, _ = prepare_raw(preparation, str(model), PreparationListener(), has_labels=False)
-    assert [len(manifest.images) for manifest in data.manifests] == [8, 6]
+    assert [len(manifest.entries) for manifest in data.manifests] == [8, 6]
 
 
 def test_descriptions_after_colons_are_not_taken_for_names() -> None:

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from fedbus.agents.core.client_protocol import rate_limits
 from fedbus.agents.core.client_protocol.access import AccessTable
 from fedbus.agents.core.client_protocol.grants import JOIN, OPEN, ROLES, AccessRefusedError, Grant
-from fedbus.agents.core.client_protocol.rate_limits import BURST_S, Failures, TokenBucket
+from fedbus.agents.core.client_protocol.rate_limits import BURST_S, TokenBucket, WrongTokens
 from fedbus.bus.schemas.tokens import COMMAND_NOTE, Role, TokenLimits, TokenRecord, digest_of, id_of, new_token
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -161,7 +161,7 @@ def test_without_a_rate_there_is_no_delay() -> None:
 
 
 def test_an_address_is_blocked_for_a_minute_after_too_many_failures() -> None:
-    failures = Failures(3)
+    failures = WrongTokens(3)
     for second in (0.0, 1.0):
         failures.count("a", second)
     assert failures.wait_s("a", 1.0) == 0.0
@@ -175,7 +175,7 @@ def test_an_address_is_blocked_for_a_minute_after_too_many_failures() -> None:
 
 def test_a_limited_number_of_addresses_is_remembered(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rate_limits, "FAILURES_REMEMBERED", 3)
-    failures = Failures(1)
+    failures = WrongTokens(1)
     for address in "abcd":
         failures.count(address, 0.0)
     assert [failures.wait_s(address, 0.0) > 0 for address in "abcd"] == [False, True, True, True]

@@ -23,13 +23,13 @@ from fedbus.agents.core.client_protocol.messages import (
     WholeUpdate,
 )
 from fedbus.agents.core.schemas.results import LARGEST_COUNT, LARGEST_FLOAT, LONGEST_S, MAX_LOSSES, UpdateMetrics
-from fedbus.bus.schemas.values import MAX_CLASSES, MAX_IMAGES_PER_USER
+from fedbus.bus.schemas.values import MAX_CLASSES, MAX_EXAMPLES_PER_USER
 from tests.support.builders import assigned
 
 LARGEST = UpdateMetrics(
-    predictions=(MAX_CLASSES - 1,) * MAX_IMAGES_PER_USER,
-    examples=MAX_IMAGES_PER_USER,
-    mismatched_images=MAX_IMAGES_PER_USER,
+    predictions=(MAX_CLASSES - 1,) * MAX_EXAMPLES_PER_USER,
+    examples=MAX_EXAMPLES_PER_USER,
+    mismatched_images=MAX_EXAMPLES_PER_USER,
     trained_images=LARGEST_COUNT,
     losses=(-LARGEST_FLOAT / 3,) * MAX_LOSSES,
     train_s=LONGEST_S,

@@ -20,7 +20,7 @@ from fedbus.agents.core.fits.noisy_plan import SHARES
 def solved(case: Case, rows: Rows, absent_in: range = range(0)) -> Solved:
     """Fit with totals that are rounded coarsely, so that they are the same on every processor."""
     fit = case.fit
-    result = fit.start(case.study)
+    result = fit.start(case.formula)
     random = np.random.RandomState(0)
     for number, stage in enumerate(fit.stages):
         absent = ["bern", "lyon", "oslo"] if number in absent_in else []
@@ -92,4 +92,4 @@ def test_too_few_rows_fail_in_the_first_round():
 def test_recordings_keep_their_models(model, digest):
     case = Case(model, "three classes", 3000, 8.0)
     codes = np.random.RandomState(0).randint(0, [[100], [200], [5], [2], [4], [3]], (6, case.rows))
-    assert hashlib.sha256(solved(case, Rows(case.study, codes.astype(float))).model).hexdigest()[:12] == digest
+    assert hashlib.sha256(solved(case, Rows(case.formula, codes.astype(float))).model).hexdigest()[:12] == digest

@@ -6,16 +6,16 @@ import numpy as np
 import pytest
 from pydantic import ValidationError
 
-from fedbus.agents.core.fits.formula import Rows, Study, Variable
-from fedbus.agents.core.fits.noisy.bounded_sums import answer_length, bounded_answer
+from fedbus.agents.core.fits.formula import Formula, Rows, Variable
+from fedbus.agents.core.fits.noisy.bounded_sums import bounded_sums, sums_length
 from fedbus.agents.core.fits.noisy.scores import bounded_scores
 from fedbus.agents.core.fits.noisy_state import (
     LARGEST_FACTOR,
     LARGEST_NUMBER,
     Features,
     Histogram,
+    NoisyPredictor,
     NoisyState,
-    Predictor,
 )
 
 ODD_NUMBERS = [0.0, 5e-324, 1e-300, 1.0, np.nextafter(1, 2), -3e38, 3e38]
@@ -33,7 +33,7 @@ def any_request(random: np.random.Generator) -> tuple[NoisyState, Rows]:
         return tuple(np.unique(random.choice([*ODD_NUMBERS, LARGEST_NUMBER, *near_rows], random.integers(1, 6))))
 
     classes, inputs, count = random.choice([0, 2, 3, 6]), random.integers(1, 4), random.choice([1, 2, 9, 70])
-    study = Study(inputs=(Variable(name="x"),) * inputs, label=Variable(name="y", levels=tuple("abcdef"[:classes])))
+    formula = Formula(inputs=(Variable(name="x"),) * inputs, label=Variable(name="y", levels=tuple("abcdef"[:classes])))
     columns = numbers(3e38, inputs + 1, count)
     is_odd = random.random(columns.shape) < 0.3
     columns[is_odd] = random.choice([np.nan, *ODD_NUMBERS], is_odd.sum())
@@ -43,9 +43,9 @@ def any_request(random: np.random.Generator) -> tuple[NoisyState, Rows]:
         own = knots(columns[index])
         features.append(Features(input=index, knots=own, values=numbers(LARGEST_FACTOR, 2, len(own) + 1).tolist()))
     # Each feature comes twice. With opposite coefficients, only the rounding is left of it.
-    half = numbers(LARGEST_FACTOR, study.outputs, 2 * len(features))
-    coefficients = np.hstack([numbers(LARGEST_FACTOR, study.outputs, 1), half, random.choice([-1, 0]) * half])
-    predictor = Predictor(
+    half = numbers(LARGEST_FACTOR, formula.outputs, 2 * len(features))
+    coefficients = np.hstack([numbers(LARGEST_FACTOR, formula.outputs, 1), half, random.choice([-1, 0]) * half])
+    predictor = NoisyPredictor(
         constant=float(numbers(LARGEST_FACTOR)),
         features=(*features, *features),
         coefficients=tuple(coefficients.ravel()),
@@ -54,14 +54,14 @@ def any_request(random: np.random.Generator) -> tuple[NoisyState, Rows]:
         hessian_scale=random.choice([1 / LARGEST_FACTOR, 1, 4, LARGEST_FACTOR]),
     )
     state = NoisyState(stage=5, histograms=[Histogram(knots=knots(values)) for values in columns], predictor=predictor)
-    state.check(study)
-    return state, Rows(study, columns)
+    state.check(formula)
+    return state, Rows(formula, columns)
 
 
 @pytest.mark.parametrize("kind", ["counts", "gradient", "hessian", "scores"])
 def test_one_row_moves_any_answer_by_at_most_one(kind):
     def answer(state: NoisyState, rows: Rows) -> np.ndarray:
-        return bounded_scores(state.predictor, rows) if kind == "scores" else bounded_answer(kind, state, rows)
+        return bounded_scores(state.predictor, rows) if kind == "scores" else bounded_sums(kind, state, rows)
 
     random = np.random.default_rng(0)
     moves = []
@@ -70,7 +70,7 @@ def test_one_row_moves_any_answer_by_at_most_one(kind):
         whole = answer(state, rows)
         without_one = answer(state, rows[np.arange(len(rows)) != random.integers(len(rows))])
         moves.append(np.linalg.norm(whole - without_one))
-        assert kind == "scores" or len(whole) == answer_length(kind, state)
+        assert kind == "scores" or len(whole) == sums_length(kind, state)
     assert 0.99 < np.max(moves) <= 1 + 1e-9
 
 

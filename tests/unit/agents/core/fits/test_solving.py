@@ -10,7 +10,7 @@ import pytest
 
 from fedbus.agents.core.fits import algebra, basis, survival
 from fedbus.agents.core.fits.calibration import calibration_of, calibration_of_risks, pooled_calibration
-from fedbus.agents.core.fits.formula import Rows, Study, Variable
+from fedbus.agents.core.fits.formula import Formula, Rows, Variable
 from fedbus.agents.core.fits.interface import UNIT, FitFailedError, SumsTooLargeError, as_integers
 from fedbus.agents.core.fits.local import derivatives_at, without_held_out
 from fedbus.agents.core.fits.model import read_model
@@ -29,24 +29,24 @@ def rows_of(seed: int, family: str = "classes", count: int = 400, effect=lambda 
     risk = effect(values[:, 0]) - 0.5 * values[:, 1]
     inputs = tuple(Variable(name=name) for name in "abc")
     if family == "classes":
-        return Rows.of_encoded(Study(inputs=inputs, label=ILL), values, risk + random.logistic(size=count) > 0)
+        return Rows.of_encoded(Formula(inputs=inputs, label=ILL), values, risk + random.logistic(size=count) > 0)
     if family == "quantity":
-        study = Study(inputs=inputs, label=Variable(name="cost"))
-        return Rows.of_encoded(study, values, risk + random.normal(size=count))
+        formula = Formula(inputs=inputs, label=Variable(name="cost"))
+        return Rows.of_encoded(formula, values, risk + random.normal(size=count))
     times = np.ceil(random.exponential(20 * np.exp(-risk)))
     followed = random.integers(1, 80, count)
-    study = Study(inputs=inputs, label=Variable(name="days", centre=15, spread=15), event=DIED)
-    return Rows.of_encoded(study, values, np.minimum(times, followed), times <= followed)
+    formula = Formula(inputs=inputs, label=Variable(name="days", centre=15, spread=15), event=DIED)
+    return Rows.of_encoded(formula, values, np.minimum(times, followed), times <= followed)
 
 
 def solve(name: str, parts: list, is_away=lambda number: False):
     """Return the model, the result and the rounds. A part is rows or an owner, and the last one can be away."""
     fit = fit_named(name)
-    owners = [fit.owner_of(part) if isinstance(part, Rows) else part for part in parts]
-    solved = fit.start(owners[0].rows.study)
+    contributors = [fit.contributor_of(part) if isinstance(part, Rows) else part for part in parts]
+    solved = fit.start(contributors[0].rows.formula)
     for number in range(1, MAX_FIT_ROUNDS + 1):
-        present = owners[:-1] if is_away(number) else owners
-        total = sum(as_integers(fit.sums(owner, solved.model), len(owners)) for owner in present)
+        present = contributors[:-1] if is_away(number) else contributors
+        total = sum(as_integers(fit.sums(contributor, solved.model), len(contributors)) for contributor in present)
         assert len(total) == solved.sums
         solved = fit.solve(total / UNIT, solved.model, ["last"] * is_away(number))
         assert solved.begins_again == (number > 1 and is_away(number) != is_away(number - 1))
@@ -73,12 +73,14 @@ def test_products_and_inverses_are_accurate_and_do_not_depend_on_the_order_of_th
 def test_the_same_sums_give_the_same_bits_on_every_machine_and_in_every_version(name, digest):
     """Recordings replay only while this holds. Sums with few digits do not depend on the owner's processor."""
     values = (np.random.PCG64(1).random_raw((900, 8)) % 61) / 10 - 3
-    study = Study(inputs=tuple(Variable(name=f"x{index}") for index in range(7)), label=ILL)
-    owner = fit_named(name).owner_of(Rows.of_encoded(study, values, values[:, 0] / 2 + values[:, 7] > 1.025))
-    exact_answer = owner.answer
-    owner.answer = lambda model: np.floor(exact_answer(model) * 4096 + 0.4871) / 4096
+    formula = Formula(inputs=tuple(Variable(name=f"x{index}") for index in range(7)), label=ILL)
+    contributor = fit_named(name).contributor_of(
+        Rows.of_encoded(formula, values, values[:, 0] / 2 + values[:, 7] > 1.025)
+    )
+    exact_answer = contributor.sums_at
+    contributor.sums_at = lambda model: np.floor(exact_answer(model) * 4096 + 0.4871) / 4096
 
-    assert hashlib.sha256(solve(name, [owner])[0].to_bytes()).hexdigest()[:16] == digest
+    assert hashlib.sha256(solve(name, [contributor])[0].to_bytes()).hexdigest()[:16] == digest
 
 
 @pytest.mark.parametrize("name", ["linear", "additive"])
@@ -155,12 +157,12 @@ def test_a_linear_fit_names_the_column_that_stops_it(family, column_c, message):
 
 
 def test_limits_are_refused_with_their_numbers():
-    wide = Study(inputs=tuple(Variable(name=f"x{index}") for index in range(1000)), label=ILL)
+    wide = Formula(inputs=tuple(Variable(name=f"x{index}") for index in range(1000)), label=ILL)
     with pytest.raises(FitFailedError, match="needs 1,001 coefficients, and the limit is 1,000"):
         fit_named("linear").start(wide)
     for wrong in (2.0**29, np.nan):
         with pytest.raises(SumsTooLargeError):
-            as_integers(np.array([wrong]), owners=3)
+            as_integers(np.array([wrong]), contributors=3)
 
 
 @pytest.mark.parametrize("family", FAMILIES)

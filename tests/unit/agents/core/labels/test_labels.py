@@ -5,7 +5,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from fedbus.agents.core.labels.labels import Answer, UserLabels, images_labelled, reconstruct_answers, settle
+from fedbus.agents.core.labels.labels import RawLabel, UserLabels, images_labelled, reconstruct_raw_labels, settle
 from fedbus.agents.core.labels.matching import LabelMatcher
 from fedbus.agents.core.labels.simulated import simulated_labels
 from fedbus.agents.core.schemas.run_config import LabellingSpec
@@ -41,10 +41,10 @@ def test_the_extreme_rates_change_nothing_or_everything(rate: float, right: int)
 def test_answers_become_labels_or_reasons_and_tokens_are_summed():
     matcher = LabelMatcher(["cat, kitten", "dog", "cot"])
     answers = [
-        Answer("kitten", prompt_tokens=5, completion_tokens=1),
-        Answer(None, "refused", prompt_tokens=7, completion_tokens=2),
-        Answer("x" * 900),
-        Answer("dog, cat"),
+        RawLabel("kitten", prompt_tokens=5, completion_tokens=1),
+        RawLabel(None, "refused", prompt_tokens=7, completion_tokens=2),
+        RawLabel("x" * 900),
+        RawLabel("dog, cat"),
     ]
     result = settle(answers, matcher)
     assert result.labels == (0, None, None, None)
@@ -58,12 +58,12 @@ def test_answers_become_labels_or_reasons_and_tokens_are_summed():
 
 
 ANSWERS = [
-    Answer("kitten"),
-    Answer(None, "refused"),
-    Answer("x" * 900),
-    Answer("cat, dog"),
-    Answer("dog"),
-    Answer("\ud800"),
+    RawLabel("kitten"),
+    RawLabel(None, "refused"),
+    RawLabel("x" * 900),
+    RawLabel("cat, dog"),
+    RawLabel("dog"),
+    RawLabel("\ud800"),
 ]
 
 
@@ -86,11 +86,11 @@ def test_answers_reconstructed_from_an_event_give_the_same_labels():
     labels = replace(settle(ANSWERS, matcher), prompt_tokens=12, completion_tokens=3)
     result = images_labelled(run_started(config()), UserShard(user="u0", shard=ANY_REF), labels)
     assert [image.reason for image in result.dropped] == ["refused", "not_a_class", "ambiguous", "unknown"]
-    assert settle(reconstruct_answers(result, classes), matcher) == labels
+    assert settle(reconstruct_raw_labels(result, classes), matcher) == labels
 
 
 @pytest.mark.parametrize("label", [3, -1])
 def test_a_label_outside_the_classes_gives_no_answer(label: int):
     classes = ["cat", "dog", "cot"]
     result = labelled("u0", (label, 1))
-    assert settle(reconstruct_answers(result, classes), LabelMatcher(classes)).labels == (None, 1)
+    assert settle(reconstruct_raw_labels(result, classes), LabelMatcher(classes)).labels == (None, 1)

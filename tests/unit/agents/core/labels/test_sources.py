@@ -7,17 +7,17 @@ import pytest
 
 from fedbus.agents.core.labels.errors import LabelsFileError, TruthMissingError
 from fedbus.agents.core.labels.label_file import LabelFile
-from fedbus.agents.core.labels.labels import Answer, UserLabels
+from fedbus.agents.core.labels.labels import RawLabel, UserLabels
 from fedbus.agents.core.labels.matching import LabelMatcher
 from fedbus.agents.core.labels.simulated import SimulatedLabeller, simulated_labels
-from fedbus.agents.core.labels.sources import RecordedAnswers, image_digest
+from fedbus.agents.core.labels.sources import RecordedLabels, image_digest
 
 CLASSES = ("cat", "dog", "cot")
 IMAGES = np.arange(2 * 4 * 4, dtype=np.uint8).reshape(2, 4, 4, 1)
 
 
 def recorded(content: object, user: str = "u0") -> UserLabels:
-    return RecordedAnswers(json.dumps(content).encode(), "labels.json").label(user, IMAGES, LabelMatcher(CLASSES))
+    return RecordedLabels(json.dumps(content).encode(), "labels.json").label(user, IMAGES, LabelMatcher(CLASSES))
 
 
 def simulated(truth: bytes) -> SimulatedLabeller:
@@ -79,7 +79,7 @@ def test_a_file_with_ids_only_is_rejected_with_the_command_that_converts_it(cont
     with pytest.raises(
         LabelsFileError, match=r"labels\.json names images by id, such as 'cat/1\.png', and not by"
     ) as raised:
-        RecordedAnswers(json.dumps(content).encode(), "labels.json")
+        RecordedLabels(json.dumps(content).encode(), "labels.json")
     assert "fedbus data labels match train.json --dataset" in raised.value.hint
 
 
@@ -89,7 +89,7 @@ def test_equal_images_with_different_labels_are_rejected_until_the_user_chooses_
     with pytest.raises(LabelsFileError, match="'b' is 'cat', and an equal one is 'dog'"):
         file.by_image()
     file.settle("a", "cot")
-    assert file.by_image() == {image_digest(IMAGES[0]): Answer("cot")}
+    assert file.by_image() == {image_digest(IMAGES[0]): RawLabel("cot")}
 
 
 def test_a_wrong_number_of_answers_is_rejected():
@@ -100,4 +100,4 @@ def test_a_wrong_number_of_answers_is_rejected():
 @pytest.mark.parametrize("content", [b"", b"[1]", b'{"u0": 3}', b"[" * 100_000])
 def test_the_error_for_a_malformed_file_has_its_name(content: bytes):
     with pytest.raises(LabelsFileError, match=r"labels\.json"):
-        RecordedAnswers(content, "labels.json")
+        RecordedLabels(content, "labels.json")

@@ -14,7 +14,7 @@ from fedbus.agents.core.privacy.masks import blank_metrics
 from fedbus.agents.core.privacy.seals import public_key_of
 from fedbus.agents.core.privacy.signed_statements import sign
 from fedbus.agents.core.rounds.aggregation import RunAggregation
-from fedbus.agents.core.rounds.helper_rules import HelperRun, NewAnswer, ReadSpec, opened_with, statement_for
+from fedbus.agents.core.rounds.helper_rules import HelperRun, NewSum, ReadSpec, opened_with, statement_for
 from fedbus.agents.core.rounds.plan import RunState
 from fedbus.agents.core.schemas.events import HelperJoined, RoundStarted, SealsChecked, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.run_config import RunConfig
@@ -134,7 +134,7 @@ class ProtectedRun(Driver):
         action = self.action_of(self.helpers[name])
         if isinstance(action, SealsChecked):
             self.add(action)
-        elif isinstance(action, NewAnswer):
+        elif isinstance(action, NewSum):
             self.journals[name].append(action.record)
             self.add(action.record.event(self.statements[name], self.store.add(action.sum, DEFAULT_TYPE)))
         return action is not None

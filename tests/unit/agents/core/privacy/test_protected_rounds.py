@@ -8,7 +8,7 @@ import pytest
 
 from fedbus.agents.core.privacy.client_rules import ClientPolicy, ProtectionRefusedError, check_task
 from fedbus.agents.core.privacy.masks import blank_metrics
-from fedbus.agents.core.rounds.helper_rules import NewAnswer, Refusal, SendAgain
+from fedbus.agents.core.rounds.helper_rules import NewSum, Refusal, SendAgain
 from fedbus.agents.core.schemas.events import (
     MasksSummed,
     ModelEvaluated,
@@ -170,7 +170,7 @@ def test_a_helper_refuses_one_user_too_few_whatever_the_settings_now_say():
     weaker = run_started(protected_config(users=10, min_users=2, noise=0))
     assert forged_round(run, updates[:9], started=weaker) == Refusal(1, "the round has 9 of 10 users")
     answer = forged_round(run, updates, started=weaker)
-    assert isinstance(answer, NewAnswer)
+    assert isinstance(answer, NewSum)
     # Without noise, the same masks would give the same sum.
     assert answer.sum != forged_round(run, updates, started=weaker).sum
 
@@ -195,7 +195,7 @@ def test_a_helper_refuses_a_smaller_norm_than_the_clients_saw():
     updates = [run.trained(task) for task in run.tasks(1)]
     other_plan = plan.model_copy(update={"spec": run.store.add(content, DEFAULT_TYPE)})
     assert isinstance(forged_round(run, updates, plans=[other_plan]), Refusal)
-    assert isinstance(forged_round(run, updates), NewAnswer)
+    assert isinstance(forged_round(run, updates), NewSum)
     run.store.contents[plan.spec.sha256] = content
     assert isinstance(forged_round(run, updates), Refusal)
 
@@ -209,7 +209,7 @@ def test_a_helper_refuses_a_user_beyond_the_promised_participations():
     plan = run.events(RoundPlanned)[0].model_copy(update={"round": 2, "spec": ref})
     assert isinstance(forged_round(run, updates, 2, plans=[plan]), Refusal)
     run.journals["north"].clear()
-    assert isinstance(forged_round(run, updates, 2, plans=[plan]), NewAnswer)
+    assert isinstance(forged_round(run, updates, 2, plans=[plan]), NewSum)
 
 
 @pytest.mark.parametrize("more", [{}, ASYNCHRONOUS], ids=["promised fresh updates", "has counted them"])
@@ -219,7 +219,7 @@ def test_a_helper_refuses_old_updates_in_a_later_round(more):
     plans = [run.events(RoundPlanned)[0].model_copy(update={"round": number}) for number in (1, 2)]
     lie = run_started(protected_config(rounds=4, more=ASYNCHRONOUS))
     if more:
-        assert isinstance(forged_round(run, updates, 2, plans=plans, started=lie), NewAnswer)
+        assert isinstance(forged_round(run, updates, 2, plans=plans, started=lie), NewSum)
         run.submit(updates)
         run.answer()
     assert forged_round(run, updates, 2, plans=plans, started=lie) == Refusal(2, "the update of user-0 may not count")

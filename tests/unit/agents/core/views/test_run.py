@@ -43,8 +43,8 @@ def check_sums(round_: RoundView) -> None:
     tasks = round_.tasks.values()
     assert +round_.counts == Counter(task.state for task in tasks)
     assert {task.user for task in tasks if task.counts} == set(round_.rules.counted)
-    assert round_.mismatched_images == sum(task.mismatched_images for task in tasks if task.counts)
-    assert round_.trained_images == sum(task.trained_images for task in tasks if task.counts)
+    assert round_.mismatched_examples == sum(task.mismatched_examples for task in tasks if task.counts)
+    assert round_.trained_examples == sum(task.trained_examples for task in tasks if task.counts)
     assert round_.refused == len(round_.rules.refused)
 
 
@@ -106,10 +106,10 @@ def test_an_update_between_the_decision_to_close_and_its_event_is_stale() -> Non
     case.add(update("u0"))
     last = case.add(update("u1"))
     case.add(update("u2"))
-    assert case.view.rounds[1].mismatched_images == 6
+    assert case.view.rounds[1].mismatched_examples == 6
     case.add(closed(last.sequence, missing=1))
     assert states(case.view) == {"u0": "accepted", "u1": "accepted", "u2": "stale"}
-    assert case.view.rounds[1].mismatched_images == 4
+    assert case.view.rounds[1].mismatched_examples == 4
 
 
 def test_an_upload_that_the_gateway_rejected_can_be_retried() -> None:
@@ -132,7 +132,7 @@ def test_updates_that_the_aggregator_rejected_are_not_in_the_sums() -> None:
     case.add(rejection("u0", f"seq-{given.sequence}", "norm"))
     round_ = case.view.rounds[1]
     assert states(case.view)["u0"] == "rejected"
-    assert (round_.submitted, round_.refused, round_.mismatched_images, round_.trained_images) == (1, 1, 0, 0)
+    assert (round_.submitted, round_.refused, round_.mismatched_examples, round_.trained_examples) == (1, 1, 0, 0)
 
 
 def test_each_extension_moves_the_deadline() -> None:

@@ -90,7 +90,7 @@ def test_a_folder_for_validation_is_held_out_if_there_is_no_test_part(tmp_path: 
     for part in ("train", "val"):
         save(picture(1), tmp_path / part / "spoon" / "1.jpg")
     assert "its validation part is held out" in run("prepare", tmp_path, "-o", tmp_path / "out").stdout
-    sources = [load_dataset(tmp_path / "out" / name).manifest.images[0].source for name in ("users", "held_out")]
+    sources = [load_dataset(tmp_path / "out" / name).manifest.entries[0].source for name in ("users", "held_out")]
     assert sources == ["train/spoon/1.jpg", "val/spoon/1.jpg"]
 
 
@@ -111,7 +111,7 @@ def test_classes_of_the_default_model_come_in_its_order(tmp_path: Path) -> None:
     made = load_dataset(tmp_path / "out")
     assert made.classes == known != tuple(sorted(known))
     # Not class by class as they lay there: the next ones of each user are to be of several.
-    labels = [entry.label for entry in made.manifest.images]
+    labels = [entry.label for entry in made.manifest.entries]
     assert sorted(labels, key=str) != labels != list(known)
 
 
@@ -126,7 +126,7 @@ def test_pictures_for_users_and_to_evaluate_on_have_the_same_classes(tmp_path: P
     save(picture(9), tmp_path / "more" / "Cup" / "1.jpg")
     run("prepare", tmp_path / "in", "-o", tmp_path / "both", "--held-out", tmp_path / "more")
     assert load_dataset(tmp_path / "both" / "users").classes == ("cup", "fork", "knife", "spoon")
-    assert [entry.label for entry in load_dataset(tmp_path / "both" / "held_out").manifest.images] == ["cup"]
+    assert [entry.label for entry in load_dataset(tmp_path / "both" / "held_out").manifest.entries] == ["cup"]
     save(picture(9), tmp_path / "more" / "plate" / "1.jpg")
     refused = run("prepare", tmp_path / "in", "-o", tmp_path / "both", "--held-out", tmp_path / "more").exception
     assert isinstance(refused, PreparationError)
@@ -157,7 +157,7 @@ def test_a_table_becomes_vectors_that_belong_to_its_users(tmp_path: Path) -> Non
     )
     assert shown.exit_code == 0, shown.exception
     shares = json.loads((tmp_path / "p.json").read_text())["users"]
-    owners = {entry.id: entry.user for entry in users.manifest.images}
+    owners = {entry.id: entry.user for entry in users.manifest.entries}
     assert [{owners[id_] for id_ in ids} for ids in shares.values()] == [{"user 0"}, {"user 1"}, {"user 2"}]
     assert [len(ids) for ids in shares.values()] == [9, 9, 9]
 
@@ -168,7 +168,7 @@ def test_a_text_becomes_windows_of_the_length_that_was_asked_for(tmp_path: Path)
     assert result.exit_code == 0, result.exception
     dataset = load_dataset(tmp_path / "out")
     assert dataset.examples.shape[1:] == (16,)
-    assert {entry.user for entry in dataset.manifest.images} == {"ROMEO", "JULIET"}
+    assert {entry.user for entry in dataset.manifest.entries} == {"ROMEO", "JULIET"}
 
 
 def test_the_environment_names_the_folder_that_vectors_are_made_of(
@@ -249,7 +249,7 @@ def test_partition_prints_draws_and_writes_who_has_what(tmp_path: Path) -> None:
         assert len(np.unique(np.asarray(image.convert("L")))) > 10
     users = json.loads(shares.read_text())["users"]
     assert [len(ids) for ids in users.values()] == [30] * 7
-    known = {entry.id for entry in load_dataset(USERS).manifest.images}
+    known = {entry.id for entry in load_dataset(USERS).manifest.entries}
     assert known >= {name for ids in users.values() for name in ids}
 
 
@@ -266,7 +266,7 @@ def test_export_and_import_give_the_same_images_and_labels(tmp_path: Path) -> No
     before, after = load_dataset(USERS), load_dataset(tmp_path / "back")
     assert np.array_equal(before.images, after.images)
     assert np.array_equal(before.labels, after.labels)
-    assert [entry.id for entry in before.manifest.images] == [entry.id for entry in after.manifest.images]
+    assert [entry.id for entry in before.manifest.entries] == [entry.id for entry in after.manifest.entries]
 
 
 def test_import_skips_broken_images_and_keeps_the_rest(tmp_path: Path) -> None:
@@ -283,7 +283,7 @@ def test_import_skips_broken_images_and_keeps_the_rest(tmp_path: Path) -> None:
     (tmp_path / IMAGES_NAME).write_text(json.dumps(images))
     assert run("import", tmp_path, "-o", tmp_path / "out").exit_code == 0
     manifest = load_dataset(tmp_path / "out").manifest
-    assert [entry.id for entry in manifest.images] == ["good", "bare"]
+    assert [entry.id for entry in manifest.entries] == ["good", "bare"]
     assert {entry.source for entry in manifest.skipped} == {"broken", "cut", "link"}
 
 

@@ -61,7 +61,7 @@ def test_the_first_commands_hold_out_examples_with_the_same_options_and_train(
     again, demo = commands(run(f"fedbus data prepare 'my table.csv' -o data {options}"))
     assert commands(run(again)) == [demo] == ["fedbus demo --data data/users"]
     manifest = load_dataset(Path("data/users")).manifest
-    assert (len(manifest.images), manifest.values, manifest.scaling, manifest.licence) == (16, 2, None, "MIT")
+    assert (len(manifest.entries), manifest.values, manifest.scaling, manifest.licence) == (16, 2, None, "MIT")
     assert len(load_dataset(Path("data/held_out"))) == 4
 
 

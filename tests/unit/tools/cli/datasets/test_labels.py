@@ -24,9 +24,9 @@ from fedbus.agents.core.labels.errors import (
     UnreadableRepliesError,
 )
 from fedbus.agents.core.labels.matching import LabelMatcher
-from fedbus.agents.core.labels.sources import RecordedAnswers
+from fedbus.agents.core.labels.sources import RecordedLabels
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA
-from fedbus.data.dataset import DatasetManifest, ImageEntry, load_dataset, write_dataset
+from fedbus.data.dataset import DatasetManifest, ExampleEntry, load_dataset, write_dataset
 from fedbus.data.errors import DatasetError
 from fedbus.data.image_format import ImageFormat
 from fedbus.tools.cli.datasets.labels import app
@@ -114,7 +114,7 @@ def test_labels_by_id_become_labels_that_a_run_finds_once_their_dataset_is_named
     labels.write_text(json.dumps({"pic-0": "beagle", "pic-1": "tabby", "pic-2": "beagle", "pic-4": "beagle"}))
     assert "4 matched, 0 ambiguous, 1 rejected" in run("match", labels, "--dataset", dataset, "-o", out).output
     opened = load_dataset(dataset)
-    said = RecordedAnswers(out.read_bytes(), "labels.json").label("u", opened.images, LabelMatcher(opened.classes))
+    said = RecordedLabels(out.read_bytes(), "labels.json").label("u", opened.images, LabelMatcher(opened.classes))
     assert said.labels == (0, 1, 0, None, 0)
 
 
@@ -158,7 +158,7 @@ def dataset(tmp_path: Path) -> Path:
         image=ImageFormat(size=4, channels=1),
         classes=("beagle", "tabby, tabby cat"),
     )
-    entries = [ImageEntry(id=f"pic-{index}", source=f"{index}.png") for index in range(5)]
+    entries = [ExampleEntry(id=f"pic-{index}", source=f"{index}.png") for index in range(5)]
     write_dataset(tmp_path / "five", facts, entries, pixels)
     return tmp_path / "five"
 
@@ -203,15 +203,15 @@ def test_a_classifier_labels_without_a_key_or_a_price_and_its_labels_become_thos
 ):
     monkeypatch.setenv("FEDBUS_LABELLER_CACHE", str(tmp_path / "labels.sqlite"))
     sample, folder, out = load_dataset(DEFAULT_HELD_OUT_DATA), tmp_path / "five", tmp_path / "labels.json"
-    write_dataset(folder, sample.manifest, sample.manifest.images[:5], sample.images[:5])
+    write_dataset(folder, sample.manifest, sample.manifest.entries[:5], sample.images[:5])
     output = run("run", folder, "-o", out, "--model", f"model:{DEFAULT_ARTIFACTS / 'base'}").output
     assert output == f"{out}: 5 matched, 0 ambiguous, 0 rejected\n"
     content = json.loads(out.read_text())
-    first = sample.manifest.images[0].id
+    first = sample.manifest.entries[0].id
     del content["matched"][first]
     out.write_text(json.dumps(content))
     assert "4 of 5 images labelled" in run("apply", out, folder).output
-    assert {entry.id: entry.label for entry in load_dataset(folder).manifest.images} == {
+    assert {entry.id: entry.label for entry in load_dataset(folder).manifest.entries} == {
         first: None,
         **content["matched"],
     }

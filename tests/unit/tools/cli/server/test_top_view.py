@@ -12,7 +12,7 @@ from rich.cells import cell_len
 from fedbus.agents.core.schemas.events import Heartbeat, RoundStarted, RunFinished
 from fedbus.agents.core.views.run import RunView
 from fedbus.bus.workers.backlogs import Backlog
-from fedbus.bus.workers.measuring import Measured
+from fedbus.bus.workers.measuring import BusFigures
 from fedbus.tools.cli.server.bus_picture import BusPicture
 from fedbus.tools.cli.server.bus_view import BusView, bus_json
 from fedbus.tools.cli.shared.console import PlainConsole
@@ -31,7 +31,7 @@ def a_view(*, absent: tuple[str, ...] = (), clients: int = 2) -> BusView:
     for role in (role for role in AGENTS if role not in absent):
         beat = Heartbeat(role=role, id="77", time=NOW, uptime_s=65, state={"published": 12, "losses": 0})
         view.beats[role, "77"] = beat, NOW - timedelta(seconds=1)
-    view.measured = Measured({"gateway": Backlog(40, 2, 1), "labeller": Backlog(0, 0, 0)}, 3)
+    view.measured = BusFigures({"gateway": Backlog(40, 2, 1), "labeller": Backlog(0, 0, 0)}, 3)
     view.clients = [{"client": f"tab-{at}", "engine": "wasm", "speed": 3.5, "leases": 1} for at in range(clients)]
     view.counts.extend([(NOW - timedelta(seconds=10), 100), (NOW, 150)])
     case = Case(RunView(RUN))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.agents.core.schemas.counting import number_of
+from fedbus.data.wording import number_of
 
 
 @pytest.mark.parametrize(
@@ -13,3 +13,8 @@ from fedbus.agents.core.schemas.counting import number_of
 )
 def test_the_noun_is_singular_only_for_one(count: int, things: str, text: str) -> None:
     assert number_of(count, things) == text
+
+
+def test_thousands_have_commas_unless_they_are_turned_off() -> None:
+    assert number_of(3_000, "rows") == "3,000 rows"
+    assert number_of(3_000, "rows", commas=False) == "3000 rows"
