@@ -166,8 +166,7 @@ class Labeller:
             return
         try:
             async with _labelled_users(self._bus, started.run) as done:
-                # Real users, such as hospitals or visitors of a website, keep their examples and label them themselves.
-                if len(done) < started.users and not started.config.has_real_users:
+                if len(done) < started.users and not started.config.population.keeps_examples:
                     work = self._label_remaining(started, done, cause, helps=helps)
                     if _may_wait(started):
                         await self._until_run_ends(started.run, work)

@@ -24,7 +24,6 @@ from fedbus.agents.core.rounds.impossible_events import (
     label_problems,
     labelling_problems,
 )
-from fedbus.agents.core.rounds.removal_round import allows_removals
 from fedbus.agents.core.rounds.run_sentences import unknown_run_sentence
 from fedbus.agents.core.schemas import events
 from fedbus.agents.core.schemas.run_dataset import RunDataset
@@ -216,7 +215,7 @@ class _Check:
         if data.base_model:
             await self._check_model("base_model", data.base_model)
         if data.without:
-            _require(allows_removals(self._config), "without needs a run with the class sums of visitors")
+            _require(self._config.allows_revisions, "without needs a run with the class sums of visitors")
 
     async def _check_plan(self, data: events.RoundPlanned) -> None:
         await self._earlier(events.RoundStarted, round=data.round)
@@ -231,8 +230,7 @@ class _Check:
 
     async def _check_task(self, data: events.TaskAssigned | events.TaskDropped) -> None:
         plan = await self._earlier(events.RoundPlanned, round=data.round)
-        # The places of visitors have new names in each round.
-        if not self._config.visitors:
+        if not self._config.population.takes_places:
             self._check_user(data.user)
         if isinstance(data, events.TaskAssigned):
             _require(_is_same(data.spec, plan.spec), "spec is not that of round.planned")
@@ -243,7 +241,7 @@ class _Check:
         plan = await self._earlier(events.RoundPlanned, round=data.round)
         users = data.accepted + data.missing + data.rejected
         # Returning visitors add places, and an asynchronous round inherits updates.
-        has_fixed_tasks = not (self._config.visitors or self._config.asynchronous)
+        has_fixed_tasks = not (self._config.population.takes_places or self._config.asynchronous)
         if has_fixed_tasks:
             _require(users <= plan.tasks, f"it counts {users} users, but the round has {plan.tasks} tasks")
 
@@ -269,8 +267,9 @@ class _Check:
             _refuse_any(details_problems(data, details, ranges_of(classes) if traits.quantity else classes))
 
     async def _check_end(self, data: events.RunFinished) -> None:
-        # A run with visitors survives failed rounds, so its count of rounds need not name one with a model.
-        if self._config.visitors and await _find(self._history, events.RoundFailed, run=data.run, round=data.rounds):
+        # After a failed round that the run has survived, its count of rounds names one without a model.
+        may_survive = bool(self._config.population.survived_failures)
+        if may_survive and await _find(self._history, events.RoundFailed, run=data.run, round=data.rounds):
             return
         model = await self._model_of(data.rounds)
         if data.final_model:
@@ -299,8 +298,7 @@ class _Check:
 
     async def _check_model(self, field: str, model: Ref) -> None:
         size = self._started.base_model.size
-        # The models of a fit are JSON objects of any size.
-        if not self._config.fit:
+        if self._config.learning.has_fixed_size:
             _require(model.size == size, f"{field} has {model.size} bytes, but the run's models have {size}")
         await self._check_stored(field, model)
 

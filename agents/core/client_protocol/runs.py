@@ -39,7 +39,7 @@ from fedbus.agents.core.schemas.events import (
     TaskAssigned,
 )
 from fedbus.agents.core.schemas.manifest_files import ManifestFiles
-from fedbus.agents.core.schemas.run_config import SCAFFOLD, QuorumSpec, RunConfig
+from fedbus.agents.core.schemas.run_config import QuorumSpec, RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.status import RunSummary
 from fedbus.bus.schemas.envelope import Stored
@@ -323,7 +323,7 @@ class Runs:
     def visitor_round(self, name: str, number: int | None = None) -> RoundUpdates | None:
         """Return a round of an open run with visitors, by default its newest. Return None for other runs."""
         run = self._open.get(name)
-        if run is None or not run.config.visitors:
+        if run is None or not run.config.population.takes_places:
             return None
         return self._round(name, number or run.planned)
 
@@ -391,8 +391,7 @@ class Runs:
     def needed(self, task: TaskAssigned) -> list[Ref]:
         """Return the objects that a client downloads for the task, first those that all tasks of the round share."""
         plan = self._round(task.run, task.round).plan
-        # Clients need the server's state only with SCAFFOLD, where it is the global control variate.
-        control = plan.server_state if plan and self._open[task.run].config.strategy == SCAFFOLD else None
+        control = plan.server_state if plan and self._open[task.run].config.has_control else None
         refs = (task.spec, plan.base_model if plan else None, control, task.shard, task.state)
         return [ref for ref in refs if ref is not None]
 

@@ -33,7 +33,7 @@ class SecretSums:
     def fold(self, data: Payload) -> None:
         """Record the secret objects that an event names. Events may be repeated, but a run's start must come first."""
         if data.run not in self._runs:
-            if not (isinstance(data, RunStarted) and data.config.has_class_sums):
+            if not (isinstance(data, RunStarted) and data.config.learning.has_secret_state):
                 return
             self._runs.add(data.run)
             self.open_runs.add(data.run)

@@ -47,9 +47,9 @@ class ModelInUse:
             weights=choice.weights,
             round=choice.round,
             is_open=is_open,
-            places=places if is_open and config.visitors else None,
+            places=places if is_open and config.population.takes_places else None,
             # The model has learned from ``answers`` examples that visitors have labelled, and from ``trusted`` ones of
             # the operator. The latter exist only if the server solves for a linear classifier (``model.head``).
-            answers=model.answers if config.visitors else None,
+            answers=model.answers if config.population.shares_model else None,
             trusted=model.head.trusted if model.head else 0,
         )

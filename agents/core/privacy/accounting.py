@@ -78,7 +78,7 @@ class Terms:
 def terms_of(config: RunConfig) -> Terms:
     """Return the terms of a run, which must be protected."""
     assert config.protection is not None
-    if config.visitors is not None:
+    if config.population.keeps_coming:
         # A page trains each example in at most ``VISITOR_ROUNDS`` updates, however long the run is.
         rounds = min(config.rounds, VISITOR_ROUNDS)
         return _terms(config.protection, rounds, rounds, sensitivity=2)
@@ -144,7 +144,7 @@ def noise_share(config: RunConfig, parameters: int) -> float:
     they reach ``max_participations``. New visitors keep coming, so their run is judged by its first rounds.
     """
     terms = terms_of(config)
-    if config.visitors:
+    if config.population.keeps_coming:
         possible_rounds = _VISITED_ROUNDS
     else:
         possible_rounds = terms.max_participations * config.users // config.round_updates

@@ -28,7 +28,7 @@ UPDATES_PER_EXAMPLE = 2
 
 def most_updates_of_visitor(config: RunConfig) -> int:
     """Return how many places of one round a visitor may fill."""
-    return UPDATES_PER_EXAMPLE * config.images_per_user if config.has_class_sums else 1
+    return UPDATES_PER_EXAMPLE * config.images_per_user if config.allows_revisions else 1
 
 
 @dataclass

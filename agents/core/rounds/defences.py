@@ -31,7 +31,7 @@ def rejects_outliers(config: RunConfig) -> bool:
     This guards against a broken client among many similar ones. The honest updates of a few sites can differ by any
     factor. The same holds for own code, because its parameters have no known scale.
     """
-    if config.sites or config.code_digest or config.sends_sums:
+    if config.sites or config.learning.has_own_training or config.sends_sums:
         return False
     # An experiment with an attack measures only the defences that its operator chose.
     return config.attack is None and not is_defended(config)

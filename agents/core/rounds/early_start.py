@@ -24,5 +24,5 @@ def starts_early(config: RunConfig, request: RoundStarted) -> bool:
     waits_for_all = config.asynchronous is None and (request.quorum or config.quorum.fraction) == 1
     # Masks, noise and sums are planned for a known number of users.
     is_masked = bool(protection_of(config).helpers)
-    has_plain_updates = not (is_masked or config.fit or config.has_class_sums)
-    return waits_for_all and has_plain_updates and not config.has_real_users
+    has_plain_updates = not (is_masked or config.sends_sums)
+    return waits_for_all and has_plain_updates and not config.population.keeps_examples

@@ -16,7 +16,7 @@ class FurtherPlaces:
     """The places that the dispatcher adds to a run's newest round. Only visitors with class sums need any."""
 
     def __init__(self, config: RunConfig) -> None:
-        self._are_needed = config.visitors is not None and config.has_class_sums
+        self._are_needed = config.allows_revisions
         self._planned_places = config.users
         self._round = 0
         self._filled: set[str] = set()

@@ -27,7 +27,6 @@ from fedbus.agents.core.rounds.integer_sum import IntegerSum, MaskedIntegerSum
 from fedbus.agents.core.rounds.server_update import AggregatedModel
 from fedbus.agents.core.rounds.submissions import PendingUpdate
 from fedbus.agents.core.rounds.unmasking import UnusableSumError
-from fedbus.agents.core.schemas.real_users import MAX_WEIGHT
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.schemas.values import Ref
 
@@ -67,9 +66,7 @@ class HeadSum(IntegerSum):
     def _remember(self, memory: HeadMemory, helper_sums: Sequence[Buffer]) -> HeadMemory:
         """Return the memory with the round's sums. Raise ImpossibleSumsError if their total is impossible."""
         total = ClassSums.read(self._integers(helper_sums) / UNIT, memory.shape)
-        # The run's settings limit the examples of a visitor. For other users, the general cap on a weight applies.
-        max_examples_per_user = self._config.images_per_user if self._config.visitors else MAX_WEIGHT
-        total.check(len(self.added) * max_examples_per_user)
+        total.check(len(self.added) * self._config.max_own_examples)
         if total.gram is not None:
             # Users with many examples also send the Gram matrix of their features. Parts cannot hold such a matrix, so
             # the total is merged into the memory, and cannot be taken out later.
@@ -99,9 +96,7 @@ class PlainHeadSum(HeadSum):
         sums = ClassSums.read(np.frombuffer(data, "<i8") / UNIT, HeadShape(head.classes, head.features))
         sums.check(update.metrics.examples)
         super().add(pending, data)
-        # A visitor is identified by its client. Other runs use the user's name: which client trains a user depends on
-        # timing, and the server state has to be reproducible.
-        sender = update.client if self._config.visitors else update.user
+        sender = self._config.population.sender_of(update.user, update.client)
         parts = parts_of(sums, self._state.round, sender)
         # If the operator has supplied trusted examples, the run defends itself against poisoning. That includes a cap
         # on the weight of each update.

@@ -83,7 +83,7 @@ class ModelChoice:
         self.held_back: dict[int, Literal["unevaluated", "failed", "worse"]] = {}
         self.went_back: dict[int, int] = {}
         self.taken_out: dict[int, Removal] = {}
-        self._waits_for_scores = started.config.visitors is not None and started.config.has_held_out
+        self._waits_for_scores = started.config.population.shares_model and started.config.has_held_out
         self._made_in = {started.base_model.sha256: 0}
         """The latest round that has made each model, by the SHA-256 of its weights."""
         self._requested: set[int] = set()

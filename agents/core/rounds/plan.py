@@ -33,7 +33,6 @@ from fedbus.agents.core.rounds.further_places import FurtherPlaces
 from fedbus.agents.core.rounds.intents import AssignTasks, Intent, PlanRound, ReadDataset
 from fedbus.agents.core.rounds.privacy_budget import RoundTerms
 from fedbus.agents.core.rounds.progress import PROGRESS_EVENTS, RoundProgress
-from fedbus.agents.core.rounds.removal_round import allows_removals
 from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.rounds.run_sentences import finished_run_sentence
 from fedbus.agents.core.rounds.settings import check_workable
@@ -65,11 +64,10 @@ from fedbus.agents.core.schemas.events import (
     UserJoined,
 )
 from fedbus.agents.core.schemas.fits import FitProgress
-from fedbus.agents.core.schemas.real_users import MAX_WEIGHT, WAITING
-from fedbus.agents.core.schemas.run_config import SCAFFOLD
+from fedbus.agents.core.schemas.real_users import WAITING
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.spelling import as_options
-from fedbus.agents.core.schemas.visitors import SURVIVED_FAILURES, place_name
+from fedbus.agents.core.schemas.visitors import place_name
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.problems import describe_error
@@ -119,11 +117,11 @@ class RunState:
         self.stop = StopRule(self.started.config)
         self._real = dict.fromkeys(self.started.config.sites, "")
         """The real users, each with why it cannot take part, or "" if it can. They get tasks even while away."""
-        self._has_places = self.started.config.visitors is not None
+        self._has_places = self.started.config.population.takes_places
         self.further_places = FurtherPlaces(self.started.config)
         self._last_model: ModelPublished | None = None
         """The newest model before the current round."""
-        self.states.are_controls = self.started.config.strategy == SCAFFOLD
+        self.states.are_controls = self.started.config.has_control
         if (spec := self.started.config.asynchronous) is not None:
             self._busy = BusyUsers(spec.max_staleness)
         self.budget = protection_of(self.started.config).new_budget(self.started, self._assigned_in)
@@ -215,12 +213,8 @@ class RunState:
         return self._next_round
 
     def _is_dropped(self, progress: RoundProgress) -> bool:
-        """Return whether a round has failed, and the run goes on from the model before it.
-
-        Only a run with visitors does that, for causes such as too few valid updates or a spoilt masked sum. Otherwise,
-        one hostile visitor could end the run. Any other failed round ends its run.
-        """
-        return self._has_places and progress.failed is not None and progress.failed.code in SURVIVED_FAILURES
+        """Return whether a round has failed, and the run goes on from the model before it."""
+        return progress.failed is not None and progress.failed.code in self.started.config.population.survived_failures
 
     def decide(self) -> Intent | None:
         """Return the next action, or None until another event arrives.
@@ -289,7 +283,7 @@ class RunState:
         Its ``sums`` is the number of values in each update of the next round. ``result`` is set after convergence.
         """
         # Class sums have the same size in all rounds. A regression states the next size with each of its models.
-        if self.started.config.has_class_sums:
+        if self.started.config.learning.accumulates:
             return self.started.fit
         return (self._last_model or self.started).fit
 
@@ -368,7 +362,7 @@ class RunState:
             return privacy_terms
         newest = self.newest_model(number)
         base = started.base_model or newest
-        if config.fit and (base != newest or len(picked) < len(self.users)):
+        if config.learning.converges and (base != newest or len(picked) < len(self.users)):
             # Each Newton step continues the previous one, and needs the same rows.
             reason = "a round of a fit cannot have another base model or a fraction of the users"
             return RoundFailed(run=self.run, round=number, reason=reason)
@@ -391,7 +385,7 @@ class RunState:
             terms=privacy_terms,
             sums=self._fit.sums if self._fit else 0,
         )
-        if started.without and allows_removals(config):
+        if started.without and config.allows_revisions:
             # ``without`` names earlier rounds or visitors that the operator removes from the class sums. Such a round
             # has no tasks, and so needs no settings for secure aggregation (``terms``).
             return replace(plan, users=(), quorum=1, terms=RoundTerms(), without=started.without)
@@ -403,7 +397,7 @@ class RunState:
         A strategy's state, such as momentum, is reset. With class sums, the next model follows from the state alone, so
         going back to a model means going back to its state. A model from outside the run keeps the newest state.
         """
-        if not self.started.config.has_class_sums:
+        if not self.started.config.learning.accumulates:
             return None
         for earlier in range(number - 1, 0, -1):
             published = self.rounds[earlier].published
@@ -490,7 +484,7 @@ class RunState:
     def _weight(self, user: str) -> int:
         """Return the weight of a user's update, its number of labelled examples. For a real user, return the limit."""
         if user in self._real:
-            return self.started.config.images_per_user if self._has_places else MAX_WEIGHT
+            return self.started.config.max_own_examples
         return sum(label is not None for label in self.labelled[user].labels)
 
     def _task(self, user: str, planned: RoundPlanned, epochs: int | None) -> TaskAssigned:

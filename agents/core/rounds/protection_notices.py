@@ -168,8 +168,7 @@ def _trust(config: RunConfig, terms: Terms) -> Iterator[Notice]:
             f"else's helper: name both {OWN_HELPER} and the other one in `protection.helpers`.",
             is_warning=True,
         )
-    if not config.has_real_users:
-        # The users are simulated. They are neither sites nor the visitors of a website.
+    if not config.population.keeps_examples:
         yield Notice("The dataset's examples are on the server. Masks protect only those that people add in a browser.")
     if config.visitors:
         yield Notice(
@@ -186,9 +185,7 @@ def _trust(config: RunConfig, terms: Terms) -> Iterator[Notice]:
 
 def _weaknesses(config: RunConfig, terms: Terms, parameters: int, earlier: RunConfig | None) -> Iterator[str]:
     """Yield the warnings about settings that weaken the promise or the model."""
-    # Users can use up their allowed participations before the last round. That does not limit a website, whose
-    # visitors are not a fixed group.
-    if not config.visitors and (last := _last_round(config, terms)) < config.rounds:
+    if not config.population.keeps_coming and (last := _last_round(config, terms)) < config.rounds:
         stragglers = config.training.stragglers
         drops_users = stragglers is not None and stragglers.drop
         # Without noise, with asynchronous rounds or with dropped stragglers, the last round is only an estimate.
@@ -262,7 +259,7 @@ def _remedies(config: RunConfig, parameters: int, share: float) -> str:
     # The noise share falls in proportion to the users, and grows with the square root of the parameters.
     excess = share / WARNED_NOISE_SHARE
     users = number_of(math.ceil(config.users * excess), "users", commas=False)
-    if config.visitors:
+    if config.population.takes_places:
         users += " in a round (`visitors.places`)"
     if config.asynchronous is not None and config.asynchronous.buffer:
         users += f" with `asynchronous.buffer={math.ceil(config.round_updates * excess)}`"

@@ -18,14 +18,8 @@ from datetime import datetime
 from fedbus.agents.core.rounds.answer_round import AnswerRound
 from fedbus.agents.core.rounds.submissions import PendingUpdate, Rejection
 from fedbus.agents.core.schemas.events import RoundFailed, RoundPayload, RoundStarted
-from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
-
-
-def allows_removals(config: RunConfig) -> bool:
-    """Return whether a run can remove examples. Other runs ignore ``RoundStarted.without``."""
-    return config.has_class_sums and config.visitors is not None
 
 
 def interrupted_round(data: Payload) -> int:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from fedbus.agents.core.rounds.asynchronous import AsynchronousRound
 from fedbus.agents.core.rounds.helper_replies import HelperReplies
-from fedbus.agents.core.rounds.removal_round import RoundWithRemovals, allows_removals
+from fedbus.agents.core.rounds.removal_round import RoundWithRemovals
 from fedbus.agents.core.rounds.state import RoundState
 from fedbus.agents.core.rounds.visitor_round import VisitorRound
 from fedbus.agents.core.schemas.events import (
@@ -26,8 +26,7 @@ def round_state(started: RunStarted, number: int, *, rejects_outliers: bool = Fa
     equal_weights = config.has_equal_weights
     if config.visitors is not None:
         period_s = config.visitors.period_s or 0.0
-        # If the model is solved from sums, the operator can interrupt a round to remove earlier contributions.
-        round_type = RoundWithRemovals if allows_removals(config) else VisitorRound
+        round_type = RoundWithRemovals if config.allows_revisions else VisitorRound
         return round_type(
             started.run,
             number,

@@ -9,7 +9,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Iterator
 
-from fedbus.agents.core.rounds.removal_round import allows_removals, interrupted_round
+from fedbus.agents.core.rounds.removal_round import interrupted_round
 from fedbus.agents.core.rounds.submissions import sequence_in
 from fedbus.agents.core.schemas.events import (
     RoundClosed,
@@ -41,7 +41,7 @@ class RoundRouter:
 
     def __init__(self, config: RunConfig) -> None:
         self._is_asynchronous = config.asynchronous is not None
-        self._allows_removals = allows_removals(config)
+        self._allows_removals = config.allows_revisions
         self._last = config.rounds
         self._bases: dict[int, str] = {}
         """SHA-256 of each planned round's base model."""

@@ -117,7 +117,7 @@ class _Masked(Protection):
         self.helpers = helpers
 
     def new_budget(self, started: RunStarted, assigned: UsersOfRound) -> Budget:
-        if started.config.visitors:
+        if started.config.population.keeps_coming:
             # The server cannot count the rounds of a website's anonymous visitors, so each browser counts its own.
             return VisitorBudget(started, assigned)
         return PrivacyBudget(started, assigned)
@@ -168,7 +168,7 @@ class _PlainHead(_PlainFit):
 
     def new_budget(self, started: RunStarted, assigned: UsersOfRound) -> Budget:
         """Give a simulated user only one task, because a second one would add the same examples to the sums again."""
-        return Budget(started) if started.config.has_real_users else OneTaskBudget(started, assigned)
+        return Budget(started) if started.config.population.keeps_examples else OneTaskBudget(started, assigned)
 
 
 class _MaskedHead(_MaskedFit):

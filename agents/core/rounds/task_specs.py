@@ -12,7 +12,7 @@ from fedbus.agents.core.rounds.intents import PlanRound
 from fedbus.agents.core.schemas.events import (
     RunStarted,
 )
-from fedbus.agents.core.schemas.run_config import SCAFFOLD, LocalMethods, RunConfig
+from fedbus.agents.core.schemas.run_config import LocalMethods, RunConfig
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.schemas.values import Ref
 
@@ -54,7 +54,7 @@ def round_spec(started: RunStarted, number: int, base_model: Ref, learning_rate:
         corrections=training.corrections,
         skips_unlabelled=started.config.skips_unlabelled,
         encoding=started.config.encoding,
-        has_control=started.config.strategy == SCAFFOLD,
+        has_control=started.config.has_control,
         **{name: getattr(training, name) for name in LocalMethods.model_fields},
     )
     if corrects_steps(spec) or spec.ditto:

@@ -20,7 +20,6 @@ from fedbus.agents.core.learning.example_counts import account
 from fedbus.agents.core.rounds.submissions import code_of
 from fedbus.agents.core.schemas.corrections import NOT_PREDICTED
 from fedbus.agents.core.schemas.events import RejectionCode
-from fedbus.agents.core.schemas.real_users import MAX_WEIGHT
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.errors import FedbusError
@@ -93,8 +92,7 @@ def check_metrics(metrics: UpdateMetrics, expected: Expected, *, has_predictions
     Raises:
         UpdateRefusedError: ``metrics``.
     """
-    # A user's own training code (``code_digest``) can load its own data. Its task then has no labels either.
-    may_keep_examples = expected.config.has_real_users or expected.config.code_digest
+    may_keep_examples = expected.config.population.keeps_examples or expected.config.learning.has_own_training
     if may_keep_examples and not expected.labels:
         _check_real_user(metrics, expected.config)
     elif metrics.own_examples:
@@ -105,7 +103,7 @@ def check_metrics(metrics: UpdateMetrics, expected: Expected, *, has_predictions
 
 def _check_real_user(metrics: UpdateMetrics, config: RunConfig) -> None:
     """Check the metrics of a site or a visitor. The server has none of its examples, so only limits apply."""
-    most = config.images_per_user if config.visitors else MAX_WEIGHT
+    most = config.max_own_examples
     if not metrics.own_examples or metrics.predictions or not 1 <= metrics.examples <= most:
         raise UpdateRefusedError("metrics", f"a real user has 1 to {most} own examples, and no predictions")
     # A visitor reports how many of its examples a model has predicted (judged), and how many wrongly (corrected).

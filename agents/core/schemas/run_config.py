@@ -27,12 +27,14 @@ from typing import Annotated, Any, Literal, NamedTuple, Self, get_args
 
 from pydantic import AfterValidator, ConfigDict, Field, ValidationInfo, field_validator, model_validator
 
+from fedbus.agents.core.schemas import run_kinds
 from fedbus.agents.core.schemas.attacks import NO_ATTACK, AttackKind, AttackSpec
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.corrections import SHORTCUTS, Corrections
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, MAX_CRITERION, Criterion
 from fedbus.agents.core.schemas.fits import MAX_ROW_EPSILON, MIN_ROW_EPSILON, SUMS, FitName
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM, MASKED, ProtectionSpec, switched
+from fedbus.agents.core.schemas.real_users import MAX_WEIGHT
 from fedbus.agents.core.schemas.setting import setting
 from fedbus.agents.core.schemas.site_limits import MAX_SHARED_MIN_COUNT, MAX_SITES
 from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND, VisitorSpec
@@ -686,14 +688,46 @@ class RunConfig(Frozen):
         return Criterion.parse(self.best_by)
 
     @property
+    def population(self) -> run_kinds.Population:
+        """Whose examples the run learns from."""
+        if self.visitors:
+            return run_kinds.VISITORS
+        return run_kinds.SITES if self.sites else run_kinds.SIMULATED_USERS
+
+    @property
+    def learning(self) -> run_kinds.Learning:
+        """How the run makes its models. ``check_settings`` refuses settings that ask for several ways."""
+        if self.fit:
+            return run_kinds.BY_FIT
+        if self.has_class_sums:
+            return run_kinds.BY_CLASS_SUMS
+        return run_kinds.BY_OWN_CODE if self.code_digest else run_kinds.BY_ENGINE
+
+    @property
+    def allows_revisions(self) -> bool:
+        """Whether a user can replace its update within a round, and the operator can remove updates later."""
+        return self.population.takes_places and self.learning.accumulates
+
+    @property
+    def max_own_examples(self) -> int:
+        """Most examples that an update may claim if the server cannot count them."""
+        return self.images_per_user if self.population.takes_places else MAX_WEIGHT
+
+    @property
+    def has_control(self) -> bool:
+        """Whether clients get the server state as a control variate, and each user has one too."""
+        # The strategy's class cannot declare this, because gateways, sites and views do not load it.
+        return self.strategy == SCAFFOLD
+
+    @property
     def real_users(self) -> tuple[str, ...]:
         """Another name for ``sites``. Visitors are not among them."""
         return self.sites
 
     @property
     def has_real_users(self) -> bool:
-        """Whether the users keep their examples, as sites and visitors do."""
-        return bool(self.sites or self.visitors)
+        """Another name for ``population.keeps_examples``."""
+        return self.population.keeps_examples
 
     @property
     def has_held_out(self) -> bool:
@@ -708,7 +742,7 @@ class RunConfig(Frozen):
     @property
     def planned_rounds(self) -> int | None:
         """The number of rounds that people can expect, or None if the run is endless or ends when it has converged."""
-        return None if self.is_endless or self.fit else self.rounds
+        return None if self.is_endless or self.learning.converges else self.rounds
 
     @property
     def rounds_in_words(self) -> str:
@@ -735,7 +769,7 @@ class RunConfig(Frozen):
         With the strategy ``scaffold`` it is the user's control variate, with ``personal`` or ``ditto`` the personal
         model.
         """
-        return self.strategy == SCAFFOLD or self.training.has_personal_models
+        return self.has_control or self.training.has_personal_models
 
     @property
     def steps(self) -> Steps:
@@ -775,7 +809,7 @@ class RunConfig(Frozen):
     @property
     def sends_sums(self) -> bool:
         """Whether an update is sums over examples, and not a change of trained weights."""
-        return self.fit is not None or self.has_class_sums
+        return self.learning.sends_sums
 
     @property
     def noise_sharers(self) -> int:

@@ -108,27 +108,26 @@ def contents_of(started: RunStarted) -> RunContents:
     """Return what the run with this start has."""
     config = started.config
     protection = config.protection
-    has_visitors = config.visitors is not None
-    has_labeller = config.labelling.provider != "truth" and not config.has_real_users
-    is_fit = config.fit is not None
+    population = config.population
+    has_labeller = config.labelling.provider != "truth" and not population.keeps_examples
     skips_predictions = started.simulated is not None and not started.simulated.has_predictions
     return RunContents(
         **vars(traits_of(config.kind)),
-        labels=not config.has_real_users,
+        labels=not population.keeps_examples,
         labeller=has_labeller,
         true_classes=started.true_classes,
         untrained_base=has_labeller and config.has_class_sums and started.forked_from is None,
         held_out=config.has_held_out,
-        predictions=not config.has_real_users and not skips_predictions,
+        predictions=not population.keeps_examples and not skips_predictions,
         user_figures=protection is None,
         budget=protection is not None,
         helpers=protection.helpers if protection else (),
         backdoor=config.attack is not None and config.attack.kind == "backdoor",
-        places=has_visitors,
-        pace=not has_visitors,
-        shared_model=has_visitors,
-        interim_models=not is_fit,
-        coefficients=is_fit,
+        places=population.takes_places,
+        pace=not population.keeps_coming,
+        shared_model=population.shares_model,
+        interim_models=not config.learning.converges,
+        coefficients=config.fit is not None,
         training_steps=not config.sends_sums,
     )
 

@@ -23,7 +23,6 @@ from typing import NamedTuple
 
 from fedbus.agents.core.learning.encodings import encoded_size
 from fedbus.agents.core.schemas.events import ModelPublished, RoundPlanned, RunStarted
-from fedbus.agents.core.schemas.run_config import SCAFFOLD
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
@@ -109,7 +108,7 @@ def _upload_bytes(started: RunStarted, plan: RoundPlanned) -> int:
 
 def _download_bytes(started: RunStarted, plan: RoundPlanned) -> int:
     """Return the bytes that one user receives in a round. A control variate or a state is as large as the model."""
-    has_control_variate = started.config.strategy == SCAFFOLD and plan.server_state is not None
+    has_control_variate = started.config.has_control and plan.server_state is not None
     has_earlier_round = plan.round > 1 or started.forked_from is not None
     vectors = 1
     if has_control_variate:

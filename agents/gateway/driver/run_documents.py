@@ -83,7 +83,7 @@ class RunDocuments:
         """
         # Many runs share a dataset, so each is read only once. A finished run does not need its users.
         datasets: dict[str, RunDataset] = {}
-        with_visitors: list[str] = []
+        with_shared_model: list[str] = []
         async for stored in run_boundaries(self._bus, types=RECALLED_EVENTS):
             # The gateway reads the events after this position anyway, as it follows the stream.
             if stored.sequence > runs.after:
@@ -95,13 +95,13 @@ class RunDocuments:
                     if dataset is not None:
                         datasets[data.dataset.sha256] = dataset.model_copy(update={"users": ()})
                 runs.recall(stored, datasets.get(data.dataset.sha256))
-                if data.config.visitors:
-                    with_visitors.append(data.run)
+                if data.config.population.shares_model:
+                    with_shared_model.append(data.run)
             else:
                 runs.recall(stored)
             # There may be thousands of runs. Let the event loop serve clients in between.
             await asyncio.sleep(0)
-        for run in with_visitors:
+        for run in with_shared_model:
             await self._recall_choice(runs, run)
         await self._recall_sums(runs.secret_sums)
         runs.finish_recall()

@@ -53,7 +53,7 @@ class ReceiptPath:
         run = request.path_params["run"]
         number = request.path_params["round"]
         started = await self._driver.documents.start_of(run) if NAME_PATTERN.fullmatch(run) else None
-        if started is None or started.config.visitors is None:
+        if started is None or not started.config.population.takes_places:
             return PlainTextResponse("there is no such run with visitors [run_unknown]\n", 404)
         receipt = self._kept.get((run, number))
         if receipt is None:

@@ -105,7 +105,7 @@ class ObjectsByRun:
             async for stored in events:
                 data = stored.event.data
                 if isinstance(data, RunStarted):
-                    index.has_secret_state = data.config.has_class_sums
+                    index.has_secret_state = data.config.learning.has_secret_state
                 index.digests.update(ref.sha256 for ref in await self._shared_by(data, index) if ref)
                 if isinstance(data, TaskAssigned) and data.state is not None:
                     index.states[data.user] = data.state.sha256
