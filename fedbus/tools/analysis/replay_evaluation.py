@@ -14,7 +14,6 @@ from pydantic import ValidationError
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset, on_server
-from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.engines import choose, open_engine
 from fedbus.agents.runtime.fit_examples import FitScorer
@@ -39,8 +38,8 @@ def recorded_held_out(recording: RecordingContent) -> Iterator[HeldOut | None]:
         FedbusError: see ``opened_held_out``.
     """
     started = first_start(recording.events)
-    # ``contents_of(…).held_out`` is false if the server has no test set. ``code_digest`` is set if a user's code runs.
-    if started is None or recording.include != "all" or not contents_of(started).held_out or started.config.code_digest:
+    can_score = started is not None and started.config.has_held_out and not started.config.learning.has_own_scores
+    if started is None or recording.include != "all" or not can_score:
         yield None
         return
     with opened_held_out(started, recording.objects) as held_out:

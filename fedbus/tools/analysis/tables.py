@@ -179,8 +179,8 @@ def _reported_measures(view: RunView) -> list[Measure]:
 
     The run's main measure, ``view.has.metric``, already has a column. It is recognised by identity, and left out.
     """
-    has_own_code = view.started is not None and view.started.config.code_digest
-    if not (view.has.named_users or has_own_code):
+    has_own_scores = view.started is not None and view.started.config.learning.has_own_scores
+    if not (view.has.named_users or has_own_scores):
         return []
     measures = [measure for scored in view.scored.values() for measure in scored.score.measures()]
     return list(dict.fromkeys(measure for measure in measures if measure is not view.has.metric))

@@ -26,7 +26,6 @@ from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings
 from fedbus.agents.core.rounds.submissions import PendingUpdate
 from fedbus.agents.core.schemas.attacks import AttackSpec
-from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.events import ModelPublished, RunStarted, UpdateSubmitted
 from fedbus.agents.core.schemas.run_dataset import RunDataset, on_server
 from fedbus.agents.core.strategies.registry import create_strategy
@@ -93,8 +92,8 @@ class OtherAggregation:
             FedbusError: the strategy or one of its settings is unknown.
         """
         config = started.config
-        # A fit is a regression. Its updates are derivatives at the recorded models, and hold for no other model.
-        if config.fit:
+        # A solver's updates are derivatives at the recorded models, and hold for no other model.
+        if config.learning.converges:
             raise SettingsConflictError(
                 "the sums of a fit answer only the recorded models, so they cannot show another run",
                 hint="start or simulate that run; it takes only a few rounds",
@@ -105,8 +104,7 @@ class OtherAggregation:
             if value:
                 protection_of(config).require_single_updates(feature)
         name = config.strategy if self.strategy is None else self.strategy
-        # With class sums, clients send their summed features instead of training. No other strategy can use these.
-        if (name == CLASS_SUMS) != config.has_class_sums:
+        if config.model_copy(update={"strategy": name}).learning != config.learning:
             raise SettingsConflictError(
                 f"clients send other updates with {name} than with {config.strategy}: the recorded ones do not fit",
                 hint="start or simulate a run with the other strategy",
@@ -236,7 +234,7 @@ def aggregate_again(
             aggregation = run.rounds[data.round]
             run.drop(data.round)
             plan = aggregation.required_plan()
-            if started.config.has_class_sums and plan.server_state is not None:
+            if started.config.learning.accumulates and plan.server_state is not None:
                 # The operator can go back to any earlier model, so follow the state that the plan names.
                 state = other_sums.get(plan.server_state) or find_object(objects, plan.server_state)
             elif not previous_model and is_same_strategy and plan.server_state is not None:
@@ -249,7 +247,7 @@ def aggregate_again(
             yield aggregated
             previous_model = data.model.sha256
             state = aggregated.server_state
-            if started.config.has_class_sums:
+            if started.config.learning.accumulates:
                 other_sums[data.server_state] = aggregated.server_state
             aggregation.release()
         # Pass the event on to the rounds that it concerns, unless it is an update to leave out.
@@ -265,7 +263,7 @@ def senders(started: RunStarted, data: Payload) -> set[str]:
     """
     if not isinstance(data, UpdateSubmitted):
         return set()
-    return {data.user, data.client} if started.config.visitors else {data.user}
+    return {data.user, started.config.population.sender_of(data.user, data.client)}
 
 
 class OtherRound(NamedTuple):

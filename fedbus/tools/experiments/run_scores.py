@@ -170,7 +170,7 @@ def comparable(runs: Mapping[K, RunScores]) -> dict[K, RunScores]:
 
 def size_of(config: RunConfig) -> tuple[int, int, int]:
     """Return the numbers of users, of examples of each, and of rounds. The examples are 0 for sites and visitors."""
-    examples = 0 if config.has_real_users else config.images_per_user
+    examples = 0 if config.population.keeps_examples else config.images_per_user
     return config.users, examples, config.rounds
 
 

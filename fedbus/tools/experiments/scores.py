@@ -35,6 +35,7 @@ from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.views.best import best_round, rounds_in
 from fedbus.agents.core.views.cost import COST_EVENTS, RunCost
 from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
+from fedbus.agents.core.views.wording import DEFAULT_WORDING, wording_of
 from fedbus.bus.errors import FedbusError, MalformedRecordingError
 from fedbus.bus.recording.lines import line_error, numbered_lines, parse_header, upgrade_event
 from fedbus.bus.schemas.envelope import Stored, event_of
@@ -80,11 +81,8 @@ def read_scores(path: Path) -> RunScores:
 
 
 def _hint_without_scores(started: RunStarted | None) -> str:
-    if started and started.config.visitors:
-        return "fedbus report draws the curves of a run with visitors"
-    if started and started.config.sites:
-        return "fedbus report shows why"
-    return "simulate the run again"
+    wording = wording_of(started) if started else DEFAULT_WORDING
+    return wording.no_scores
 
 
 class _RecordingReader:

@@ -26,7 +26,7 @@ from fedbus.agents.core.schemas.events import (
     UpdateSubmitted,
 )
 from fedbus.agents.core.schemas.results import ForkedFrom
-from fedbus.agents.core.schemas.run_config import SCAFFOLD, RunConfig
+from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.setting_tables import Settings
 from fedbus.bus.interface import EventBus, Objects
@@ -185,7 +185,7 @@ async def _server_state(bus: EventBus, started: RunStarted, number: int) -> Ref 
 async def _user_states(bus: EventBus, started: RunStarted, number: int) -> Mapping[str, Ref]:
     """Return the states that users had after a round, by user. This replays the run's events up to that round."""
     dataset = await read_document(bus, started.dataset, RunDataset)
-    states = UserStates(are_controls=started.config.strategy == SCAFFOLD)
+    states = UserStates(are_controls=started.config.has_control)
     states.begin(dataset.states)
     event_types = (RoundPlanned, UpdateSubmitted, UpdateRejected, RoundClosed)
     types = [events_of_type(event.TYPE, started.run) for event in event_types]
@@ -204,4 +204,4 @@ async def _user_states(bus: EventBus, started: RunStarted, number: int) -> Mappi
 
 def _meaning_of_state(config: RunConfig) -> tuple[object, ...]:
     """Return the settings that decide whether a user's state is a control variate, personal layers or a whole model."""
-    return config.strategy == SCAFFOLD, config.training.personal, config.training.ditto > 0
+    return config.has_control, config.training.personal, config.training.ditto > 0

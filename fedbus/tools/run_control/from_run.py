@@ -135,8 +135,7 @@ def _round_to_continue(started: RunStarted, choice: RoundChoice, changes: Draft)
     if has_class_sums:
         _check_new_sums(started, choice)
         return 0
-    # A fit is a statistical model of a table. It depends only on the rows, so its successor solves it from the start.
-    return 0 if started.config.fit else choice
+    return 0 if started.config.learning.converges else choice
 
 
 def _with_new_data(started: RunStarted, model: Ref, changes: Draft) -> PreparedRun:
@@ -167,7 +166,7 @@ def _check_new_sums(started: RunStarted, choice: RoundChoice) -> None:
     users send their sums again, and lose nothing. Visitors do not, so the operator has to ask for round 0 explicitly.
     """
     wants_later_round = choice not in (None, 0)
-    if wants_later_round or (choice is None and started.config.visitors):
+    if wants_later_round or (choice is None and started.config.population.keeps_coming):
         raise RunFileError(
             f"a run with class sums begins without any answer, so it cannot continue a model of {started.run}",
             hint="add --round 0 to start over with the same settings",
@@ -217,12 +216,12 @@ def _without_files(started: RunStarted, changes: Draft) -> Draft:
 
 def check_on_server(started: RunStarted) -> None:
     """Refuse to fork or simulate a run whose examples stay with sites or visitors, or which needs its own code."""
-    if started.config.has_real_users:
+    if started.config.population.keeps_examples:
         raise DataAtSitesError(
-            f"the examples and states of {started.run} stay at its {'sites' if started.config.sites else 'visitors'}",
+            f"the examples and states of {started.run} stay at its {started.config.population.noun}",
             hint=f"start a new run there from its model, without their states: fedbus run start --from {started.run}",
         )
-    if started.config.code_digest:
+    if started.config.learning.has_own_training:
         raise RunFileError(
             f"{started.run} was simulated with own code, which no recording contains",
             hint="continue from its exported model: fedbus simulate --code FILE --initial model.safetensors",
@@ -273,8 +272,7 @@ def _check_same_partition(started: RunStarted, changes: Draft) -> None:
     if started.config.visitors and fields.SOURCES in changes:
         raise RunFileError(f"the new run has the classes and the held-out examples of {run}", hint="name no files")
     changed = [path for path in changes.paths() if _decides_partition(path)]
-    # Sites and visitors (real users) bring their own examples, so they have no partition to keep.
-    if changed and not started.config.has_real_users:
+    if changed and not started.config.population.keeps_examples:
         raise RunFileError(
             f"{changed[0]} cannot be changed, because the new run uses the partition of {run}",
             hint="pass `sources.data=DATASET` to create a new partition",

@@ -126,7 +126,7 @@ def _resolve(draft: Draft, folder: Path) -> PreparedRun:
 
     # ``files.users`` defaults to the bundled sample, even if the run's data are elsewhere: in the object store, at edge
     # sites (which have their own brokers), or with real users (invited sites, or the visitors of a website).
-    has_other_data = objects is not None or files.edges or config.has_real_users
+    has_other_data = objects is not None or files.edges or config.population.keeps_examples
     config = with_defaults(config, sample=not has_other_data and is_sample(files.users))
     if config.has_class_sums:
         # The server solves a linear head from the sums of each class's features, so clients take no training steps.

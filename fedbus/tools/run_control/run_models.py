@@ -126,7 +126,7 @@ async def find_models(bus: EventBus, started: RunStarted) -> RunModels:
                     scores[scored.round] = scored
     gone = expired_in([started, *(item.event.data for item in events)])
     kept = {number: model for number, model in models.items() if model.sha256 not in gone}
-    shared = choice.round if started.config.visitors else None
+    shared = choice.round if started.config.population.shares_model else None
     return RunModels(started.run, kept, scores, models.keys() - kept.keys(), shared)
 
 

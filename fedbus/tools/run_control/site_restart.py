@@ -12,9 +12,7 @@ from fedbus.data.wording import some_of
 
 def what_begins_anew(earlier: RunConfig, new: RunConfig) -> list[str]:
     """Return a sentence for each thing that the sites do not take over. A run without sites has none."""
-    # A statistical model (``fit``) and a linear head from class sums are solved from sums over the data, so an earlier
-    # model contributes nothing to them.
-    if new.fit or (new.sites and new.has_class_sums):
+    if new.learning.converges or (new.sites and new.sends_sums):
         return ["The fit begins anew, with the same schema and settings."]
     if not new.sites:
         return []
@@ -22,11 +20,11 @@ def what_begins_anew(earlier: RunConfig, new: RunConfig) -> list[str]:
         "Only the model continues. Rounds count from 1 again, with the first learning rate, and the sites and the "
         "strategy begin without their earlier state."
     ]
-    # With ``code_digest``, the sites run custom code, which may be a Flower app. Such an app gets the site's index
+    # The sites' own code may be a Flower app. Such an app gets the site's index
     # among the sorted names as its partition-id, and the number of sites as num-partitions.
-    if new.code_digest and (moved := _moved_ids(earlier.sites, new.sites)):
+    if new.learning.has_own_training and (moved := _moved_ids(earlier.sites, new.sites)):
         sentences.append(f"The partition-id of a Flower app changes: {some_of(moved)}.")
-    if new.code_digest and len(new.sites) != len(earlier.sites):
+    if new.learning.has_own_training and len(new.sites) != len(earlier.sites):
         sentences.append(f"The num-partitions of a Flower app changes from {len(earlier.sites)} to {len(new.sites)}.")
     if new.skip_alone and not earlier.skip_alone:
         sentences.append("The sites train no model alone, because it would start from what they learned together.")

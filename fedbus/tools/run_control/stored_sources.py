@@ -86,7 +86,7 @@ async def store_sources(bus: EventBus, config: RunConfig, sources: AnySources | 
 
 def _real_users(config: RunConfig) -> tuple[UserShard, ...]:
     """Return a user without examples for each site, or for each place: a slot in a round that any visitor can take."""
-    if config.visitors:
+    if config.population.takes_places:
         return tuple(UserShard(user=f"place-{number + 1}", shard=None) for number in range(config.users))
     # The holder names the site's token, so that no other client gets the site's tasks.
     return tuple(UserShard(user=site, shard=None, holder=holder_of(site)) for site in config.sites)
@@ -126,7 +126,7 @@ async def _find_objects(bus: EventBus, config: RunConfig, sources: RunObjects) -
     artifacts = await _find(bus, sources.artifacts, "artifacts")
     base_model = await _find(bus, sources.base_model, "base model")
     dataset = await _earlier_dataset(bus, config, dataset_ref)
-    if config.has_real_users:
+    if config.population.keeps_examples:
         dataset = dataset.model_copy(update={"users": _real_users(config)})
         dataset_ref = await put_document(bus.objects, dataset)
     if len(dataset.users) != config.users:

@@ -57,7 +57,7 @@ async def go_back(bus: EventBus, run: str, choice: RoundChoice, *, by: str = "")
     models = await find_models(bus, started)
     earlier = models.pick(choice)
     await _keep(bus, models.models[earlier])
-    if started.config.has_class_sums:
+    if started.config.learning.accumulates:
         await _keep_sums(bus, started, earlier)
     number = await _request_next_round(bus, run, base_model=models.models[earlier])
     await _record(bus, run, by, f"went back to {name_of(earlier)}")
@@ -77,7 +77,7 @@ async def take_out(
         RoundRefusedError: the run has no class sums of visitors or no further round, or a part cannot be taken out.
     """
     started = await _open_visitor_run(bus, run)
-    if not started.config.has_class_sums:
+    if not started.config.allows_revisions:
         raise RoundRefusedError(
             f"{run} has the strategy {started.config.strategy}, and only class-sums can take answers out",
             hint=f"go back to a model from before them: fedbus round start {run} --from ROUND",
@@ -170,9 +170,9 @@ async def _open_visitor_run(bus: EventBus, run: str) -> RunStarted:
     """Return the start of a run. Raise RoundRefusedError if it has no visitors, or has ended."""
     started = await find_run(bus, run)
     hint = f"start another run: fedbus run start --from {run} --round N"
-    if started.config.has_class_sums:
+    if started.config.learning.accumulates:
         hint = f"export any of its models: fedbus model export {run} --round N --out FOLDER"
-    if started.config.visitors is None:
+    if not started.config.population.shares_model:
         raise RoundRefusedError(f"{run} has no visitors", hint=hint)
     if ended := await end_of(bus, run):
         raise RoundRefusedError(f"{run} has ended: {ended.status}", hint=hint)

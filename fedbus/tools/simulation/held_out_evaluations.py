@@ -95,7 +95,8 @@ class HeldOutEvaluations:
         Own code is always run again, because its scores can also depend on the round and on the users' states.
         """
         started = self._started
-        return end.round > 0 and model.sha256 == started.base_model.sha256 and not started.config.code_digest
+        is_unchanged = end.round > 0 and model.sha256 == started.base_model.sha256
+        return is_unchanged and not started.config.learning.has_own_scores
 
     def next(self) -> ModelEvaluated | EvaluationFailed:
         """Wait for the scores of the oldest waiting model, and return its event."""

@@ -355,8 +355,7 @@ class SimulatedRun(Driver):
             # The end of the round may leave out an update with such a norm, or with NaN. It could not be subtracted
             # once its bytes are dropped, so from now on all updates wait for the end of their round.
             self._adds_early = False
-        # Only a run with a researcher's own training code has this digest.
-        if self._started.config.code_digest:
+        if self._started.config.learning.has_own_scores:
             self._training[task.user] = trained.training
         self._publish(submitted)
         self._submitted += 1
@@ -447,7 +446,7 @@ class SimulatedRun(Driver):
 
     def _end_of(self, number: int) -> RoundEnd:
         """Return the users' states and training metrics after a round. Only a researcher's own code needs them."""
-        if not self._started.config.code_digest:
+        if not self._started.config.learning.has_own_scores:
             return RoundEnd(number)
         counted = sorted(self._aggregator.rounds[number].state.counted)
         training = tuple(filter(None, map(self._training.get, counted)))

@@ -281,7 +281,7 @@ def _description(config: RunConfig, options: SimulationOptions, devices: str | F
     uses_engine = not (config.code_digest or config.fit)
     wants_predictions = options.predictions and uses_engine
     # With masked updates, clients can add *reports* of their accuracy to the sum. Custom training measures none.
-    has_own_training = options.train or config.code_digest
+    has_own_training = options.train or config.learning.has_own_training
     lacks_reports = has_own_training and protection_of(config).has_reports
     return Simulated(
         devices=devices[:MAX_SHORT_TEXT] if isinstance(devices, str) else type(devices).__name__,

@@ -65,7 +65,7 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
     fit_result = result_in(events)
     if fit_result:
         shared.append(fit_result)
-    elif started.config.fit:
+    elif started.config.learning.converges:
         # The steps of a fit that has not converged are no models to use.
         return {}
 
@@ -78,8 +78,8 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
     if found.best and found.best.round and not fit_result:
         folders.setdefault(found.best.round, folder / "best")
     # What the site's own code keeps between rounds can be a part of the model, like the batch norms of FedBN. Copy that
-    # state before ``run.folder`` is deleted. Only a run with such code has a ``code_digest``.
-    state = participant.state_after(last) if started.config.code_digest else None
+    # state before ``run.folder`` is deleted.
+    state = participant.state_after(last) if started.config.learning.has_own_training else None
     if state:
         with replacing(folder / STATE_FILE, mode=0o600) as file:
             file.write(state)

@@ -19,7 +19,7 @@ from fedbus.agents.core.privacy.accounting import terms_of
 from fedbus.agents.core.privacy.client_rules import ClientPolicy
 from fedbus.agents.core.privacy.row_budget import SUMMARY_SHARE
 from fedbus.agents.core.schemas.events import RunStarted
-from fedbus.agents.core.schemas.run_config import SCAFFOLD, RunConfig
+from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.artifacts.manifest import ArtifactManifest
@@ -209,7 +209,7 @@ def _sent_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
             "their vectors from the encoder; over all these vectors, the total length and the sums of products (the "
             "Gram matrix)"
         )
-    elif config.strategy == SCAFFOLD:
+    elif config.has_control:
         update = "the change of all trained parameters, and its control variate"
     else:
         update = "the change of all trained parameters"

@@ -80,7 +80,7 @@ class EvaluatorReplay:
         # Scores cannot be repeated if the user's own code has computed them, or if the round's objects are gone. A run
         # without a last round deletes those before ``outcome.first_round``.
         has_expired = 0 < data.round < outcome.first_round
-        is_by_own_code = data.by_code and self._started.config.code_digest
+        is_by_own_code = data.by_code and self._started.config.learning.has_own_scores
         # Another program may round its scores, or leave out their details.
         if not (has_expired or is_by_own_code or is_foreign):
             self._check_scores(data, stored, outcome)
@@ -125,7 +125,7 @@ class EvaluatorReplay:
             data.run, data.round, data.model, base, updated, data.details, best_by=best_by, classes=self._classes
         )
         # Own code can add metrics from its training. A replay does not run that code, so it accepts them.
-        metrics = data.updated.metrics if self._started.config.code_digest else new.updated.metrics
+        metrics = data.updated.metrics if self._started.config.learning.has_own_scores else new.updated.metrics
         expected = {
             "images": new.images,
             "unseen": new.unseen,
@@ -152,9 +152,7 @@ class EvaluatorReplay:
             return recorded
         size = self._started.base_model.size
         parameters = parameters_of(self._objects, Ref(name=f"sha256-{digest}", sha256=digest, size=size))
-        # All models of a run have the same number of float32 values. Only a fit, a statistical model that is stored as
-        # JSON, changes its size.
-        if parameters.size * 4 != size and not self._started.config.fit:
+        if parameters.size * 4 != size and self._started.config.learning.has_fixed_size:
             raise ObjectCorruptError(f"{4 * parameters.size} bytes instead of {size}")
         scores = self._held_out(parameters)
         # Older evaluators computed the AUC from probabilities, which tie where they round to 0 or 1. ``by_probability``

@@ -101,7 +101,7 @@ class AggregatorReplay:
                 # The oldest versions never left out outliers, so the filter is replayed only if the event lists some.
                 # Some later versions also filtered runs with sites or custom code, so outliers are valid there too.
                 config = self.run.started.config
-                was_filtered = state.rejects_outliers or bool(config.sites or config.code_digest)
+                was_filtered = state.rejects_outliers or bool(config.sites or config.learning.has_own_training)
                 state.rejects_outliers = was_filtered and bool(data.outliers)
                 expected = state.decide(self._driver.time)
             case RoundFailed(code="went_back"):

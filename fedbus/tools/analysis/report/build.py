@@ -86,8 +86,7 @@ def build_report(
     # This is the accuracy on the users' training examples, by round.
     own_accuracy = view.own_accuracy
     by_class = details if view.has.classes else None
-    # ``steps`` are the settings of local training. They do not apply to custom training code (``code_digest``).
-    steps = config.steps if config.code_digest is None else None
+    steps = None if config.learning.has_own_training else config.steps
     return RunReport(
         run=view.run,
         status=finished.status if finished else "running",

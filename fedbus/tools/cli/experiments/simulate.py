@@ -243,7 +243,7 @@ async def _write(simulated: SimulatedBus, outputs: Outputs, workers: int) -> Non
         await record_run(bus, run, path, include=outputs.include)
     exported = ""
     # A failed training still exports its best model. A fit has a usable model only if it has completed.
-    has_models = simulated.finished.rounds and not simulated.started.config.fit
+    has_models = simulated.finished.rounds and not simulated.started.config.learning.converges
     if out is not None and (has_models or simulated.finished.status == "completed"):
         async with fetched_model(bus, simulated.started, BEST) as model:
             paths += await asyncio.to_thread(write_model, model, out, (model.main_format,))

@@ -186,7 +186,7 @@ def _note_on_scores(started: RunStarted, why_no_held_out: str | None, *, has_exa
     # This note exists if sites measured the scores, on examples that no recording contains.
     if note := wording_of(started).replayed_scores:
         return note
-    if started.config.code_digest:
+    if started.config.learning.has_own_scores:
         return "The models were not evaluated again, because the run has own code."
     if started.config.has_held_out and not has_examples:
         return (

@@ -191,7 +191,7 @@ def _for_sites(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
     else:
         rows["quorum"] = f"{quorum.fraction:.0%}, without a deadline"
     unused = {"users", "labels"}
-    if config.code_digest:
+    if config.learning.has_own_training:
         # The sites train with their own code, which reports its own measures.
         unused |= {"class means", summary.has.metric.name, config.criterion.name}
         rows["training"] = f"the sites' own code, {config.encoding}"

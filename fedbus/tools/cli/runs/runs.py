@@ -145,7 +145,7 @@ async def _begin(
     # A fit is a linear or additive model that the server solves from sums, so it has no strategy.
     method = f"{config.fit} model from sums" if config.fit else config.strategy
     console.print(f"{run}: {await _describe_users(bus, started)}, {config.rounds_in_words}, {method}")
-    if config.visitors:
+    if config.population.shares_model:
         console.print(
             f"get a link and HTML for visitors with: fedbus token create --role train --run {run} "
             "--origin https://shop.example",
@@ -178,7 +178,7 @@ async def _describe_users(bus: EventBus, started: RunStarted) -> str:
     config = started.config
     if config.sites:
         return f"{number_of(len(config.sites), 'sites')} ({', '.join(config.sites)})"
-    if config.visitors:
+    if config.population.takes_places:
         return f"{number_of(config.users, 'visitors')} in a round"
     at_edges = await users_at_edges(bus, started)
     simulated = config.users - at_edges
