@@ -30,7 +30,7 @@ from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.rounds.aggregation import MakeModel, RoundAggregation, RoundError
 from fedbus.agents.core.rounds.intents import AssignTasks, PlanRound, ReadDataset
 from fedbus.agents.core.rounds.plan import RunState
-from fedbus.agents.core.rounds.server_update import NewArray, in_memory
+from fedbus.agents.core.rounds.server_update import AggregatedModel, NewArray, in_memory
 from fedbus.agents.core.rounds.submissions import PendingUpdate
 from fedbus.agents.core.rounds.task_specs import task_spec
 from fedbus.agents.core.rounds.unmasking import UnusableSumError
@@ -120,13 +120,13 @@ class Driver(ABC):
         """Store the estimates of a fit, which is a regression of a table, once it has converged."""
         return await put_document(self.objects, result)
 
-    async def store_array(self, values: NDArray[np.float32], media_type: str) -> Ref:
-        """Store a model, or a server state: the vectors that a strategy keeps between rounds, such as momenta."""
-        if not isinstance(values, np.memmap):
-            return await self.objects.put(values.data, media_type=media_type)
-        assert values.filename is not None
+    async def store(self, content: NDArray[np.float32] | bytes, media_type: str) -> Ref:
+        """Store a model or a server state."""
+        if not isinstance(content, np.memmap):
+            return await self.objects.put(bytes_of(content), media_type=media_type)
+        assert content.filename is not None
         # No flush is needed: reading the file returns what was written to its mapping.
-        return await self.objects.put_file(Path(values.filename), media_type)
+        return await self.objects.put_file(Path(content.filename), media_type)
 
     def reached(self, point: str) -> None:  # noqa: B027
         """Mark a point at which a test can kill a live agent. It does nothing unless a subclass overrides it."""
@@ -231,52 +231,46 @@ class Driver(ABC):
         return True
 
     async def _make_model(self, aggregation: RoundAggregation) -> ModelPublished | None:
-        """Compute and store a round's model. If that fails, record the error in ``aggregation`` and return None.
-
-        If no update has a weight above 0, the base model and the earlier server state are published again.
-        """
-        plan = aggregation.required_plan()
-        model = plan.base_model
-        state = plan.server_state
+        """Compute and store a round's model. If that fails, record the error in ``aggregation`` and return None."""
         arrays = _mapped_arrays() if self._uses_broker else contextlib.nullcontext(in_memory)
         with arrays as new_array:
             try:
-                async with contextlib.AsyncExitStack() as open_objects:
-                    # ``parent`` and ``before`` are the model and the server state with which the round began.
-                    parent = await open_objects.enter_async_context(self.objects.local(model))
-                    before = (
-                        None if state is None else await open_objects.enter_async_context(self.objects.local(state))
-                    )
-                    # A masked round also needs the helpers' sums of the masks. Stale updates can need the earlier
-                    # models that they were trained from.
-                    refs = aggregation.sum.helper_sums or ()
-                    sums = [await open_objects.enter_async_context(self.objects.local(ref)) for ref in refs]
-                    earlier = [
-                        await open_objects.enter_async_context(self.objects.local(ref))
-                        for ref in aggregation.earlier_models
-                    ]
-                    made = await self._compute(aggregation.made, parent, before, new_array, sums, earlier)
+                made = await self._compute_model(aggregation, new_array)
             except (StrategyBrokenError, UnusableSumError, *LOST_OBJECT) as error:
                 self._fail(aggregation, error)
                 return None
-            if made is not None:
-                model = await self.store_array(made.model, model.media_type)
-                self.reached("aggregator.model_put")
-                state = None if made.server_state is None else await self.store_array(made.server_state, DEFAULT_TYPE)
-        # ``solved`` is the Newton step of a regression. ``head`` counts the examples behind a linear head that is
-        # solved from summed features. Both are None for a model that is trained.
-        fit = await self._store_progress(made.solved) if made and made.solved else None
+            published = await self._store_model(aggregation, made)
         self.reached("aggregator.state_put")
-        if made is None:
-            return aggregation.published(model, state)
-        # ``negative_variances`` counts the variances of batch norms that stay as they were instead of falling below 0.
-        return aggregation.published(model, state, made.negative_variances, fit, made.head)
+        return published
 
-    async def _store_progress(self, solved: Solved) -> FitProgress:
-        """Return what a regression needs in its next round. If it has converged, store its result and refer to it."""
-        result = await self.store_result(solved.result) if solved.result else None
-        # ``sums`` is the number of values in the next updates. The solver begins again if the sites' rows have changed.
-        return FitProgress(sums=solved.sums, result=result, begins_again=solved.begins_again)
+    async def _compute_model(self, aggregation: RoundAggregation, new: NewArray) -> AggregatedModel | Solved | None:
+        plan = aggregation.required_plan()
+        async with contextlib.AsyncExitStack() as files:
+
+            async def read(ref: Ref) -> Buffer:
+                return await files.enter_async_context(self.objects.local(ref))
+
+            parent = await read(plan.base_model)
+            before = None if plan.server_state is None else await read(plan.server_state)
+            sums = [await read(ref) for ref in aggregation.sum.helper_sums or ()]
+            earlier = [await read(ref) for ref in aggregation.earlier_models]
+            return await self._compute(aggregation.made, parent, before, new, sums, earlier)
+
+    async def _store_model(
+        self, aggregation: RoundAggregation, made: AggregatedModel | Solved | None
+    ) -> ModelPublished:
+        plan = aggregation.required_plan()
+        if made is None:
+            # No update has a weight above 0, so nothing changes.
+            return aggregation.published(plan.base_model, plan.server_state)
+        model = await self.store(made.model, plan.base_model.media_type)
+        self.reached("aggregator.model_put")
+        if isinstance(made, Solved):
+            result = await self.store_result(made.result) if made.result else None
+            progress = FitProgress(sums=made.sums, result=result, begins_again=made.begins_again)
+            return aggregation.published(model, None, fit=progress)
+        state = None if made.server_state is None else await self.store(made.server_state, DEFAULT_TYPE)
+        return aggregation.published(model, state, made.negative_variances, head=made.head)
 
     def _fail(self, aggregation: RoundAggregation, error: RoundError) -> None:
         self.report(aggregation, error)
@@ -293,6 +287,11 @@ async def fetch_update(objects: Objects, pending: PendingUpdate, files: contextl
         return FetchedUpdate(pending, await files.enter_async_context(objects.local(pending.update.update)))
     except LOST_OBJECT as error:
         return FetchedUpdate(pending, error)
+
+
+def bytes_of(content: NDArray[np.float32] | bytes) -> memoryview:
+    """Return a model or a server state as it is stored, without copying it."""
+    return memoryview(content) if isinstance(content, bytes) else content.astype("<f4", copy=False).data
 
 
 def without_waiting(work: Coroutine[Any, Any, T]) -> T:

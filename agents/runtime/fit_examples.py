@@ -60,12 +60,9 @@ class FitScorer:
         self._task_type = open_task_type(manifest.kind, manifest.model)
         self._rows = PreparedRows(dataset).rows(examples, labels)
 
-    def scores_now(self, content: NDArray[np.float32]) -> ModelScores:
-        """Return the scores of a model, with its calibration if it has converged.
-
-        ``content`` is the serialised model. It is viewed as float32 only because callers pass all models that way.
-        """
-        model = read_model(content.tobytes())
+    def scores_now(self, content: bytes) -> ModelScores:
+        """Return the scores of a model, with its calibration if it has converged."""
+        model = read_model(content)
         predictors = model.predictors(self._rows)
         scores = self._task_type.scores(*_outputs_and_labels(self._manifest, self._rows, predictors))
         return replace(scores, calibration=calibration_of(self._rows, predictors) if model.has_converged else ())

@@ -28,7 +28,7 @@ from fedbus.agents.core.schemas.fits import MAX_ATTEMPTS, MAX_COEFFICIENTS, FitN
 from fedbus.bus.schemas.values import Frozen
 
 _WORD_BYTES = 4
-"""Runs pass every model around as an array of float32, so blanks fill a model up to a multiple of this."""
+"""Blanks fill a model up to a multiple of this. Recorded digests include them, and earlier sites need them."""
 
 
 class StepOrigin(Frozen):

@@ -167,7 +167,7 @@ class HeadMemory:
         """Return five arrays, each after its size in bytes as a uint64. All numbers are little-endian.
 
         The arrays are the shape and the counts (int64), the records of the parts, and then ``names``, ``gate`` and
-        ``merged`` (float64, empty for None). Zeros pad the end to a multiple of 4, because a server state is float32.
+        ``merged`` (float64, empty for None). Zeros pad the end to a multiple of 4, which recorded digests include.
         """
         of_merged = (self.merged_vectors, self.merged_examples, self.merged_doubts)
         numbers = (*self.shape, self.trusted, *of_merged, self.first_removable)

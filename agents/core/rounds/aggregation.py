@@ -16,6 +16,7 @@ from datetime import datetime
 from functools import cached_property
 from itertools import islice
 
+from fedbus.agents.core.fits.interface import Solved
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.rounds.attacks.forging import under_attack
 from fedbus.agents.core.rounds.defences import rejects_outliers
@@ -246,7 +247,7 @@ class RoundAggregation:
         new: NewArray = in_memory,
         sums: Sequence[Buffer] = (),
         earlier: Sequence[Buffer] = (),
-    ) -> AggregatedModel | None:
+    ) -> AggregatedModel | Solved | None:
         """Compute the round's model from the added updates.
 
         Returns None if all their weights are 0. The model and the server state then stay as they were.

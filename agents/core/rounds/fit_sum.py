@@ -11,10 +11,9 @@ from collections.abc import Sequence
 import numpy as np
 from pydantic import ValidationError
 
-from fedbus.agents.core.fits.interface import LARGEST_TOTAL, UNIT, FitFailedError
+from fedbus.agents.core.fits.interface import LARGEST_TOTAL, UNIT, FitFailedError, Solved
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.rounds.integer_sum import IntegerSum, MaskedIntegerSum
-from fedbus.agents.core.rounds.server_update import AggregatedModel
 
 _NOT_FROM_ROWS = "the sums of the round cannot come from rows, so a site has sent wrong ones"
 
@@ -22,7 +21,7 @@ _NOT_FROM_ROWS = "the sums of the round cannot come from rows, so a site has sen
 class FitSum(IntegerSum):
     """The total of a fit's round. ``IntegerSum`` adds the updates, and the aggregator calls ``solve`` at the end."""
 
-    def solve(self, parent: Buffer, before: Buffer | None, helper_sums: Sequence[Buffer]) -> AggregatedModel:
+    def solve(self, parent: Buffer, before: Buffer | None, helper_sums: Sequence[Buffer]) -> Solved:
         """Return the next model. Raise FitFailedError if the fit fails, or UnusableSumError for wrong masks.
 
         Args:
@@ -50,8 +49,7 @@ class FitSum(IntegerSum):
         if solved.result and not self._config.row_epsilon:
             answers = {site: self._state.fit_answers.get(site) for site in self._config.sites if site not in absent}
             solved = solved._replace(result=with_site_notes(solved.result, answers))
-        # The aggregator stores every model as a float32 array, so the serialised model's bytes are viewed as one.
-        return AggregatedModel(np.frombuffer(solved.model, "<f4"), None, solved=solved)
+        return solved
 
 
 class MaskedFitSum(FitSum, MaskedIntegerSum):

@@ -59,9 +59,7 @@ class HeadSum(IntegerSum):
             model = memory.model(self._parameters)
         except (ImpossibleSumsError, SingularError) as error:
             raise UnusableSumError("a client has sent class sums that no examples can have") from error
-        # Every server state is stored as a float32 array, so the memory's bytes are only viewed as one.
-        server_state = np.frombuffer(memory.to_bytes(), "<f4")
-        return AggregatedModel(model, server_state, head=memory.counts)
+        return AggregatedModel(model, memory.to_bytes(), head=memory.counts)
 
     def _remember(self, memory: HeadMemory, helper_sums: Sequence[Buffer]) -> HeadMemory:
         """Return the memory with the round's sums. Raise ImpossibleSumsError if their total is impossible."""

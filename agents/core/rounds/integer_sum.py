@@ -16,7 +16,7 @@ from functools import cached_property
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.fits.interface import Integers
+from fedbus.agents.core.fits.interface import Integers, Solved
 from fedbus.agents.core.learning.encodings import REPORT_LENGTH, Buffer, UpdateSizeError, encoded_size
 from fedbus.agents.core.privacy.accounting import terms_of
 from fedbus.agents.core.rounds.round_sum import RoundSum
@@ -56,7 +56,7 @@ class IntegerSum(RoundSum, ABC):
             raise UpdateSizeError(f"the sums of this round take {self._total.nbytes} bytes, not {len(data)}")
 
     @abstractmethod
-    def solve(self, parent: Buffer, before: Buffer | None, helper_sums: Sequence[Buffer]) -> AggregatedModel:
+    def solve(self, parent: Buffer, before: Buffer | None, helper_sums: Sequence[Buffer]) -> AggregatedModel | Solved:
         """Return the next model, from the total, the previous model (``parent``) and the server state (``before``)."""
 
     def _integers(self, helper_sums: Sequence[Buffer]) -> Integers:

@@ -12,7 +12,6 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.fits.interface import Solved
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.rounds.running_statistics import settle_statistics
 from fedbus.agents.core.schemas.class_sums import HeadCounts
@@ -41,19 +40,17 @@ def in_memory(count: int) -> NDArray[np.float32]:
 
 @dataclass(frozen=True)
 class AggregatedModel:
-    """The result of a round.
+    """The result of a round whose model is a vector of parameters.
 
     Attributes:
-        server_state: the vectors that the strategy keeps between rounds, such as momentum, concatenated; or None.
+        server_state: the strategy's vectors, such as momentum, concatenated; or the serialised memory of a head.
         negative_variances: how many variances of batch normalisation came out negative, and kept their old value.
-        solved: only for a regression that is fitted from sums. Its model is JSON, and ``model`` only views those bytes.
         head: only for a classifier that is solved from the summed features of each class: the counts of its examples.
     """
 
     model: NDArray[np.float32]
-    server_state: NDArray[np.float32] | None
+    server_state: NDArray[np.float32] | bytes | None
     negative_variances: int = 0
-    solved: Solved | None = None
     head: HeadCounts | None = None
 
 

@@ -539,7 +539,7 @@ class ModelPublished(RoundPayload):
 
     TYPE = "model.published"
     PUBLISHERS = (AGGREGATOR,)
-    model: Ref = Field(description="raw little-endian float32: trainable parameters of the new model")
+    model: Ref = Field(description="raw little-endian float32: trainable parameters of the new model; in a fit: JSON")
     parent: Ref = Field(description="model that the round trained from")
     inputs_digest: Sha256 = Field(description="SHA-256 of the sorted list of (user, update digest, weight)")
     strategy: str = Field(max_length=128, description="the run's aggregation strategy: a name, or module:Class")

@@ -210,8 +210,7 @@ def _write_fit(
     out.mkdir(parents=True, exist_ok=True)
     coefficients = write_coefficients(model.fitted, out)
     properties = {"run": model.run, "round": str(model.round), "sha256": model.sha256}
-    # In place of parameters, the bytes of ``trained`` hold the model as JSON.
-    write_graph(read_model(model.trained.tobytes()), manifest, out / INFERENCE, properties)
+    write_graph(read_model(model.content), manifest, out / INFERENCE, properties)
     write_atomically(out / CARD, readme_of(model.fitted, model.table, about, INFERENCE).encode())
     return [out / INFERENCE, *coefficients, *_write_raw_and_schema(model, out, forms), out / CARD]
 
@@ -219,7 +218,7 @@ def _write_fit(
 def _write_raw_and_schema(model: RunModel, out: Path, forms: Collection[ExportFormat]) -> list[Path]:
     paths = []
     if ExportFormat.RAW in forms:
-        write_atomically(out / PARAMETERS, model.trained.astype("<f4").tobytes())
+        write_atomically(out / PARAMETERS, model.content)
         paths.append(out / PARAMETERS)
     if model.table is not None:
         write_atomically(out / SCHEMA_NAME, schema_file(model.table, model.scaling).to_json())

@@ -1,14 +1,11 @@
-"""Run recorded models on recorded held-out examples, so that a replay can check the run's scores.
-
-A *recording* is a file with a run's events and stored objects. ``HeldOut`` is a function that takes a model's trained
-parameters, and returns its scores on the held-out examples.
-"""
+"""Run recorded models on recorded held-out examples, so that a replay can check the run's scores."""
 
 from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator
 
+import numpy as np
 from pydantic import ValidationError
 
 from fedbus.agents.core.learning.task_types import open_task_type
@@ -88,7 +85,7 @@ def opened_held_out(started: RunStarted, objects: Objects) -> Iterator[HeldOut]:
             paths[role].write_bytes(find_object(objects, file.ref))
         engine = open_engine(manifest, paths, choice=choice)
         classes = manifest.model.classes
-        yield HeldOutScorer(
+        scorer = HeldOutScorer(
             engine,
             task_type,
             examples,
@@ -97,4 +94,5 @@ def opened_held_out(started: RunStarted, objects: Objects) -> Iterator[HeldOut]:
             backdoor=dataset.backdoor,
             unseen=dataset.unseen,
             keeps_predictions=dataset.keeps_predictions,
-        ).scores_now
+        )
+        yield lambda model: scorer.scores_now(np.frombuffer(model, "<f4").astype(np.float32))

@@ -66,7 +66,7 @@ class RunModel:
         files: the artifacts' files that make up the whole model, by their key in the manifest's ``files``.
         weights: all weights of the model by name, trained and frozen. Empty for a fit, and for a model that the
             operator's own training code defines.
-        trained: the trained parameters in the order of the manifest.
+        content: the stored model: its trained parameters, or the JSON of a fit.
         scaling: how the run's data were standardised, if they were.
         table: schema of the table with the run's data, if they came from one.
         score: score of this model, if it was evaluated.
@@ -91,7 +91,7 @@ class RunModel:
     manifest: AnyManifest
     files: Mapping[str, Path]
     weights: Weights
-    trained: NDArray[np.float32]
+    content: bytes
     scaling: Scaling | None = None
     table: TableSchema | None = None
     score: Score | None = None
@@ -107,6 +107,11 @@ class RunModel:
     doubts: tuple[str, ...] = ()
     own_agents: tuple[str, ...] = ()
     fitted: FitResult | None = None
+
+    @property
+    def trained(self) -> NDArray[np.float32]:
+        """The trained parameters in the order of the manifest. A fit has none."""
+        return np.frombuffer(self.content, "<f4").astype(np.float32)
 
     @property
     def main_format(self) -> ExportFormat:
@@ -146,7 +151,7 @@ async def fetched_model(
     labelling = started.config.labelling
     has = contents_of(started)
     scored = candidates.scores.get(number)
-    trained = np.frombuffer(await bus.objects.get(model), "<f4").astype(np.float32)
+    content = await bus.objects.get(model)
     fitted = None
     # Only a fit has coefficients, and they describe its last model, which ``pick(None)`` returns.
     if has.coefficients and number == candidates.pick(None):
@@ -161,7 +166,7 @@ async def fetched_model(
                 files[role] = local
             else:
                 await bus.objects.fetch_to(file.ref, files[role])
-        weights = read_weights(graph, files, trained) if graph else {}
+        weights = read_weights(graph, files, np.frombuffer(content, "<f4")) if graph else {}
         yield RunModel(
             run=started.run,
             round=number,
@@ -169,7 +174,7 @@ async def fetched_model(
             manifest=manifest,
             files=files,
             weights=weights,
-            trained=trained,
+            content=content,
             scaling=dataset.scaling,
             table=dataset.table,
             score=scored.score if scored else None,

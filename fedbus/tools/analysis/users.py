@@ -150,7 +150,7 @@ async def measure_users(
         # The workers expect the settings of a round. Predictions are the same with those of any round.
         # None is the limit for the values in an update. It is not needed, because no update is encoded.
         any_spec = next(iter(specs.values()))
-        inputs = RoundInputs(any_spec, base, None)
+        inputs = RoundInputs(any_spec, base.tobytes(), None)
         with Elastic(_LoneLearner(run_data, measurement), workers) as pool:
             measured = dict(_measured(pool.train(tasks, inputs), len(tasks), progress))
     return _results(users, newest_round, measured, alone=alone, from_events=from_events)
@@ -280,7 +280,7 @@ class _LoneLearner(EngineLearner):
         return measured, tuple(sums)
 
     def _accuracies(self, model: Vector) -> tuple[float | None, ...]:
-        return self.scores(model).by_class.per_class
+        return self._scorer.scores_now(model).by_class.per_class
 
     @cached_property
     def _base_by_class(self) -> tuple[float | None, ...]:

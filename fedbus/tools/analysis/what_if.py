@@ -17,9 +17,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal, NamedTuple
 
-import numpy as np
-from numpy.typing import NDArray
-
+from fedbus.agents.core.fits.interface import Solved
 from fedbus.agents.core.rounds.aggregation import RoundAggregation, RunAggregation
 from fedbus.agents.core.rounds.attacks.hostile_users import select_hostile
 from fedbus.agents.core.rounds.run_protection import protection_of
@@ -39,14 +37,12 @@ from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.wording import some_of
 from fedbus.tools.analysis.replay import HeldOut
-from fedbus.tools.analysis.replay.recorded import Objects, find_object, parameters_of, recorded_start
+from fedbus.tools.analysis.replay.recorded import Objects, find_model, find_object, recorded_start
 from fedbus.tools.analysis.replay_evaluation import opened_held_out
 from fedbus.tools.analysis.result_table import ResultTable
 from fedbus.tools.run_control.bundled_objects import examples_and_model
 from fedbus.tools.run_control.run_models import ModelUnknownError, listed
 
-Model = NDArray[np.float32]
-"""Trainable parameters, float32 [n]."""
 Progress = Callable[[int, int | None], object]
 """Takes the number of finished steps, and the number of all."""
 RECORD_AGAIN_HINT = (
@@ -166,9 +162,9 @@ class AggregatedRound:
     @property
     def is_recorded(self) -> bool:
         """Whether the model has the same bits as the recorded one."""
-        return hashlib.sha256(self.model.astype("<f4", copy=False).data).hexdigest() == self.published.model.sha256
+        return hashlib.sha256(self.model).hexdigest() == self.published.model.sha256
 
-    def without(self, user: str) -> Model:
+    def without(self, user: str) -> bytes:
         """Return the model that the round would have without the update of this user."""
         pending = self._aggregation.state.counted[user]
         # The update is taken out of the sum only within this block.
@@ -176,7 +172,7 @@ class AggregatedRound:
             model, _ = self._aggregate()
             return model
 
-    def _aggregate(self) -> tuple[Model, Any]:
+    def _aggregate(self) -> tuple[bytes, Any]:
         """Add the updates that the sum still lacks, and return the model and the strategy's new server state."""
         aggregation = self._aggregation
         updates = [(pending, self._update_bytes(pending)) for pending in aggregation.wanted()]
@@ -191,8 +187,10 @@ class AggregatedRound:
         made = aggregation.made(find_object(self._objects, base), self._before, sums=sums, earlier=earlier)
         if made is None:
             # All updates have the weight 0, so nothing changes.
-            return parameters_of(self._objects, base), self._before
-        return made.model, None if made.server_state is None else made.server_state.tobytes()
+            return find_model(self._objects, base), self._before
+        if isinstance(made, Solved):
+            return made.model, None
+        return made.model.tobytes(), None if made.server_state is None else bytes(made.server_state)
 
     def _update_bytes(self, pending: PendingUpdate) -> bytes:
         submitted = pending.update
@@ -347,7 +345,7 @@ class WhatIf:
         progress(0, len(self.rounds))
         with self._evaluation() as evaluate:
             for aggregated in aggregate_again(self._events, self._objects, changed, without=other.without):
-                recorded = evaluate(parameters_of(self._objects, aggregated.published.model)).score
+                recorded = evaluate(find_model(self._objects, aggregated.published.model)).score
                 score = recorded if aggregated.is_recorded else evaluate(aggregated.model).score
                 old, old_loss = recorded.value_and_loss
                 new, loss = score.value_and_loss
@@ -390,7 +388,7 @@ class WhatIf:
 
     @contextlib.contextmanager
     def _evaluation(self) -> Iterator[HeldOut]:
-        """Yield a function that scores parameters on the run's held-out examples."""
+        """Yield a function that scores a model on the run's held-out examples."""
         try:
             with opened_held_out(self.started, self._objects) as evaluate:
                 yield evaluate

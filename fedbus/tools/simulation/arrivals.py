@@ -108,7 +108,7 @@ class VirtualTime:
 
     def _fetch_s(self, task: TaskAssigned, shared: RoundInputs) -> float:
         """Return the seconds for downloading the model, the user's examples and state, and any control variate."""
-        size = shared.base.nbytes + sum(ref.size for ref in (task.shard, task.state) if ref)
+        size = len(shared.model) + sum(ref.size for ref in (task.shard, task.state) if ref)
         if shared.control is not None:
             size += shared.control.nbytes
         return size / self.fleet.device(task.user).download_bytes_s

@@ -144,7 +144,7 @@ class SimulatedCodeLearner(SimulatedLearner):
             return failed_update(refused.user, error)
         return refused
 
-    def scores(self, model: Vector, end: RoundEnd = BEFORE_TRAINING) -> Scores:
+    def scores(self, model: bytes, end: RoundEnd = BEFORE_TRAINING) -> Scores:
         """Return the code's means over the held-out examples. Raise OwnCodeError if they cannot rank models.
 
         ``end`` has the number of the model's round, and the users' states after it.
@@ -187,7 +187,7 @@ class SimulatedCodeLearner(SimulatedLearner):
         criteria = (self._config.criterion, Criterion("loss"), Criterion("accuracy", direction="max"))
         return any(criterion.value(pool.score()) is not None for criterion in criteria)
 
-    def _evaluate(self, user: str, model: Vector, end: RoundEnd) -> Measured:
+    def _evaluate(self, user: str, model: bytes, end: RoundEnd) -> Measured:
         """Call ``evaluate`` with the round, the seed and the state that it would get at a site."""
         if user == _NO_USER and end.states:
             self._metrics.warn(
@@ -195,7 +195,7 @@ class SimulatedCodeLearner(SimulatedLearner):
             )
         call = Evaluate(
             seeds=Seeds(derived_seed(self._config.seed, user, end.round)),
-            parameters=model,
+            parameters=np.frombuffer(model, "<f4"),
             round=end.round,
             learning_rate=learning_rate_of(self._config, max(1, end.round)),
             state=state_as_array(end.states.get(user)),

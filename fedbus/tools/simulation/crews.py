@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from typing import Protocol
 
 from fedbus.agents.core.schemas.events import TaskAssigned
-from fedbus.tools.simulation.round_data import RoundEnd, RoundInputs, Scores, TrainedUpdate, Vector
+from fedbus.tools.simulation.round_data import RoundEnd, RoundInputs, Scores, TrainedUpdate
 from fedbus.tools.simulation.time_shares import TimeShares
 
 
@@ -28,7 +28,7 @@ class Crew(Protocol):
 class ScoringCrew(Crew, Protocol):
     """Also evaluates the run's models: the processes of this machine, or the workers of a cluster."""
 
-    def evaluate(self, model: Vector, end: RoundEnd) -> None:
+    def evaluate(self, model: bytes, end: RoundEnd) -> None:
         """Queue the evaluation of these trainable parameters, whose result a later call of ``scores`` returns.
 
         ``end`` has the round's number, and the users' states and metrics after it, for the user's own evaluation code.

@@ -32,7 +32,6 @@ from fedbus.tools.simulation.round_data import (
     RoundInputs,
     Scores,
     TrainedUpdate,
-    Vector,
     checked_update,
     failed_update,
 )
@@ -63,13 +62,13 @@ class SimulatedContributors(SimulatedLearner):
 
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
         """Yield the sums of each task's user."""
-        model = shared.base.tobytes()
         for task in tasks:
             if task.user not in self._contributors:
                 self._contributors[task.user] = self._contributor_of(task)
             try:
+                float_sums = self._fit.sums(self._contributors[task.user], shared.model)
                 # Sums are sent in fixed point. They must be so small that the total of all users cannot overflow.
-                sums = as_integers(self._fit.sums(self._contributors[task.user], model), len(self._data.dataset.users))
+                sums = as_integers(float_sums, len(self._data.dataset.users))
             except SumsTooLargeError as error:
                 yield failed_update(task.user, error)
             else:
@@ -91,6 +90,6 @@ class SimulatedContributors(SimulatedLearner):
             labels = np.array([label for label in task.labels if label is not None], np.int64)
         return self._fit.contributor_of(self._prepared.rows(examples, labels))
 
-    def scores(self, model: Vector, end: RoundEnd = BEFORE_TRAINING) -> Scores:
+    def scores(self, model: bytes, end: RoundEnd = BEFORE_TRAINING) -> Scores:
         """Return the scores of a model on the held-out examples. Only learners with custom code need ``end``."""
         return self._scorer.scores_now(model)

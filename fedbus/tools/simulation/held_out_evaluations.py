@@ -13,8 +13,6 @@ import logging
 from collections import deque
 from typing import Protocol
 
-import numpy as np
-
 from fedbus.agents.core.learning.evaluation import details_of, evaluation_of
 from fedbus.agents.core.learning.score_sums import PooledSums, with_training
 from fedbus.agents.core.learning.scores import ModelScores
@@ -85,7 +83,7 @@ class HeldOutEvaluations:
     def begin(self, model: Ref, end: RoundEnd) -> None:
         """Queue a round's model with the crew. ``end`` has the round's number, and what own code needs to score it."""
         if not self._repeats_base(model, end):
-            self._crew.evaluate(np.frombuffer(self._objects.read(model), "<f4"), end)
+            self._crew.evaluate(self._objects.read(model), end)
         self._waiting.append((model, end))
         self._models.add(end.round, model)
 

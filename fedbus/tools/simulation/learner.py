@@ -18,6 +18,8 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
+import numpy as np
+
 from fedbus.agents.core.learning.features import RememberedFeatures
 from fedbus.agents.core.learning.interfaces import Tensor
 from fedbus.agents.core.learning.local_method import NO_VECTORS, UserVectors, personal_parameters
@@ -40,7 +42,6 @@ from fedbus.tools.simulation.round_data import (
     RoundInputs,
     Scores,
     TrainedUpdate,
-    Vector,
     checked_update,
     failed_update,
 )
@@ -119,8 +120,8 @@ class SimulatedLearner(ABC):
         """Train the tasks of a round, and yield their updates in the same order."""
 
     @abstractmethod
-    def scores(self, model: Vector, end: RoundEnd = BEFORE_TRAINING) -> Scores:
-        """Return the scores of the model with these trainable parameters.
+    def scores(self, model: bytes, end: RoundEnd = BEFORE_TRAINING) -> Scores:
+        """Return the scores of a stored model.
 
         Only the user's own evaluation code needs ``end``, which has the users' states and metrics after the round.
         """
@@ -215,6 +216,6 @@ class EngineLearner(SimulatedLearner):
         is_out_of_time = shared.end_of(task.user)
         return TaskInputs(task, shared.spec, examples, shared.base, is_out_of_time, vectors, shared.predicts)
 
-    def scores(self, model: Vector, end: RoundEnd = BEFORE_TRAINING) -> ModelScores:
-        """Return the scores of the model with these trainable parameters."""
-        return self._scorer.scores_now(model)
+    def scores(self, model: bytes, end: RoundEnd = BEFORE_TRAINING) -> ModelScores:
+        """Return the scores of a stored model."""
+        return self._scorer.scores_now(np.frombuffer(model, "<f4"))

@@ -45,7 +45,7 @@ class RoundInputs:
 
     Attributes:
         spec: the round's training settings.
-        base: the trainable parameters that the round starts from.
+        model: the stored model that the round starts from.
         largest: the largest allowed magnitude of a value in an update.
         most_trained: for each user with a time limit, the number of examples that the device can train within it.
         control: the server's control variate, if the run has one.
@@ -56,7 +56,7 @@ class RoundInputs:
     """
 
     spec: TaskSpec
-    base: Vector
+    model: bytes
     largest: float | None
     most_trained: Mapping[str, float] = field(default_factory=dict)
     control: Vector | None = None
@@ -64,6 +64,11 @@ class RoundInputs:
     masks_from: int | None = None
     predicts: bool = True
     summing: RunConfig | None = None
+
+    @property
+    def base(self) -> Vector:
+        """The trainable parameters in ``model``. A fit has none."""
+        return np.frombuffer(self.model, "<f4")
 
     @cached_property
     def uploads(self) -> RoundUploads:

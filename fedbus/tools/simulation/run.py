@@ -49,14 +49,14 @@ from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.payload import Payload
-from fedbus.bus.schemas.values import MAX_SHORT_TEXT, Ref
+from fedbus.bus.schemas.values import MAX_SHORT_TEXT
 from fedbus.tools.simulation.arrivals import Arrival, Arrivals
 from fedbus.tools.simulation.crews import Crew
 from fedbus.tools.simulation.dataless_users import populate
 from fedbus.tools.simulation.held_out_evaluations import Evaluations
 from fedbus.tools.simulation.helpers import SimulatedHelpers
 from fedbus.tools.simulation.kept_states import KeptStates
-from fedbus.tools.simulation.round_data import BEFORE_TRAINING, RoundEnd, RoundInputs, Vector
+from fedbus.tools.simulation.round_data import BEFORE_TRAINING, RoundEnd, RoundInputs
 
 Agent = Literal["dispatcher", "gateway", "aggregator"]
 AGENTS: tuple[Agent, ...] = get_args(Agent)
@@ -290,9 +290,9 @@ class SimulatedRun(Driver):
         workers_may_sum = not needs_each_update and aggregation.sum.can_merge
         spec = TaskSpec.model_validate_json(self._objects.read(plan.spec))
         # This is the server's control variate in SCAFFOLD.
-        control = None if spec.control is None else self._model(spec.control)
+        control = None if spec.control is None else np.frombuffer(self._objects.read(spec.control), "<f4")
         states = self._states.begin(tasks, self._dispatcher.states.all())
-        base = self._model(plan.base_model)
+        base = self._objects.read(plan.base_model)
         predicts = self._started.simulated is None or self._started.simulated.has_predictions
         shared = RoundInputs(
             spec,
@@ -307,9 +307,6 @@ class SimulatedRun(Driver):
             summing=config if workers_may_sum else None,
         )
         self._arrivals.begin(tasks, shared, self._crew)
-
-    def _model(self, ref: Ref) -> Vector:
-        return np.frombuffer(self._objects.read(ref), "<f4")
 
     # The gateway
 

@@ -44,7 +44,7 @@ from fedbus.tools.simulation.processes import (
     messages_of,
     outcome_of,
 )
-from fedbus.tools.simulation.round_data import RoundEnd, RoundInputs, Scores, TrainedUpdate, Vector
+from fedbus.tools.simulation.round_data import RoundEnd, RoundInputs, Scores, TrainedUpdate
 from fedbus.tools.simulation.time_shares import CpuSeconds, Stopwatch
 
 JOBS_AHEAD = 2
@@ -79,7 +79,7 @@ class _TrainingJob(NamedTuple):
 class EvaluationJob(NamedTuple):
     """The job to evaluate the model of a round. ``end`` has the users' states and metrics, for a caller's own code."""
 
-    model: Vector
+    model: bytes
     end: RoundEnd
 
 
@@ -211,7 +211,7 @@ class WorkerPool:
 
         ``at_once`` is the number of users that the engine, such as onnxruntime or torch, trains in one call.
         """
-        most_users = JOB_BYTES // shared.base.nbytes
+        most_users = JOB_BYTES // len(shared.model)
         if shared.summing:
             # The job returns only the sum of its updates, so more users do not make its result larger.
             most_users = max(most_users, SUMMED_USERS)
@@ -220,7 +220,7 @@ class WorkerPool:
         self._hand_out()
         return (update for job in jobs for update in self._result(job))
 
-    def evaluate(self, model: Vector, end: RoundEnd) -> None:
+    def evaluate(self, model: bytes, end: RoundEnd) -> None:
         """Begin to evaluate a model."""
         self._evaluations.append(self._begin(EvaluationJob(model, end)))
         self._hand_out()

@@ -22,7 +22,7 @@ from fedbus.agents.runtime.machine import available_cores
 from fedbus.bus.process.garbage import keep_freed_memory
 from fedbus.tools.simulation.custom_training import TrainingFunctionError
 from fedbus.tools.simulation.learner import SimulatedLearner
-from fedbus.tools.simulation.round_data import RoundEnd, RoundInputs, Scores, TrainedUpdate, Vector
+from fedbus.tools.simulation.round_data import RoundEnd, RoundInputs, Scores, TrainedUpdate
 from fedbus.tools.simulation.time_shares import Stopwatch, TimeShares
 from fedbus.tools.simulation.worker_pool import EvaluationJob, NotCopiedError, WorkerPool
 
@@ -175,7 +175,7 @@ class Elastic:
         self._most = 1
         self._wants_workers = False
 
-    def evaluate(self, model: Vector, end: RoundEnd) -> None:
+    def evaluate(self, model: bytes, end: RoundEnd) -> None:
         """Begin to evaluate a model. A worker can do that beside a round that is too short to be split."""
         scoring_is_slow = self._scoring.seconds > FORK_S * self._most
         if self._can_fork and self._most > 1 and scoring_is_slow:

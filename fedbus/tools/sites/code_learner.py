@@ -47,6 +47,7 @@ from fedbus.tools.sites.learner import (
     SiteSetup,
     Trained,
     Vector,
+    mapped_vector,
 )
 from fedbus.tools.sites.seed_secret import seeds_for
 from fedbus.tools.sites.split_history import read_split
@@ -82,13 +83,15 @@ class SiteCodeLearner:
         graph: the learner of the run's ONNX model. It evaluates if the code has no ``evaluate``.
     """
 
+    read = staticmethod(mapped_vector)
+
     def __init__(
         self,
         setup: SiteSetup,
         run: SiteRun,
         source: Source,
         examples: tuple[DecodedDataset, DecodedDataset] | None = None,
-        graph: SiteLearner | None = None,
+        graph: SiteLearner[Vector] | None = None,
     ) -> None:
         self._setup = setup
         self._run = run

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from fedbus.agents.client.objects import ClientObjects
 from fedbus.agents.core.privacy.client_rules import ClientPolicy
@@ -43,7 +44,7 @@ class SiteContext:
     only_run: str | None
     gateway: SiteGateway
     objects: ClientObjects
-    open_learner: Callable[[SiteSetup, SiteRun], SiteLearner]
+    open_learner: Callable[[SiteSetup, SiteRun], SiteLearner[Any]]
     data: DataWatch
 
     @property

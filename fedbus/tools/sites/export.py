@@ -30,7 +30,7 @@ from fedbus.tools.analysis.report.embedded_recording import recorded_to_view
 from fedbus.tools.analysis.report.write import write_site_report
 from fedbus.tools.analysis.run_model import fetched_model
 from fedbus.tools.run_control.run_models import find_models
-from fedbus.tools.sites.learner import SiteRun, Vector
+from fedbus.tools.sites.learner import SiteRun
 from fedbus.tools.sites.participant import Participant
 
 log = logging.getLogger(__name__)
@@ -86,8 +86,7 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
         log.info("%s: the state of round %d is in %s", started.run, last, folder / STATE_FILE)
         doubts.append(_STATE_WARNING)
 
-    async def write(number: int, out: Path) -> Vector:
-        """Export the model of a round, and return its trained parameters."""
+    async def write(number: int, out: Path) -> None:
         bus = _bus_with(events, run, [*shared, found.models[number]])
         async with fetched_model(bus, started, number) as model:
             local = replace(model, doubts=(*model.doubts, *doubts))
@@ -96,15 +95,14 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
             # The second result would explain why a default format is missing.
             formats, _ = possible_formats(model)
             write_model(local, out, formats)
-            return model.trained
 
     for number, out in folders.items():
         check_folder(out)
         is_new = not out.exists()
         try:
-            parameters = asyncio.run(write(number, out))
+            asyncio.run(write(number, out))
             # The site's own code can add files in its own format.
-            participant.learner.save(parameters, out)
+            participant.learner.save(participant.read(found.models[number]), out)
         except Exception:
             # The next attempt, as after a full disk, would take a part of an export for somebody's own files.
             if is_new:

@@ -26,7 +26,7 @@ from fedbus.agents.core.schemas.real_users import Problem, UserSums
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.engines import choose, open_remembering
 from fedbus.artifacts.manifest import ArtifactManifest
-from fedbus.tools.sites.learner import LocalTask, SiteRun, SiteSetup, Trained, Vector
+from fedbus.tools.sites.learner import LocalTask, SiteRun, SiteSetup, Trained, Vector, mapped_vector
 from fedbus.tools.sites.site_data import read_site_examples
 
 
@@ -35,6 +35,8 @@ class GraphLearner:
 
     The site calls ``train`` for each task, ``evaluate`` for each model, and ``save`` after it has exported a model.
     """
+
+    read = staticmethod(mapped_vector)
 
     def __init__(self, setup: SiteSetup, run: SiteRun) -> None:
         data = read_site_examples(setup, run)

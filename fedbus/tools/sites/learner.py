@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import NamedTuple, Protocol
+from typing import NamedTuple, Protocol, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -29,6 +29,8 @@ from fedbus.tools.sites.budget import RowBudget
 from fedbus.tools.sites.file_versions import ParsedTables
 
 Vector = NDArray[np.float32]
+Model = TypeVar("Model", Vector, bytes)
+"""A model as its learner takes it: the trainable parameters, or the JSON of a fit."""
 
 
 class SiteProblemError(FedbusError):
@@ -167,8 +169,13 @@ class Trained(NamedTuple):
     sums: NDArray[np.int64] | None = None
 
 
-class SiteLearner(Protocol):
-    """Trains and evaluates on a site's data. One thread at a time calls it. ``parameters`` can be read-only.
+def mapped_vector(file: Path) -> Vector:
+    """Return the float32 values in a file, without reading them into memory."""
+    return np.memmap(file, "<f4", "r")
+
+
+class SiteLearner(Protocol[Model]):
+    """Trains and evaluates on a site's data. One thread at a time calls it. A model can be read-only.
 
     A result depends only on the arguments, and not on earlier calls. All methods can raise ``SiteProblemError``.
     """
@@ -177,16 +184,19 @@ class SiteLearner(Protocol):
     def sizes(self) -> tuple[int | None, int | None]:
         """The numbers of training examples and of held-out ones, as far as they are known beforehand."""
 
-    def train(self, parameters: Vector, task: LocalTask) -> Trained:
+    def read(self, file: Path, /) -> Model:
+        """Return the model in a file."""
+
+    def train(self, model: Model, /, task: LocalTask) -> Trained:
         """Train on all training examples."""
 
-    def evaluate(self, parameters: Vector, task: LocalTask) -> UserSums | Problem:
+    def evaluate(self, model: Model, /, task: LocalTask) -> UserSums | Problem:
         """Return the sums of the scores on the held-out examples, or the code of the reason why there are none.
 
         For example, ``too_few`` means too few examples, and ``no_evaluate`` means that own code lacks that function.
         """
 
-    def save(self, parameters: Vector, folder: Path) -> None:
+    def save(self, model: Model, /, folder: Path) -> None:
         """Add files in the learner's own format, if it has one, to the folder of the exported model."""
 
     def close(self) -> None:

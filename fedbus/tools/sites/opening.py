@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import contextlib
 from dataclasses import replace
+from typing import Any
 
 from fedbus.artifacts.code_manifest import CodeManifest
 from fedbus.artifacts.manifest import ArtifactManifest
@@ -65,7 +66,7 @@ def check_noise(setup: SiteSetup, run: SiteRun) -> None:
         admitted_fit(setup, run)
 
 
-def open_learner(setup: SiteSetup, run: SiteRun) -> SiteLearner:
+def open_learner(setup: SiteSetup, run: SiteRun) -> SiteLearner[Any]:
     """Read the site's data, and return the learner that the run asks for. Raise SiteProblemError if it cannot."""
     source = _agreed_code(setup, run)
     if isinstance(run.manifest, ArtifactManifest):
@@ -133,7 +134,7 @@ def _agreed_code(setup: SiteSetup, run: SiteRun) -> Source | None:
     return source
 
 
-def participant_with(setup: SiteSetup, run: SiteRun, learner: SiteLearner) -> Participant:
+def participant_with(setup: SiteSetup, run: SiteRun, learner: SiteLearner[Any]) -> Participant:
     """Return the site's participant for the result of ``open_learner``."""
     if adds_noise(setup, run):
         from fedbus.tools.sites.private.learner import NoisyParticipant

@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -33,7 +33,15 @@ from fedbus.bus.schemas.values import Ref
 from fedbus.tools.own_code.results import check_update
 from fedbus.tools.sites.code_learner import as_site_problem
 from fedbus.tools.sites.doubts import doubts_of
-from fedbus.tools.sites.learner import LocalTask, SiteLearner, SiteProblemError, SiteRun, SiteSetup, Vector
+from fedbus.tools.sites.learner import (
+    LocalTask,
+    SiteLearner,
+    SiteProblemError,
+    SiteRun,
+    SiteSetup,
+    Vector,
+    mapped_vector,
+)
 from fedbus.tools.sites.round_files import RoundFiles
 
 log = logging.getLogger(__name__)
@@ -60,7 +68,7 @@ class OwnCells(NamedTuple):
 class Participant:
     """A site in a run. It keeps its state in the run's folder, so a restarted site continues with the same results."""
 
-    def __init__(self, setup: SiteSetup, run: SiteRun, learner: SiteLearner) -> None:
+    def __init__(self, setup: SiteSetup, run: SiteRun, learner: SiteLearner[Any]) -> None:
         self._setup = setup
         self.run = run
         self.learner = learner
@@ -87,9 +95,9 @@ class Participant:
         """The cells about which the operator may have to decide. Only a fit without noise has any."""
         return None
 
-    def parameters(self, model: Ref) -> Vector:
-        """Return the values of a model, without reading them into memory."""
-        return np.memmap(self.run.file_of(model), "<f4", "r")
+    def read(self, model: Ref) -> Any:
+        """Return a model in the form that the learner takes."""
+        return self.learner.read(self.run.file_of(model))
 
     def state_after(self, number: int) -> bytes | None:
         """Return the newest stored state up to the round ``number``, or None if there is none."""
@@ -98,12 +106,12 @@ class Participant:
     def train(self, task: TaskAssigned, spec: TaskSpec, check: Callable[[], None]) -> TaskResult:
         """Train a task. The metrics have no loss, because that of a step describes only a few examples."""
         began = time.monotonic()
-        base = self.parameters(spec.base_model)
+        base = self.read(spec.base_model)
         self._forget_from(task.round)
         # A control variate of SCAFFOLD is kept by the server, and comes with the task. Other states stay at the site.
         state = self.run.file_of(task.state).read_bytes() if task.state else self.state_after(task.round - 1)
         # The server's control variate is the first vector in its file, and others may follow.
-        control = self.parameters(spec.control)[: len(base)] if spec.control else None
+        control = mapped_vector(self.run.file_of(spec.control))[: len(base)] if spec.control else None
         fetched = time.monotonic()
         trained = self.learner.train(base, LocalTask(spec, task.seed, check, state, control))
         # A model that is solved from sums, such as a regression, has those in place of a change of weights.
@@ -197,7 +205,7 @@ class Participant:
         """Return a model's sums on the held-out examples, or the code of the reason why there are none."""
         task = replace(self._own_task(number, model, check), state=self.state_after(number))
         try:
-            return self.learner.evaluate(self.parameters(model), task)
+            return self.learner.evaluate(self.read(model), task)
         except SiteProblemError as error:
             # Tolerate own code that fails on the base model. Flower never evaluates before the first training, so a
             # Flower app may rely on a state that does not exist yet.
@@ -290,7 +298,7 @@ class Participant:
             with np.load(path) as saved:
                 if saved["round"] <= last:
                     return int(saved["round"]), saved["parameters"], saved["state"].tobytes()
-        return 0, self.parameters(self.run.started.base_model), b""
+        return 0, self.read(self.run.started.base_model), b""
 
 
 def _without_scores(event: UserEvaluated, problem: Problem) -> SiteEvaluation:

@@ -13,6 +13,7 @@ import logging
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 from fedbus.agents.client.handshake import GatewayRefusedError, TokenRefusedError
 from fedbus.agents.client.objects import ClientObjects, default_cache
@@ -55,7 +56,7 @@ async def serve_site(
     address: Address,
     setup: SiteSetup,
     folder: Path,
-    open_learner: Callable[[SiteSetup, SiteRun], SiteLearner],
+    open_learner: Callable[[SiteSetup, SiteRun], SiteLearner[Any]],
     *,
     data: DataWatch,
     protections: Protections,

@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
 from fedbus.agents.core.schemas.fits import FitProgress, FitResult
 from fedbus.agents.core.schemas.task_spec import TaskSpec
-from fedbus.agents.runtime.driver import Driver
+from fedbus.agents.runtime.driver import Driver, bytes_of
 from fedbus.bus import interface
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import JSON_TYPE, reference_to
@@ -93,9 +93,9 @@ class DryRun(Driver):
         except (FedbusError, ValueError):
             return False
 
-    async def store_array(self, values: NDArray[np.float32], media_type: str) -> Ref:
+    async def store(self, content: NDArray[np.float32] | bytes, media_type: str) -> Ref:
         """Return the reference that a model or a server state would have."""
-        return await self._compute(_reference, values.astype("<f4", copy=False).data, media_type)
+        return await self._compute(_reference, bytes_of(content), media_type)
 
 
 def _reference(data: memoryview, media_type: str) -> Ref:

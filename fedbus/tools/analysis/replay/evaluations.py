@@ -12,9 +12,6 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable
 
-import numpy as np
-from numpy.typing import NDArray
-
 from fedbus.agents.core.learning.class_measures import ClassMeasures
 from fedbus.agents.core.learning.evaluation import EvaluationDetails, details_of, evaluation_of, scores_in
 from fedbus.agents.core.learning.scores import ModelScores
@@ -30,7 +27,7 @@ from fedbus.bus.errors import FedbusError, ObjectCorruptError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.values import Ref
 from fedbus.tools.analysis.replay.outcome import EventOrReason, Replay
-from fedbus.tools.analysis.replay.recorded import Objects, parameters_of
+from fedbus.tools.analysis.replay.recorded import Objects, find_model
 
 LOSS_TOLERANCE = 1e-4
 """Maximum difference of a loss, because the last digits of logits depend on the CPU. For a loss above 1, the difference
@@ -38,8 +35,8 @@ is relative."""
 AUC_TOLERANCE = 1e-3
 """Maximum difference of an AUC, because nearly equal probabilities can have another order on another CPU."""
 
-HeldOut = Callable[[NDArray[np.float32]], ModelScores]
-"""Evaluates a model with the given trainable parameters, float32 [n], on the recorded held-out examples."""
+HeldOut = Callable[[bytes], ModelScores]
+"""Evaluates a stored model on the recorded held-out examples."""
 
 
 class EvaluatorReplay:
@@ -151,10 +148,10 @@ class EvaluatorReplay:
         if self._held_out is None:
             return recorded
         size = self._started.base_model.size
-        parameters = parameters_of(self._objects, Ref(name=f"sha256-{digest}", sha256=digest, size=size))
-        if parameters.size * 4 != size and self._started.config.learning.has_fixed_size:
-            raise ObjectCorruptError(f"{4 * parameters.size} bytes instead of {size}")
-        scores = self._held_out(parameters)
+        model = find_model(self._objects, Ref(name=f"sha256-{digest}", sha256=digest, size=size))
+        if len(model) != size and self._started.config.learning.has_fixed_size:
+            raise ObjectCorruptError(f"{len(model)} bytes instead of {size}")
+        scores = self._held_out(model)
         # Older evaluators computed the AUC from probabilities, which tie where they round to 0 or 1. ``by_probability``
         # has that variant. Use the one that is closer to the recording.
         older = scores.by_probability

@@ -7,9 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-import numpy as np
-from numpy.typing import NDArray
-
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
 from fedbus.bus.schemas.envelope import Stored
@@ -49,14 +46,14 @@ def find_object(objects: Objects, ref: Ref) -> bytes:
     return objects[ref.sha256]
 
 
-def parameters_of(objects: Objects, ref: Ref) -> NDArray[np.float32]:
-    """Return the trainable parameters float32 [n] of a recorded model.
+def find_model(objects: Objects, ref: Ref) -> bytes:
+    """Return the bytes of a recorded model.
 
     Raises:
         ObjectMissingError: the recording does not have the model.
-        ObjectCorruptError: the length is not a multiple of a float32's size.
+        ObjectCorruptError: the length is not a multiple of 4, as that of every model is.
     """
     data = find_object(objects, ref)
     if len(data) % 4:
         raise ObjectCorruptError(f"model {ref.sha256} has {len(data)} bytes, which is not a multiple of 4")
-    return np.frombuffer(data, "<f4").astype(np.float32)
+    return data

@@ -28,7 +28,7 @@ from fedbus.tools.simulation.cluster.connection import Cluster
 from fedbus.tools.simulation.cluster.parcels import Parcels, pickled
 from fedbus.tools.simulation.learner import SimulatedLearner
 from fedbus.tools.simulation.partial_sums import train_and_sum
-from fedbus.tools.simulation.round_data import RoundEnd, RoundInputs, Scores, TrainedUpdate, Vector
+from fedbus.tools.simulation.round_data import RoundEnd, RoundInputs, Scores, TrainedUpdate
 from fedbus.tools.simulation.time_shares import CpuSeconds, TimeShares
 from fedbus.tools.simulation.worker_pool import JOB_BYTES, shrinking_parts
 
@@ -104,16 +104,16 @@ class ClusterCrew:
         most_users = MOST_USERS
         if not shared.summing:
             # The job cannot return the sum of its updates, so its result has a model's size for each user.
-            most_users = min(MOST_USERS, _RESULT_BYTES // shared.base.nbytes)
+            most_users = min(MOST_USERS, _RESULT_BYTES // len(shared.model))
         most_calls = max(1, most_users // per_call)
         # A job should last long enough to be worth sending. If that conflicts with the upper limit, the limit wins.
-        shortest_s = SHORTEST_S + shared.base.nbytes / MODEL_BYTES_S
+        shortest_s = SHORTEST_S + len(shared.model) / MODEL_BYTES_S
         fewest_calls = min(most_calls, math.ceil(shortest_s / self._user_s / per_call))
         all_calls = math.ceil(len(tasks) / per_call)
         for calls in shrinking_parts(all_calls, self._cluster.slots, fewest_calls, most_calls):
             yield tasks[per_call * calls.start : per_call * calls.stop]
 
-    def evaluate(self, model: Vector, end: RoundEnd) -> None:
+    def evaluate(self, model: bytes, end: RoundEnd) -> None:
         """Begin to evaluate a model. ``end`` contains the users' states and metrics after its round."""
         self._evaluations.append(self._submit(methodcaller("scores", model, end)))
 

@@ -33,7 +33,7 @@ from fedbus.data.wording import listed
 from fedbus.tools.sites.fits.admission import admission_of
 from fedbus.tools.sites.fits.contributor import GuardedContributor
 from fedbus.tools.sites.fits.reading import read_rows
-from fedbus.tools.sites.learner import LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained, Vector
+from fedbus.tools.sites.learner import LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained
 from fedbus.tools.sites.outdated import unreadable_error
 from fedbus.tools.sites.participant import OwnCells, Participant, SiteScores
 
@@ -43,13 +43,13 @@ _ROWS_FOR_PROGRESS = 1_000
 log = logging.getLogger(__name__)
 
 
-def checked_model(parameters: Vector, name: FitName, formula: Formula) -> TableModel:
-    """Parse the coordinator's model, which arrives as JSON in the bytes of ``parameters``.
+def checked_model(content: bytes, name: FitName, formula: Formula) -> TableModel:
+    """Parse the coordinator's model.
 
     Raise SiteProblemError unless it has this ``name`` and ``formula``, the description of the columns and the label.
     """
     try:
-        model = read_model(parameters.tobytes())
+        model = read_model(content)
     except ValidationError as error:
         raise unreadable_error("the model is invalid", error) from None
     if (model.fit, model.formula) != (name, formula):
@@ -65,6 +65,8 @@ class FitLearner:
         contributor: computes the sums of each step, unless they would single out a few rows.
         sizes: the numbers of used and of held-out rows, which the site reports when it joins.
     """
+
+    read = staticmethod(Path.read_bytes)
 
     def __init__(self, setup: SiteSetup, run: SiteRun, name: FitName) -> None:
         if run.dataset.table is None or not isinstance(run.manifest, FitManifest):
@@ -91,24 +93,24 @@ class FitLearner:
                 raise SiteProblemError(shortage.code, shortage.message, hint=_REMEDY)
             log.warning("%s: %s sends no sums: %s; %s", run.started.run, run.site, shortage.message, _REMEDY)
 
-    def model_in(self, parameters: Vector) -> TableModel:
+    def model_in(self, content: bytes) -> TableModel:
         """Return a model of the run. Raise SiteProblemError if it is one of another study."""
-        return checked_model(parameters, self._fit.name, self._formula)
+        return checked_model(content, self._fit.name, self._formula)
 
     def is_included_in(self, model: TableModel) -> bool:
         """Return whether the site's sums went into a model."""
         return self.contributor.sends_sums and self._run.site not in model.absent
 
-    def train(self, parameters: Vector, task: LocalTask) -> Trained:
+    def train(self, content: bytes, task: LocalTask) -> Trained:
         """Return the site's gradient and Hessian at a model, together with the counts and moments of its columns."""
         # This refuses a model of another study.
-        model = self.model_in(parameters)
+        model = self.model_in(content)
         if self.admission.is_refused:
             raise SiteProblemError("inexact", PROBLEMS["inexact"])
         if self._shares_min_count:
             self._check_total(model, task.spec)
         try:
-            float_sums = self._solver.sums(self.contributor, parameters.tobytes())
+            float_sums = self._solver.sums(self.contributor, content)
             # Sums travel in fixed point, and must be small enough that those of all sites can be added.
             sums = as_integers(float_sums, self._run.started.config.users)
         except SumsTooLargeError as error:
@@ -125,12 +127,12 @@ class FitLearner:
             message = "the helpers do not promise that each total has all sites, and at least three"
             raise SiteProblemError("unprotected", message, hint="ask the coordinator why")
 
-    def evaluate(self, parameters: Vector, task: LocalTask) -> UserSums | Problem:
+    def evaluate(self, content: bytes, task: LocalTask) -> UserSums | Problem:
         """Score a model on the held-out rows, or return the code of the reason why there is no score.
 
         If these rows went into the model, their influence is first removed from it.
         """
-        model = self.model_in(parameters)
+        model = self.model_in(content)
         if self.contributor.has_refused and self._fit.is_for_estimates and not model.has_converged:
             # The site has refused a step that would single out rows. The fit may fail for this reason, and the
             # coordinator then has to know which site it was.
@@ -177,7 +179,7 @@ class FitLearner:
         risks = predicted_risks(predictors[0], training, model.predictors(training)[0])
         return calibration_of_risks(scored, risks, self._min_count)
 
-    def save(self, parameters: Vector, folder: Path) -> None:
+    def save(self, content: bytes, folder: Path) -> None:
         """Add nothing, because the exported model is complete."""
 
     def close(self) -> None:
@@ -215,7 +217,7 @@ class FitParticipant(Participant):
         ``number`` is the round, and ``check`` raises an error once the result is no longer needed.
         """
         measured = super().evaluate(number, model, check)
-        fitted = self.learner.model_in(self.parameters(model))
+        fitted = self.learner.model_in(self.read(model))
         is_in_result = fitted.has_converged and self.learner.is_included_in(fitted)
         if not is_in_result or contents_of(self.run.started).helpers:
             return measured
@@ -231,7 +233,7 @@ class FitParticipant(Participant):
 
     def _alone(self, number: int, model: Ref, check: Callable[[], None]) -> Score | None:
         """Return the score of a fit on this site's training rows only. ``Participant.evaluate`` asks in each round."""
-        together = self.learner.model_in(self.parameters(model))
+        together = self.learner.model_in(self.read(model))
         if not together.has_converged:
             return None
         try:

@@ -42,7 +42,7 @@ from fedbus.tools.sites.fits.rare import with_grouped_numbers
 from fedbus.tools.sites.fits.reading import read_rows
 from fedbus.tools.sites.fits.rows import are_offered, exact_rows, guarded_rows
 from fedbus.tools.sites.fits.small_cells import small_cells
-from fedbus.tools.sites.learner import LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained, Vector
+from fedbus.tools.sites.learner import LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained
 from fedbus.tools.sites.participant import Participant, SiteScores
 from fedbus.tools.sites.private.reading import DividedRows, read_divided
 from fedbus.tools.sites.private.releases import Releases
@@ -60,6 +60,7 @@ class NoisyLearner:
 
     # Other learners report their numbers of training and held-out rows here. Exact numbers must not leave this site.
     sizes = None, None
+    read = staticmethod(Path.read_bytes)
 
     def __init__(self, setup: SiteSetup, run: SiteRun) -> None:
         self._setup = setup
@@ -111,17 +112,17 @@ class NoisyLearner:
         # A fit with noise has no projection that would keep a curve from setting rare numbers apart.
         return DividedRows(rows.described, with_grouped_numbers(rows.held_out, rows.training, min_count))
 
-    def model_in(self, parameters: Vector) -> TableModel:
-        """Parse the model, which is JSON in these bytes. Raise SiteProblemError if it has other variables."""
-        return checked_model(parameters, self._fit.exact.name, self._formula)
+    def model_in(self, content: bytes) -> TableModel:
+        """Parse the model. Raise SiteProblemError if it has other variables."""
+        return checked_model(content, self._fit.exact.name, self._formula)
 
-    def train(self, parameters: Vector, task: LocalTask) -> Trained:
+    def train(self, content: bytes, task: LocalTask) -> Trained:
         """Pay for the site's sums, and return them with noise."""
         # The model counts its finished stages, which is also the index of the next one.
-        stage = state_of(self.model_in(parameters)).stage
+        stage = state_of(self.model_in(content)).stage
         if stage == ROUNDS:
             raise SiteProblemError("many_steps", "the coordinator asks for a step after the last one")
-        sums = self._fit.sums(self.rows.training, parameters.tobytes())
+        sums = self._fit.sums(self.rows.training, content)
         share = self._fit.stages[stage].share
         # A repeated question gets the stored answer at no cost. With fresh noise, repeats could be averaged.
         release = self._releases.of_training(self._question(task.spec), share, self.rows.version, sums)
@@ -149,13 +150,13 @@ class NoisyLearner:
         # coordinator could subtract them, and see sums with only a part of the noise.
         return spec.model_dump_json()
 
-    def evaluate(self, parameters: Vector, task: LocalTask) -> UserSums | Problem:
+    def evaluate(self, content: bytes, task: LocalTask) -> UserSums | Problem:
         """Pay for the scores of the last model, and return them with noise.
 
         Without scores, return the reason: "last_only" for an earlier model, "kept" if the site does not release them,
         or "too_noisy" if they would be mostly noise.
         """
-        state = state_of(self.model_in(parameters))
+        state = state_of(self.model_in(content))
         # ``predictor`` has the coefficients so far, if there are any.
         if state.stage < ROUNDS or state.predictor is None:
             return "last_only"
@@ -171,7 +172,7 @@ class NoisyLearner:
         scores = scores_in(release / UNIT, deviation_for(self._releases.cost), state.predictor, self._formula)
         return UserSums(parts=(scores,)) if scores else "too_noisy"
 
-    def save(self, parameters: Vector, folder: Path) -> None:
+    def save(self, content: bytes, folder: Path) -> None:
         """Add nothing, because the exported model is complete."""
 
     def close(self) -> None:
@@ -218,7 +219,7 @@ class NoisyParticipant(Participant):
         """
         scores = {}
         try:
-            together = self.learner.model_in(self.parameters(model))
+            together = self.learner.model_in(self.read(model))
             scores["together"] = self._exact_score(together)
             scores["alone"] = self._exact_score(fitted_alone(together, self.learner.rows.training))
         except Exception as error:

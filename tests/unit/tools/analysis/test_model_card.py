@@ -57,7 +57,7 @@ def test_the_programs_for_transformers_and_onnxruntime_predict_the_same_class_as
     files = artifact_paths(bundled, DEFAULT_ARTIFACTS)
     trained = np.fromfile(files["trainable"], "<f4")
     weights = read_weights(bundled, files, trained)
-    model = RunModel("shop", 1, "0" * 64, bundled, files, weights, trained)
+    model = RunModel("shop", 1, "0" * 64, bundled, files, weights, trained.tobytes())
     write_model(model, tmp_path, bases=(DEFAULT_ARTIFACTS,))
     wanted = input_of(bundled)
     image = read_image(save_image(tmp_path), wanted.image, wanted.resizing)
@@ -101,7 +101,7 @@ def test_an_impossible_format_is_not_exported_and_leaves_no_files(bundled: Artif
     files = artifact_paths(bundled, DEFAULT_ARTIFACTS)
     trained = np.fromfile(files["trainable"], "<f4")
     weights = read_weights(bundled, files, trained)
-    model = RunModel("shop", 1, "0" * 64, bundled, files, weights, trained)
+    model = RunModel("shop", 1, "0" * 64, bundled, files, weights, trained.tobytes())
     assert possible_formats(model) == (DEFAULT_FORMS, "")
     # A grouped convolution has such weights, because each group uses only a part of the channels.
     adapted = next(name for name in weights if name.endswith("lora_B.weight"))

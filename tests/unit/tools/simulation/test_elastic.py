@@ -41,7 +41,7 @@ class PairLearner(SimulatedLearner):
 
 
 def inputs(value: float, **states: bytes) -> RoundInputs:
-    return RoundInputs(None, np.full(3, value, np.float32), None, states=states)
+    return RoundInputs(None, np.full(3, value, np.float32).tobytes(), None, states=states)
 
 
 @pytest.fixture(autouse=True)

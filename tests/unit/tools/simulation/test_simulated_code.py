@@ -152,7 +152,7 @@ def test_a_failed_evaluation_does_not_hide_behind_the_next_job(tmp_path, monkeyp
 
     def after_an_evaluation(self, tasks, shared):
         with pytest.raises(FedbusError, match="NameError"):
-            self.scores(shared.base)
+            self.scores(shared.model)
         return train(self, tasks, shared)
 
     monkeypatch.setattr(SimulatedCodeLearner, "train", after_an_evaluation)

@@ -55,7 +55,7 @@ def test_a_user_can_be_left_out_of_all_rounds_or_of_one_after_the_others(
         for models, aggregated in zip(left_out, aggregate_again(events, objects, changed, without=[user]), strict=True):
             assert user not in aggregated.users
             if user in models:
-                assert np.array_equal(models[user], aggregated.model)
+                assert models[user] == aggregated.model
 
 
 def test_a_strategy_continues_with_the_server_state_that_it_would_have_had(recorded_run: RecordingContent) -> None:
