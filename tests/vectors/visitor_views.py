@@ -47,14 +47,14 @@ def waiting(kind: str) -> Case:
 def visit(case: Case, number: int, origin: int, **totals: tuple[int, int]) -> None:
     """Add a round from the model of ``origin``, with each visitor's totals. Two visitors complete it."""
     has, places = case.view.has, [place_name(f"place-{at}", number) for at in (1, 2)]
-    protection = RoundProtection(clip_norm=1.0, participations=min(3, number)) if has.budget else None
+    protection = RoundProtection(clip_norm=1.0, participations=min(3, number)) if has.masks else None
     case.add(RoundStarted(run=RUN, round=number))
     case.add(planned(2, 2, round=number).model_copy(update={"base_model": model_of(origin), "protection": protection}))
     for place in places:
         case.add(assigned(place, round=number).model_copy(update={"shard": None, "labels": ()}))
     for place, (name, (judged, corrected)) in zip(places, totals.items(), strict=False):
         counts = {"own_examples": True, "examples": 7, "judged": judged, "corrected": corrected}
-        metrics = blank_metrics(None).model_copy(update={} if has.budget else counts)
+        metrics = blank_metrics(None).model_copy(update={} if has.masks else counts)
         case.add(update(place, f"visitor-{name}", round=number, metrics=metrics, base_model=model_of(origin).sha256))
     if len(totals) < len(places):
         return

@@ -149,7 +149,7 @@ def line_as_json(
         best_by=str(criterion),
         further=str(further or ""),
         further_value=further.value(score) if further and score else None,
-        is_protected=run.has.budget,  # Exactly the protected runs have a privacy budget.
+        is_protected=run.has.masks,
         **best,  # best_round, best_accuracy and best_is_independent
         helpers=_statements(opened) if opened else None,
         artifacts=opened.artifacts if opened else None,

@@ -31,7 +31,7 @@ class RunContents(TaskTraits):
         held_out: the server has held-out examples.
         predictions: clients predict their examples before they train. A simulation can skip that.
         user_figures: each update reports its predictions, losses, counts and times. A masked update does not.
-        budget: rounds spend a privacy budget, and report noisy means over their users.
+        masks: the server gets only the sum of each round, with or without noise.
         helpers: the names of the parties that must remove the masks from each round's sum. Empty without masks.
         backdoor: evaluations measure the backdoor of an attack.
         places: the tasks of a round are places that any client may take. So the client identifies a participant, and
@@ -52,7 +52,7 @@ class RunContents(TaskTraits):
     held_out: bool = True
     predictions: bool = True
     user_figures: bool = True
-    budget: bool = False
+    masks: bool = False
     helpers: tuple[str, ...] = ()
     backdoor: bool = False
     places: bool = False
@@ -120,7 +120,7 @@ def contents_of(started: RunStarted) -> RunContents:
         held_out=config.has_held_out,
         predictions=not population.keeps_examples and not skips_predictions,
         user_figures=protection is None,
-        budget=protection is not None,
+        masks=protection is not None,
         helpers=protection.helpers if protection else (),
         backdoor=config.attack is not None and config.attack.kind == "backdoor",
         places=population.takes_places,

@@ -72,7 +72,7 @@ def privacy_of(view: RunView) -> Privacy | None:
     """Return the privacy of a run from the state after its events so far (``view``), or None for a plain run."""
     started = view.started
     # Every protected run has the flag ``budget``, even one without noise.
-    if started is None or not view.has.budget:
+    if started is None or not view.has.masks:
         return None
     # The terms are the limits that the helpers enforce. Their ``epsilon`` is for the whole run, and None without noise.
     terms = terms_of(started.config)
@@ -100,7 +100,7 @@ def privacy_of(view: RunView) -> Privacy | None:
 
 def model_privacy_in_words(started: RunStarted) -> str:
     """Return what a protected run promises about its models, or an empty text for a plain run."""
-    if not contents_of(started).budget:
+    if not contents_of(started).masks:
         return ""
     if started.simulated is not None:
         return "The run had simulated noise, which protects nothing."

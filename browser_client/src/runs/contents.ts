@@ -37,8 +37,8 @@ export const BEFORE_START = {
   predictions: true,
   /** Each update reports its predictions, losses, counts and times. With secure aggregation, it does not. */
   user_figures: true,
-  /** Rounds spend a privacy budget, and report noisy means over their users. */
-  budget: false,
+  /** The server gets only the sum of each round, with or without noise. */
+  masks: false,
   /** The names of the helpers: with secure aggregation, the parties that must unmask each round's sum. */
   helpers: [] as readonly string[],
   /** Evaluations measure the backdoor of an attack. */
@@ -91,7 +91,7 @@ export function contentsOf({
   if (config.visitors) Object.assign(has, WITH_VISITORS, { held_out: config.visitors.has_held_out });
   // `fit` names the type of a regression model, and `protection` has the settings of secure aggregation.
   if (config.fit !== null) Object.assign(has, OF_FITS);
-  if (config.protection) Object.assign(has, { user_figures: false, budget: true, helpers: config.protection.helpers });
+  if (config.protection) Object.assign(has, { user_figures: false, masks: true, helpers: config.protection.helpers });
   has.labeller = has.labels && config.labelling.provider !== 'truth';
   has.untrained_base = has.labeller && config.strategy === 'class-sums' && forked_from === null;
   return has;

@@ -151,7 +151,7 @@ export const roundsDone = ({ rounds }: RunView): number =>
 
 /** Return the number of rounds that the run needs. A stop rule, a spent budget or convergence completes it early. */
 export function roundsNeeded(view: RunView): number {
-  const mayEndEarly = view.has_stop_rule || view.has.budget || !view.has.interim_models;
+  const mayEndEarly = view.has_stop_rule || view.has.masks || !view.has.interim_models;
   if (!mayEndEarly || view.status !== 'completed') return view.rounds_planned;
   // A run with visitors goes on after a failed round, so it can have more rounds than models.
   if (view.has.places) return currentRound(view)?.round ?? 0;

@@ -326,7 +326,7 @@ def _columns_of(view: RunView, columns: dict[str, type]) -> dict[str, type]:
         if measure.needs and not getattr(view.has, measure.needs):
             lacking.add(key)
     # The flag ``labels`` may have removed this column. It stays if clients report the accuracy on their own labels.
-    if view.has.reported_accuracy and view.has.budget and view.has.classes:
+    if view.has.reported_accuracy and view.has.masks and view.has.classes:
         lacking.discard("noisy_accuracy")
     # `of_class` is the score of one class, and exists only if a criterion such as recall:fraud selects the best round.
     if not view.criterion.class_name:

@@ -72,7 +72,7 @@ function* scoreRows(views: readonly RunView[]): Generator<ComparedRow> {
 
 /** Yield the rows with what the runs have spent: a budget of differential privacy, if any, traffic and time. */
 function* costRows(views: readonly RunView[]): Generator<ComparedRow> {
-  if (views.some(({ has }) => has.budget)) yield { name: 'privacy', cells: views.map(privacyText) };
+  if (views.some(({ has }) => has.masks)) yield { name: 'privacy', cells: views.map(privacyText) };
   yield { name: 'rounds completed', cells: views.map(roundsText) };
   yield { name: 'users', cells: views.map(usersText) };
   yield { name: 'uploaded', cells: views.map(({ cost }) => byteSize(cost.total.bytes_up)) };

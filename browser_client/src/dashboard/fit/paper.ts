@@ -55,7 +55,7 @@ export function paperOf(playback: Playback, result: FitResult, only: string | un
     result,
     usesAllRows,
     // Exactly the runs with masked updates have a privacy budget.
-    isMasked: playback.view.has.budget,
+    isMasked: playback.view.has.masks,
     sites: sites.map((site) => siteAfter(round, site, result)),
     minimum: Math.max(1, ...sites.map(({ joined }) => joined?.fit?.min_count ?? MIN_COUNT)),
     evaluation: playback.latestData('fedbus.model.evaluated', round),

@@ -78,7 +78,7 @@ function Sections({ paper, view }: { paper: Paper; view: RunView }): JSX.Element
   );
 }
 
-/** The title and the method. The sums were masked if the run has a privacy budget (`has.budget`). */
+/** The title and the method. */
 function Summary({ result, view }: { result: FitResult; view: RunView }): JSX.Element {
   // `real_users` are sites, such as hospitals, which keep their rows. The rows of other users are on the server.
   const nouns = view.real_users.size > 0 ? 'sites' : 'users';
@@ -91,7 +91,7 @@ function Summary({ result, view }: { result: FitResult; view: RunView }): JSX.El
   return (
     <Card title={result.title} id="fit" aside={button}>
       <p class="lead">
-        From the {view.has.budget && 'masked '}sums of {quantity(result.description.rows, 'rows')}, in the run “
+        From the {view.has.masks && 'masked '}sums of {quantity(result.description.rows, 'rows')}, in the run “
         {view.run}” with {quantity(view.users, participants)}.
       </p>
       <p>

@@ -253,7 +253,7 @@ function FurtherFigures(props: { run: OpenRun; round: RoundView; hasScores: bool
         <Figure value={round.trained_examples} label={wordingOf(view.has).processed(runStartOf(run))} />
       )}
       {/* Updates are clipped and spend a privacy budget only if they come from gradient steps, and are not sums. */}
-      {view.has.budget && view.has.training_steps && (
+      {view.has.masks && view.has.training_steps && (
         <>
           <Figure
             value={round.privacy === null ? '–' : epsilonText(round.privacy.epsilon)}

@@ -102,7 +102,7 @@ export function RunsPage(): JSX.Element {
                 <Link to={{ view: 'run', run }}>{titleOf(run)}</Link>{' '}
                 {playback.view.simulated !== null && <Chip kind="simulated">simulated</Chip>}{' '}
                 {/* Only a run with masked updates has a privacy budget. */}
-                {playback.view.has.budget && <MaskedChip />}
+                {playback.view.has.masks && <MaskedChip />}
               </li>
             ))}
           </ul>

@@ -147,7 +147,7 @@ function Counts({ view }: { view: RunView }): JSX.Element {
   // A run has no pace if its rounds wait for visitors, so a typical duration would mean nothing.
   const usual = view.has.pace ? usualSeconds(rounds) : null;
   // Only a run with masked updates has a privacy budget.
-  const spent = view.has.budget ? epsilonSoFar(view) : null;
+  const spent = view.has.masks ? epsilonSoFar(view) : null;
   // The count is shown for simulated users, whose labels the server has, unless masks hide the updates' figures.
   const countsExamples = view.has.labels && view.has.user_figures;
   return (

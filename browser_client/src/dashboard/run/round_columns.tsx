@@ -95,7 +95,7 @@ function* workColumns(view: RunView, shown: readonly RoundView[]): Generator<Rou
     yield textColumn({ text: 'Trained on', title }, (round) => counted(round.trained_examples));
   }
   // ε is shown for runs with a privacy budget whose clients take gradient steps, and not for those that send sums.
-  if (has.budget && has.training_steps) {
+  if (has.masks && has.training_steps) {
     yield textColumn('ε so far', ({ privacy }) => (privacy ? epsilonText(privacy.epsilon) : NONE));
   }
   yield textColumn('Duration', (round) => durationText(view, round));

@@ -92,7 +92,7 @@ function RunHeading({ run, status }: { run: OpenRun; status: string }): JSX.Elem
     <Heading title={view.run}>
       <Chip kind={status}>{status}</Chip>
       {view.simulated !== null && <Chip kind="simulated">simulated</Chip>}
-      {view.has.budget && <MaskedChip />}
+      {view.has.masks && <MaskedChip />}
       {view.attack !== null && (
         <Chip kind="attack">
           <ExternalText>{view.attack}</ExternalText> by {quantity(view.attackers.size, 'users')}

@@ -92,7 +92,7 @@ def _rows(summary: ListedRun) -> dict[str, str]:
     """Return the texts by their labels: first those of an ordinary run, then changed for what this one has."""
     has = summary.has
     rows = _status_rows(summary) | _score_rows(summary) | _setting_rows(summary.started)
-    if has.budget:
+    if has.masks:
         # The run masks its updates, and may spend a privacy budget.
         rows |= asyncio.run(_privacy_rows(summary.started.run))
     rows |= further_settings(summary.started.config, has_training=has.training_steps)

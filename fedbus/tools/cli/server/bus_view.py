@@ -108,7 +108,7 @@ def bus_json(view: BusView, now: datetime) -> dict[str, Any]:
                 "models": run.models,
                 "accuracy": run.accuracy,
                 # Only a run with masked updates accounts for a privacy budget.
-                **({"epsilon": run.epsilon} if run.has.budget else {}),
+                **({"epsilon": run.epsilon} if run.has.masks else {}),
             }
             for run in view.open_runs()
         ],

@@ -71,7 +71,7 @@ class ListedRun(RunSummary):
     @property
     def spent(self) -> str:
         """The ε so far as text. It is empty for a run without a privacy budget, and before the first model."""
-        return epsilon_text(self.epsilon) if self.has.budget and self.models else ""
+        return epsilon_text(self.epsilon) if self.has.masks and self.models else ""
 
     def of_rounds(self, count: int) -> str:
         """Return a text such as "3/10", or only the count if the run has no last round."""

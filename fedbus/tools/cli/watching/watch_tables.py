@@ -56,7 +56,7 @@ def rounds_listing(view: RunView) -> Listing:
         return Listing(0, lambda height: Group())
     scores = _ScoreColumns(view)
     # A run with a privacy budget hides its numbers of trained examples, so that column shows the spent ε.
-    count_heading = "ε" if view.has.budget else "trained"
+    count_heading = "ε" if view.has.masks else "trained"
     headings = ("round", *scores.headings, count_heading, "updates", "seconds")
 
     def draw(height: int) -> RenderableType:
@@ -145,7 +145,7 @@ def _round_cells(round_: RoundView, scores: Sequence[str]) -> tuple[str, ...]:
     return (
         str(round_.number),
         *scores,
-        spent if round_.has.budget else str(round_.trained_examples),
+        spent if round_.has.masks else str(round_.trained_examples),
         f"{round_.counted}/{round_.users}",
         f"{round_.seconds:.1f}" if round_.seconds is not None else "",
     )
