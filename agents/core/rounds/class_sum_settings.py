@@ -14,11 +14,11 @@ import math
 from collections.abc import Iterator
 
 from fedbus.agents.core.learning.class_sums import HeadShape
-from fedbus.agents.core.rounds.protected_settings import Conflict, with_one_participation
+from fedbus.agents.core.rounds.protected_settings import with_one_participation
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.fits import MAX_SUMS
 from fedbus.agents.core.schemas.protection import MAX_CLIP_NORM
-from fedbus.agents.core.schemas.run_config import DEFAULT_BATCH_SIZE, RunConfig, TrainingSpec
+from fedbus.agents.core.schemas.run_config import DEFAULT_BATCH_SIZE, Conflict, RunConfig, TrainingSpec
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.errors import FedbusError
 
@@ -49,7 +49,7 @@ def with_one_pass(config: RunConfig) -> RunConfig:
         select="all", augmentations=0, batch_size=DEFAULT_BATCH_SIZE, augmentation=config.training.augmentation
     )
     config = config.model_copy(update={"training": training})
-    if config.visitors:
+    if config.population.keeps_coming:
         # New visitors keep bringing new examples, so the number of rounds needs no limit.
         return config
     rounds = _rounds_for_all(config)

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fedbus.agents.core.rounds.protected_settings import Conflict, shared_minimum_conflicts
+from fedbus.agents.core.rounds.protected_settings import shared_minimum_conflicts
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.fits import MAX_FIT_ROUNDS
 from fedbus.agents.core.schemas.protection import MAX_CLIP_NORM
-from fedbus.agents.core.schemas.run_config import LEARNING_RATE, RunConfig
+from fedbus.agents.core.schemas.run_config import LEARNING_RATE, Conflict, RunConfig
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.core.schemas.setting_tables import flat
 

@@ -9,16 +9,11 @@ from __future__ import annotations
 
 from fedbus.agents.core.learning.local_method import personal_parameters
 from fedbus.agents.core.rounds.class_sum_settings import head_shape
-from fedbus.agents.core.rounds.settings import SettingsConflictError
-from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
+from fedbus.agents.core.rounds.settings import SettingsConflictError, refuse
 from fedbus.agents.core.schemas.corrections import SHORTCUTS
-from fedbus.agents.core.schemas.run_config import (
-    FEDNOVA,
-    SCAFFOLD,
-    LocalMethods,
-    RunConfig,
-)
-from fedbus.agents.core.strategies.whitened import MAX_FEATURES, Whitened
+from fedbus.agents.core.schemas.run_config import LocalMethods, RunConfig
+from fedbus.agents.core.strategies.registry import create_strategy
+from fedbus.agents.core.strategies.strategy import attributed_to_strategy
 from fedbus.artifacts.manifest import VIT_PREFIX, ArtifactManifest
 
 _SHOWN_NAMES = 6
@@ -27,26 +22,28 @@ _SHOWN_NAMES = 6
 
 def uses_methods(config: RunConfig) -> bool:
     """Return whether clients train with more than plain SGD."""
-    return config.strategy == SCAFFOLD or any(getattr(config.training, name) for name in LocalMethods.model_fields)
+    return config.has_control or any(getattr(config.training, name) for name in LocalMethods.model_fields)
 
 
 def depends_on_model(config: RunConfig) -> bool:
     """Return whether ``check_methods`` can refuse such a run. It checks only models that clients train with ONNX."""
-    return config.has_graph and (config.strategy in (CLASS_SUMS, FEDNOVA, Whitened.NAME) or uses_methods(config))
+    strategy = create_strategy(config.strategy, config.strategy_settings)
+    return config.has_graph and (strategy.NEEDS_PLAIN_SGD or strategy.NEEDS_LAYERS or uses_methods(config))
 
 
 def check_methods(config: RunConfig, manifest: ArtifactManifest) -> None:
     """Check the model's optimizer, the shapes that the strategy needs, and the names of personal parameters.
 
     Methods correct the parameters between two steps. An optimizer with a state, such as AdamW, would not notice. Only
-    personal parameters work with every optimizer. FedNova has to know how far so many steps move a client.
+    personal parameters work with every optimizer.
 
     Raises:
         SettingsConflictError: a method does not work with the model.
     """
     training = config.training
     optimizer = manifest.optimizer
-    needs_sgd = config.strategy in (SCAFFOLD, FEDNOVA) or any(
+    strategy = create_strategy(config.strategy, config.strategy_settings)
+    needs_sgd = strategy.NEEDS_PLAIN_SGD or any(
         getattr(training, name) for name in LocalMethods.model_fields if name != "personal"
     )
     if needs_sgd and (optimizer.kind != "sgd" or optimizer.proximal):
@@ -60,8 +57,9 @@ def check_methods(config: RunConfig, manifest: ArtifactManifest) -> None:
     if config.has_class_sums:
         # This raises an error if the model has no head that class sums can solve for.
         head_shape(config, manifest)
-    if config.strategy == Whitened.NAME:
-        _check_head(Whitened.model_validate(config.strategy_settings), manifest)
+    if strategy.NEEDS_LAYERS:
+        with attributed_to_strategy(config.strategy, "conflict_with_model"):
+            refuse(strategy.conflict_with_model(manifest))
     # Engines can skip patches only for a ViT whose frozen layers are also in the file ``VIT_PREFIX``, in int8.
     if SHORTCUTS[training.corrections].thinning > 1 and VIT_PREFIX not in manifest.files:
         raise SettingsConflictError(
@@ -89,21 +87,3 @@ def _check_personal(prefixes: tuple[str, ...], manifest: ArtifactManifest) -> No
             f"`training.personal` selects some of the trained parameters, but {problem}",
             hint=f"pass the beginning of some of these names: {shown}",
         )
-
-
-def _check_head(strategy: Whitened, manifest: ArtifactManifest) -> None:
-    """Check that the model trains only a head of the shape that the strategy can whiten."""
-    shapes = [tensor.shape for tensor in manifest.trainable]
-    if strategy.fits(shapes):
-        return
-    classes = len(manifest.model.classes)
-    if strategy.model_copy(update={"classes": classes}).fits(shapes):
-        raise SettingsConflictError(
-            f"the strategy {strategy.NAME} is set to {strategy.classes} classes, and {manifest.name} has {classes}",
-            hint=f"pass `strategy_settings.classes={classes}`",
-        )
-    raise SettingsConflictError(
-        f"the strategy {strategy.NAME} needs a model that trains only a linear head, with no more inputs than "
-        f"classes and at most {MAX_FEATURES}; {manifest.name} is no such model",
-        hint="use `strategy=anchored`, which also forgets less than fedavg",
-    )

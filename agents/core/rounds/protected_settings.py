@@ -20,15 +20,13 @@ from fedbus.agents.core.schemas.protection import (
     MIN_CLIP_NORM,
     ProtectionSpec,
 )
-from fedbus.agents.core.schemas.run_config import FEDNOVA, SCAFFOLD, RunConfig
+from fedbus.agents.core.schemas.run_config import Conflict, RunConfig
 from fedbus.agents.core.strategies.accumulators import RunningMean
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.core.strategies.strategy import attributed_to_strategy
 from fedbus.bus.errors import FedbusError
 from fedbus.data.wording import number_of
 
-Conflict = tuple[str, str]
-"""A reason, and what to do."""
 # These are the paths of settings in a ``Draft``, which contains settings as a user wrote them, before their validation.
 PROTECTION = field(lambda run: run.protection)
 _ENABLED = field_in(PROTECTION, lambda table: table.enabled)
@@ -168,17 +166,13 @@ def _inexact_sums(config: RunConfig, spec: ProtectionSpec) -> Iterator[Conflict]
 def _needs_single_updates(config: RunConfig, spec: ProtectionSpec) -> Iterator[Conflict]:
     """Yield the conflicts of methods that need to know something about each user."""
     training = config.training
-    strategy = config.strategy
-    other = "use `strategy=fedavg`, anchored, fedavgm, fedadagrad, fedadam or fedyogi"
-    if strategy == SCAFFOLD:
-        yield "`strategy=scaffold` keeps a state for each user on the server, which would reveal their updates", other
-    if strategy == FEDNOVA:
-        yield "`strategy=fednova` needs the number of steps of each user, and a protected run hides it", other
+    strategy = create_strategy(config.strategy, config.strategy_settings)
     # A strategy needs only the sum if it accumulates a plain mean. An accumulator for one parameter shows the type.
-    with attributed_to_strategy(strategy, "new_accumulator"):
-        accumulator = create_strategy(strategy, config.strategy_settings).new_accumulator(1)
+    with attributed_to_strategy(config.strategy, "new_accumulator"):
+        accumulator = strategy.new_accumulator(1)
     if type(accumulator) is not RunningMean:
-        yield f"`strategy={strategy}` looks at single updates, and a protected run has only their sum", other
+        other = "use `strategy=fedavg`, anchored, fedavgm, fedadagrad, fedadam or fedyogi"
+        yield f"`strategy={config.strategy}` {strategy.WHY_NO_MASKS}", other
     if training.has_personal_models:
         option = "`training.personal`" if training.personal else "`training.ditto`"
         yield f"{option} keeps each user's personal model on the server, where no mask hides it", f"omit {option}"
@@ -222,7 +216,7 @@ def _too_few_updates(config: RunConfig, spec: ProtectionSpec) -> Iterator[Confli
     if updates >= spec.min_users:
         return
     hint = f"use {_way_to_more_updates(config)}"
-    if not config.visitors:
+    if not config.population.takes_places:
         hint += " or a larger `fraction`; a smaller `protection.min_users` hides each update among fewer"
     yield f"a round has {number_of(updates, 'updates')}, and helpers reveal no sum of fewer than {spec.min_users}", hint
 
@@ -233,7 +227,7 @@ def _way_to_more_updates(config: RunConfig) -> str:
         return "a larger `asynchronous.buffer`"
     if config.sites:
         return "more `sites`"
-    if config.visitors:
+    if config.population.takes_places:
         return "more `visitors.places`"
     return "more `users`"
 

@@ -26,15 +26,8 @@ from fedbus.agents.core.rounds.protected_settings import check_protection
 from fedbus.agents.core.rounds.site_settings import site_conflicts
 from fedbus.agents.core.rounds.visitor_settings import visitor_conflicts
 from fedbus.agents.core.schemas.criterion import CRITERIA
-from fedbus.agents.core.schemas.run_config import (
-    FEDNOVA,
-    OWN_LABELLER,
-    SCAFFOLD,
-    AsynchronousSpec,
-    RunConfig,
-    TrainingSpec,
-)
-from fedbus.agents.core.strategies.registry import create_strategy
+from fedbus.agents.core.schemas.run_config import OWN_LABELLER, AsynchronousSpec, Conflict, RunConfig
+from fedbus.agents.core.strategies.registry import AnyStrategy, built_in, create_strategy
 from fedbus.agents.core.strategies.strategy import attributed_to_strategy, needs_work
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE, OWN_CODE, SURVIVAL
 from fedbus.bus.errors import FedbusError
@@ -51,27 +44,46 @@ class SettingsConflictError(FedbusError):
     code = "settings_conflict"
 
 
+def refuse(conflict: Conflict | None) -> None:
+    """Raise SettingsConflictError if there is a conflict."""
+    if conflict:
+        reason, hint = conflict
+        raise SettingsConflictError(reason, hint=hint)
+
+
 def check_settings(config: RunConfig) -> None:
     """Check the settings of a new run. Raise as ``check_workable`` does."""
     check_workable(config)
-    _check_reported_steps(config)
-
-
-def _check_reported_steps(config: RunConfig) -> None:
-    """Refuse a strategy that uses each user's number of steps, if fedbus cannot know that number."""
-    if not (config.visitors or config.code_digest):
-        return
     strategy = create_strategy(config.strategy, config.strategy_settings)
+    _check_needs(config, strategy)
+    _check_reported_steps(config, strategy)
+
+
+def _check_needs(config: RunConfig, strategy: AnyStrategy) -> None:
+    """Check what the strategy declares that it needs, as far as that is possible without the model."""
+    if strategy.NEEDS_LAYERS and config.kind == OWN_CODE:
+        refuse(_hidden_by_own_code(config))
+    with attributed_to_strategy(config.strategy, "conflict_with_training"):
+        refuse(strategy.conflict_with_training(config.training))
+
+
+def _check_reported_steps(config: RunConfig, strategy: AnyStrategy) -> None:
+    """Refuse a strategy that uses each user's number of steps, if fedbus cannot know that number."""
+    if not (config.population.takes_places or config.learning.has_own_training):
+        return
     with attributed_to_strategy(config.strategy, "new_accumulator"):
         if not needs_work(strategy.new_accumulator(1)):
             return
-    option = f"`strategy={config.strategy}`"
-    if config.visitors:
+    if config.population.takes_places:
+        option = f"`strategy={config.strategy}`"
         reason = f"a run with visitors cannot have {option}: a visitor could report any number of steps"
         raise SettingsConflictError(reason, hint="use another one")
     if not strategy.ACCEPTS_ESTIMATED_STEPS:
-        reason = f"{option} has to know how users train, and own code hides it"
-        raise SettingsConflictError(reason, hint="use another one")
+        refuse(_hidden_by_own_code(config))
+
+
+def _hidden_by_own_code(config: RunConfig) -> Conflict:
+    return f"`strategy={config.strategy}` has to know how users train, and own code hides it", "use another one"
 
 
 def check_workable(config: RunConfig) -> None:
@@ -90,15 +102,11 @@ def check_workable(config: RunConfig) -> None:
     if not (is_scored_by_code or is_scored_by_fit):
         check_task_type(config.kind)
     # Each of these functions yields the conflicts of one kind of run. Only the first conflict is reported.
-    for reason, hint in (
-        *fit_conflicts(config),
-        *class_sum_conflicts(config),
-        *visitor_conflicts(config),
-        *site_conflicts(config),
-    ):
-        raise SettingsConflictError(reason, hint=hint)
+    for conflicts in (fit_conflicts, class_sum_conflicts, visitor_conflicts, site_conflicts):
+        refuse(next(conflicts(config), None))
     check_protection(config)
-    if problem := create_strategy(config.strategy, config.strategy_settings).problem_with(config.round_updates):
+    strategy = create_strategy(config.strategy, config.strategy_settings)
+    if problem := strategy.problem_with(config.round_updates):
         raise SettingsConflictError(
             f"strategy {config.strategy}: {problem}", hint="change `users`, `fraction` or the settings of the strategy"
         )
@@ -119,6 +127,9 @@ def check_workable(config: RunConfig) -> None:
             hint="use the labels of the dataset (`labelling.provider=truth`)",
         )
     _check_client_methods(config)
+    # Earlier versions have started runs without asking a user's class what it needs.
+    if config.strategy in built_in():
+        _check_needs(config, strategy)
     _check_target(config)
     if config.asynchronous is not None:
         _check_asynchronous(config, config.asynchronous)
@@ -131,7 +142,7 @@ def _check_target(config: RunConfig) -> None:
     target = config.stop_at
     criterion = config.criterion
     # A criterion has a direction, as in "min:rmse", if it names a measure that is not built in.
-    if criterion.direction and not (config.code_digest or config.kind == SURVIVAL):
+    if criterion.direction and not (config.learning.has_own_scores or config.kind == SURVIVAL):
         raise SettingsConflictError(
             f"`best_by={criterion}` names a mean of own code, and the run has no own code",
             hint=f"use one of {', '.join(CRITERIA)}",
@@ -140,7 +151,7 @@ def _check_target(config: RunConfig) -> None:
         hint = "write a fraction, such as `stop_at=0.8`"
         if target <= 100:
             hint = f"for {target:g} %, write `stop_at={target / 100:g}`"
-        if config.code_digest:
+        if config.learning.has_own_scores:
             hint += f"; if the code returns percentages, add `best_by=max:{criterion.measure}`"
         raise SettingsConflictError(
             f"no model reaches `stop_at={target:g}`, because {criterion.name} is at most 1", hint=hint
@@ -192,7 +203,7 @@ def _check_client_methods(config: RunConfig) -> None:
     """Check the settings of methods that change the training on clients."""
     training = config.training
     with_user_state = (
-        ("`strategy=scaffold`", config.strategy == SCAFFOLD),
+        ("`strategy=scaffold`", config.has_control),
         ("`training.personal`", training.personal),
         ("`training.ditto`", training.ditto),
     )
@@ -207,8 +218,6 @@ def _check_client_methods(config: RunConfig) -> None:
             f"{used[0]} needs rounds that wait for their own tasks, and an asynchronous run has none",
             hint=f"omit {used[0]}, or omit `asynchronous.buffer` and `asynchronous.period_s`",
         )
-    if config.strategy == FEDNOVA and training.proximal:
-        _check_normalisation(training)
     stragglers = training.stragglers
     if stragglers is not None and not stragglers.drop and training.epochs == 1:
         raise SettingsConflictError(
@@ -220,22 +229,6 @@ def _check_client_methods(config: RunConfig) -> None:
         raise SettingsConflictError(
             "all users are stragglers and left out of the rounds",
             hint="use a fraction below 1 (`training.stragglers.fraction=0.5`)",
-        )
-
-
-def _check_normalisation(training: TrainingSpec) -> None:
-    """Check that FedNova can tell how many plain steps a number of steps with a proximal term is worth."""
-    if training.momentum:
-        raise SettingsConflictError(
-            "`strategy=fednova` normalises updates for `training.momentum` or `training.proximal`, but not for both",
-            hint="omit one",
-        )
-    if training.learning_rate * training.proximal >= 1:
-        raise SettingsConflictError(
-            "`strategy=fednova` needs a `training.proximal` below 1 / learning rate, because stronger ones "
-            "make steps overshoot",
-            hint=f"use a `training.proximal` below {1 / training.learning_rate:g}, or a smaller "
-            "`training.learning_rate`",
         )
 
 

@@ -8,9 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fedbus.agents.core.rounds.protected_settings import Conflict
-from fedbus.agents.core.schemas.run_config import DEFAULT_BATCH_SIZE, QuorumSpec, RunConfig
-from fedbus.agents.core.strategies.whitened import Whitened
+from fedbus.agents.core.schemas.run_config import DEFAULT_BATCH_SIZE, Conflict, QuorumSpec, RunConfig
 from fedbus.artifacts.task_type_names import OWN_CODE
 
 
@@ -64,10 +62,6 @@ def _code_conflicts(config: RunConfig) -> Iterator[Conflict]:
     }.items():
         if is_set:
             yield f"own code would ignore {key}", "apply it in the code, and pass its value with `params`"
-    # With the task type ``OWN_CODE``, the code also defines the model and its scores. fedbus then knows neither the
-    # layers, which ``Whitened`` needs, nor the classes.
-    if config.kind == OWN_CODE and config.strategy == Whitened.NAME:
-        yield f"`strategy={config.strategy}` has to know how users train, and own code hides it", "use another one"
     # The criterion is the score that selects the best round. It can name one class, as in ``recall:fraud``.
     if config.kind == OWN_CODE and config.criterion.class_name:
         yield f"`best_by={config.best_by}` needs counts by class, and own code reports means", "omit the class"

@@ -10,11 +10,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from fedbus.agents.core.rounds.protected_settings import Conflict
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION
 from fedbus.agents.core.schemas.draft import Draft
-from fedbus.agents.core.schemas.run_config import QuorumSpec, RunConfig
+from fedbus.agents.core.schemas.run_config import Conflict, QuorumSpec, RunConfig
 
 PERIOD_QUORUM = 2
 """Fewest visitors with whom a period closes a round by default. With only one, anybody could compute that visitor's

@@ -55,13 +55,13 @@ Select = Literal["mismatched", "all"]
 LabelSource = Literal["truth", "model", "recorded", "openai", "own"]
 OWN_LABELLER: LabelSource = "own"
 NormAction = Literal["refuse", "clip"]
+Conflict = tuple[str, str]
+"""Why settings cannot work together, and what to do."""
 DEFAULT_BATCH_SIZE = 10
 MAX_ROUNDS = 10_000
 """Most rounds of a run that has a last round."""
 SCAFFOLD = "scaffold"
 """Name of the strategy that gives clients a control variate."""
-FEDNOVA = "fednova"
-"""Name of the strategy that depends on how clients take their steps."""
 MAX_PARAMS = 64
 """Most values that a run passes to own code."""
 LEARNING_RATE = 0.05

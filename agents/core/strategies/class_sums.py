@@ -14,6 +14,7 @@ class FromClassSums(Strategy[RunningMean]):
     """
 
     NAME = CLASS_SUMS
+    NEEDS_LAYERS = True
 
     def new_accumulator(self, parameters: int) -> RunningMean:
         """Return a plain sum, which is all that the method needs."""

@@ -25,6 +25,7 @@ import math
 
 import numpy as np
 
+from fedbus.agents.core.schemas.run_config import Conflict, TrainingSpec
 from fedbus.agents.core.strategies.accumulators import RunningMean, ScaledParts
 from fedbus.agents.core.strategies.strategy import ONE_STEP, LocalWork, Parts, Step, Strategy, Vector
 
@@ -93,6 +94,22 @@ class FedNova(Strategy[NormalisedMean]):
     """Normalised averaging, without any server state."""
 
     NAME = "fednova"
+    NEEDS_PLAIN_SGD = True
+    WHY_NO_MASKS = "needs the number of steps of each user, and a protected run hides it"
+
+    def conflict_with_training(self, training: TrainingSpec) -> Conflict | None:
+        """Refuse a proximal term for which a_i is unknown."""
+        if training.proximal and training.momentum:
+            methods = "`training.momentum` or `training.proximal`"
+            return f"`strategy=fednova` normalises updates for {methods}, but not for both", "omit one"
+        if training.learning_rate * training.proximal >= 1:
+            return (
+                "`strategy=fednova` needs a `training.proximal` below 1 / learning rate, because stronger ones "
+                "make steps overshoot",
+                f"use a `training.proximal` below {1 / training.learning_rate:g}, or a smaller "
+                "`training.learning_rate`",
+            )
+        return None
 
     def new_accumulator(self, parameters: int) -> NormalisedMean:
         """Return an empty mean."""

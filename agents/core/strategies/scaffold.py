@@ -73,6 +73,8 @@ class Scaffold(Strategy[UpdatesAndGradients]):
     VECTORS = ("control",)
     # The steps only scale the server's control variate, and own code decides how to use that.
     ACCEPTS_ESTIMATED_STEPS = True
+    NEEDS_PLAIN_SGD = True
+    WHY_NO_MASKS = "keeps a state for each user on the server, which would reveal their updates"
 
     server_learning_rate: float = Field(default=1.0, gt=0, le=1_000)
     weighted: bool = Field(default=True, description="weight both means by the clients' numbers of examples")

@@ -19,6 +19,8 @@ from numpy.typing import NDArray
 from pydantic import SerializerFunctionWrapHandler, model_serializer
 
 from fedbus.agents.core.learning.encodings import UpdatePart
+from fedbus.agents.core.schemas.run_config import Conflict, TrainingSpec
+from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.values import Frozen
 
@@ -243,6 +245,12 @@ class Strategy(Frozen, Generic[G]):
 
     It then gets the number of steps that one pass over the user's examples would take with the default batch size.
     """
+    NEEDS_PLAIN_SGD: ClassVar[bool] = False
+    """Whether the strategy relies on how far a step moves a client, which an optimizer such as AdamW changes."""
+    NEEDS_LAYERS: ClassVar[bool] = False
+    """Whether only some models suit the strategy. ``conflict_with_model`` decides, and none of own code does."""
+    WHY_NO_MASKS: ClassVar[str] = "looks at single updates, and a protected run has only their sum"
+    """Why a protected run refuses the strategy, which it does unless the accumulator is a ``RunningMean``."""
 
     def __init_subclass__(cls, **kwargs: Any) -> None:
         """Make ``gather`` and ``new_accumulator`` the same method, so that a class needs to define only one of them."""
@@ -278,6 +286,14 @@ class Strategy(Frozen, Generic[G]):
         have fewer updates, if clients are late.
         """
         return ""
+
+    def conflict_with_training(self, training: TrainingSpec) -> Conflict | None:
+        """Return the reason and the remedy if the strategy cannot use updates that were trained like this."""
+        return None
+
+    def conflict_with_model(self, manifest: ArtifactManifest) -> Conflict | None:
+        """Return the reason and the remedy if a strategy with ``NEEDS_LAYERS`` cannot work with this model."""
+        return None
 
     @abstractmethod
     def step(self, accumulator: G, step: Step, /) -> None:

@@ -35,9 +35,11 @@ from pydantic import Field
 
 from fedbus.agents.core.learning.limits import clip_factor, median_limit
 from fedbus.agents.core.learning.threads import one_thread
+from fedbus.agents.core.schemas.run_config import Conflict
 from fedbus.agents.core.strategies.accumulators import StoredUpdates, StoringStrategy
 from fedbus.agents.core.strategies.distances import norm_of, scale_of
 from fedbus.agents.core.strategies.strategy import Step
+from fedbus.artifacts.manifest import ArtifactManifest
 
 _Matrix = NDArray[np.float64]
 
@@ -58,6 +60,7 @@ class Whitened(StoringStrategy):
 
     NAME = "whitened"
     VECTORS = ("moments",)
+    NEEDS_LAYERS = True
 
     classes: int = Field(default=1_000, ge=2, le=1_000_000, description="outputs of the head")
     server_learning_rate: float = Field(default=0.5, gt=0, le=1_000)
@@ -78,6 +81,23 @@ class Whitened(StoringStrategy):
             case [(rows, features), (biases,)]:
                 return rows == biases == self.classes and features <= min(self.classes, MAX_FEATURES)
         return False
+
+    def conflict_with_model(self, manifest: ArtifactManifest) -> Conflict | None:
+        """Refuse a model unless it trains only a head of a suitable shape."""
+        shapes = [tensor.shape for tensor in manifest.trainable]
+        if self.fits(shapes):
+            return None
+        classes = len(manifest.model.classes)
+        if self.model_copy(update={"classes": classes}).fits(shapes):
+            return (
+                f"the strategy {self.NAME} is set to {self.classes} classes, and {manifest.name} has {classes}",
+                f"pass `strategy_settings.classes={classes}`",
+            )
+        return (
+            f"the strategy {self.NAME} needs a model that trains only a linear head, with no more inputs than "
+            f"classes and at most {MAX_FEATURES}; {manifest.name} is no such model",
+            "use `strategy=anchored`, which also forgets less than fedavg",
+        )
 
     @one_thread()
     def step(self, updates: StoredUpdates, step: Step, /) -> None:

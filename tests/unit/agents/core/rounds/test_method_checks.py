@@ -7,12 +7,13 @@ from typing import Any
 import pytest
 
 from fedbus.agents.core.learning.augment import default_augmentation
-from fedbus.agents.core.rounds.model_requirements import check_methods
+from fedbus.agents.core.rounds.model_requirements import check_methods, depends_on_model
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings, check_workable
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec, RunConfig, TrainingSpec
-from fedbus.agents.core.strategies.fednova import NormalisedMean
+from fedbus.agents.core.strategies.fednova import FedNova, NormalisedMean
 from fedbus.agents.core.strategies.registry import name_of
 from fedbus.agents.core.strategies.strategy import Step, Strategy
+from fedbus.agents.core.strategies.whitened import Whitened
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.manifest import load_manifest
 
@@ -101,6 +102,41 @@ def test_visitors_and_own_code_refuse_each_strategy_that_trusts_reported_steps(u
             check_settings(config)
         # A run that an earlier version has started goes on, and replays.
         check_workable(config)
+
+
+class OwnNova(FedNova):
+    """Has the needs of FedNova under another name."""
+
+
+class OwnWhitened(Whitened):
+    """Has the needs of whitened averaging under another name."""
+
+
+@pytest.mark.parametrize(
+    ("strategy", "training", "settings", "words"),
+    [
+        (OwnNova, {"proximal": 1, "momentum": 0.5}, {}, "but not for both"),
+        (OwnWhitened, {}, {"kind": "code", "code_digest": "0" * 64}, "own code hides it"),
+    ],
+)
+def test_the_needs_of_an_own_strategy_refuse_only_new_runs(
+    strategy: type[Strategy], training: dict, settings: dict, words: str
+) -> None:
+    config = new_config(training, strategy=name_of(strategy), **settings)
+    check_workable(config)
+    with pytest.raises(SettingsConflictError, match=words):
+        check_settings(config)
+    with pytest.raises(SettingsConflictError, match=words):
+        check_workable(new_config(training, strategy=strategy.NAME, **settings))
+
+
+@pytest.mark.parametrize(("strategy", "words"), [(OwnNova, "plain SGD"), (OwnWhitened, "only a linear head")])
+def test_an_own_strategy_refuses_a_model_that_lacks_what_it_needs(strategy: type[Strategy], words: str) -> None:
+    with_adamw = MANIFEST.model_copy(update={"optimizer": MANIFEST.optimizer.model_copy(update={"kind": "adamw"})})
+    config = new_config({}, strategy=name_of(strategy))
+    assert depends_on_model(config)
+    with pytest.raises(SettingsConflictError, match=words):
+        check_methods(config, with_adamw)
 
 
 def test_own_code_takes_a_strategy_that_accepts_estimated_steps() -> None:
