@@ -246,7 +246,7 @@ def simulate(
         # Warn if the model is no better than guessing, or if faults in the data make its scores doubtful.
         models = run_to_end(find_models(simulated.bus, simulated.started))
         judged_round = models.result_round or simulated.finished.rounds
-        fitted = simulation.recording.view.fit_result if prepared.config.fit else None
+        fitted = simulation.recording.view.fit_result if prepared.config.learning.converges else None
         log_doubts(fitted.warnings if fitted else ())
         log_doubts(run_to_end(find_doubts(simulated.bus, simulated.started, judged_round)))
     return simulation

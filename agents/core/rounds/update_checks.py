@@ -92,6 +92,7 @@ def check_metrics(metrics: UpdateMetrics, expected: Expected, *, has_predictions
     Raises:
         UpdateRefusedError: ``metrics``.
     """
+    # Own code can load its own data. Its task then has no labels either.
     may_keep_examples = expected.config.population.keeps_examples or expected.config.learning.has_own_training
     if may_keep_examples and not expected.labels:
         _check_real_user(metrics, expected.config)

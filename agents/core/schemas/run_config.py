@@ -705,7 +705,7 @@ class RunConfig(Frozen):
 
     @property
     def allows_revisions(self) -> bool:
-        """Whether a user can replace its update within a round, and the operator can remove updates later."""
+        """Whether a user can replace its update within a round, and ``RoundStarted.without`` can remove it later."""
         return self.population.takes_places and self.learning.accumulates
 
     @property

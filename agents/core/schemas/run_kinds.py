@@ -51,7 +51,7 @@ class Learning(NamedTuple):
     """The way from the users' examples to a model.
 
     Attributes:
-        has_own_training: code that fedbus does not know reads the examples and takes the steps.
+        has_own_training: code that fedbus does not know takes the steps, and may read the examples.
         has_own_scores: such code can report scores, which nothing else can compute again.
         sends_sums: an update is sums over examples, so no earlier model can be trained further.
         accumulates: the server state has the sums of all rounds so far, and the model follows from it alone.

@@ -248,7 +248,7 @@ class Strategy(Frozen, Generic[G]):
     NEEDS_PLAIN_SGD: ClassVar[bool] = False
     """Whether the strategy relies on how far a step moves a client, which an optimizer such as AdamW changes."""
     NEEDS_LAYERS: ClassVar[bool] = False
-    """Whether only some models suit the strategy. ``conflict_with_model`` decides, and none of own code does."""
+    """Whether only some models suit the strategy. See ``conflict_with_model``. Own code hides its layers."""
     WHY_NO_MASKS: ClassVar[str] = "looks at single updates, and a protected run has only their sum"
     """Why a protected run refuses the strategy, which it does unless the accumulator is a ``RunningMean``."""
 

@@ -35,12 +35,12 @@ def recorded_held_out(recording: RecordingContent) -> Iterator[HeldOut | None]:
         FedbusError: see ``opened_held_out``.
     """
     started = first_start(recording.events)
-    can_score = started is not None and started.config.has_held_out and not started.config.learning.has_own_scores
-    if started is None or recording.include != "all" or not can_score:
+    has_objects = recording.include == "all"
+    if started and has_objects and started.config.has_held_out and not started.config.learning.has_own_scores:
+        with opened_held_out(started, recording.objects) as held_out:
+            yield held_out
+    else:
         yield None
-        return
-    with opened_held_out(started, recording.objects) as held_out:
-        yield held_out
 
 
 @contextlib.contextmanager

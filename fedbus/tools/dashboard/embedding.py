@@ -90,7 +90,7 @@ class Embedding:
         for field, problem in page.problems().items():
             raise InvalidRequestError(f"{field}: {problem}")
         started = await find_run(self._driver.bus, request.path_params["run"])
-        if not started.config.population.shares_model:
+        if not started.config.population.takes_places:
             raise InvalidRequestError(
                 f"{started.run} has no visitors, and a public token could reveal its examples",
                 hint=f"if you want that: fedbus token create --role train --run {started.run} --origin ADDRESS",

@@ -64,8 +64,8 @@ def _note_on_settings(first: PlannedRun, second: PlannedRun) -> str:
     if first.is_central or second.is_central:
         return ""
     if first.config.learning.converges or second.config.learning.converges:
-        # A model that has converged hardly varies between seeds. The comparison's
-        # confidence interval could then look more certain than the result is.
+        # A model that has converged hardly varies between seeds. The comparison's confidence interval could then look
+        # more certain than the result is.
         return "The interval covers the seeds, and not the choice of the held-out examples."
     a = _flat_settings(first)
     b = _flat_settings(second)

@@ -85,8 +85,7 @@ async def fork_of(bus: EventBus, started: RunStarted, choice: RoundChoice, chang
         RunFileError: a setting cannot be changed, or the other run has no further rounds.
         FedbusError: see ``successor_of``.
     """
-    if started.config.fit:
-        # A fit is a statistical model that is solved from sums over rows, so it has no training to continue.
+    if started.config.learning.converges:
         raise RunFileError(
             "a fit cannot be forked, because its result depends only on the rows", hint="start a new one"
         )

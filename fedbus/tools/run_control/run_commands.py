@@ -145,8 +145,8 @@ async def begin_round(bus: EventBus, request: RoundStarted) -> bool:
     # A round can be requested only once. With visitors, the operator needs that request to go back to an earlier model,
     # so a plain request must not use it up. Such a run also has no list of users from which to select a fraction.
     is_plain_later_round = request.round > 1 and request.base_model is None
-    needs_named_users = is_plain_later_round or request.fraction
-    if needs_named_users and (await find_run(bus, request.run)).config.population.takes_places:
+    conflicts_with_places = is_plain_later_round or request.fraction
+    if conflicts_with_places and (await find_run(bus, request.run)).config.population.takes_places:
         raise RoundRefusedError(
             f"the rounds of {request.run} have all their places, and follow each other automatically",
             hint=f"to go back to an earlier model: fedbus round start {request.run} --from ROUND",

@@ -31,7 +31,7 @@ def as_toml(started: RunStarted) -> str:
     """Return a run file that starts the same run again on the same bus."""
     if started.config.sites:
         example = _SOURCES_AT_SITES
-    elif started.config.visitors:
+    elif started.config.population.takes_places:
         example = _SOURCES_FOR_VISITORS
     else:
         example = _SOURCES_ON_SERVER.format(partition=json.dumps(started.partition or RunSources.partition))
@@ -47,7 +47,7 @@ def settings_toml(config: RunConfig, sources: RunObjects | RunSources | None = N
     # The number of users follows from the list of sites, or from the number of visitors in a round.
     if config.sites:
         del content["users"], content["examples_per_user"]
-    elif config.visitors:
+    elif config.population.takes_places:
         del content["users"]
     if isinstance(sources, RunObjects):
         content["objects"] = sources.model_dump()

@@ -20,8 +20,8 @@ def what_begins_anew(earlier: RunConfig, new: RunConfig) -> list[str]:
         "Only the model continues. Rounds count from 1 again, with the first learning rate, and the sites and the "
         "strategy begin without their earlier state."
     ]
-    # The sites' own code may be a Flower app. Such an app gets the site's index
-    # among the sorted names as its partition-id, and the number of sites as num-partitions.
+    # The sites' own code may be a Flower app. Such an app gets the site's index among the sorted names as its
+    # partition-id, and the number of sites as num-partitions.
     if new.learning.has_own_training and (moved := _moved_ids(earlier.sites, new.sites)):
         sentences.append(f"The partition-id of a Flower app changes: {some_of(moved)}.")
     if new.learning.has_own_training and len(new.sites) != len(earlier.sites):
