@@ -104,6 +104,7 @@ lint: lint-python lint-page  ## Check style, types and layers.
 
 lint-python: setup-dev
 	@$(VENV)/bin/ruff check .
+	@$(VENV)/bin/ruff check --quiet --preview --select PLC2701 .
 	@$(VENV)/bin/ruff format --check .
 	@$(VENV)/bin/mypy
 	@$(VENV)/bin/lint-imports --no-logo >/dev/null || $(VENV)/bin/lint-imports --no-logo

@@ -26,7 +26,6 @@ from numpy.typing import NDArray
 
 from fedbus.artifacts.building.folder import FILES, describe_files, path_of, staging
 from fedbus.artifacts.building.frozen_body import remembering_body
-from fedbus.artifacts.building.layer_counts import count_dropouts, count_fixed_norms
 from fedbus.artifacts.building.losses import Loss, cross_entropy, prepare_loss
 from fedbus.artifacts.building.model_checks import check_module, check_outputs
 from fedbus.artifacts.building.outputs import takes_logits
@@ -38,7 +37,7 @@ from fedbus.artifacts.building.step.parity_check import (
     MaskedGradientError,
 )
 from fedbus.artifacts.building.step.vit import write_vit
-from fedbus.artifacts.building.trainable_model import TrainableModel
+from fedbus.artifacts.building.trainable_model import TrainableModel, count_dropouts, count_fixed_norms
 from fedbus.artifacts.building.verification import Verification, check_against_torch, check_reduced_backbone
 from fedbus.artifacts.graph_names import LABELS, LEARNING_RATE_INITIALIZER, LOGITS, LOSS, PIXELS
 from fedbus.artifacts.manifest import (

@@ -16,6 +16,7 @@ from contextlib import contextmanager, redirect_stderr
 from traceback import extract_tb
 
 from fedbus.artifacts.building.diagnosis import COLOUR_CODES, MAX_QUOTE_LENGTH, frames_in, location_text
+from fedbus.artifacts.building.torch_internals import CAUSAL_MASK_CHECK
 from fedbus.artifacts.errors import ExportError
 from fedbus.bus.errors import FedbusError
 
@@ -123,7 +124,7 @@ def _data_dependence_error(message: str, functions: Sequence[str]) -> ExportErro
     # torch quotes the lines of the model's code in its message.
     frames = frames_in(message)
     where = location_text(frames[0]) if frames else ""
-    if "_detect_is_causal_mask" in functions:
+    if CAUSAL_MASK_CHECK in functions:
         return ExportError(
             f"torch checks the values of a mask to find out whether it is causal{where}",
             hint="pass is_causal=True together with the mask",

@@ -12,8 +12,8 @@ from contextlib import contextmanager
 from typing import Any
 
 import torch
-from torch.utils._pytree import tree_leaves
 
+from fedbus.artifacts.building.torch_internals import tree_leaves
 from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.building.trained_parameters import outside_base
 

@@ -12,13 +12,11 @@ from typing import Any
 
 import torch
 from torch import Tensor
-from torch._subclasses import FakeTensor
 from torch.overrides import TorchFunctionMode
-from torch.utils._python_dispatch import _disable_current_modes
-from torch.utils._pytree import tree_map_only
 
 from fedbus.artifacts.building.diagnosis import user_location
 from fedbus.artifacts.building.outputs import OutputForm
+from fedbus.artifacts.building.torch_internals import FakeTensor, disable_current_modes, tree_map_only
 from fedbus.artifacts.errors import ExportError
 
 Loss = Callable[[Tensor, Tensor], Tensor]
@@ -105,7 +103,7 @@ def _to_float32(value: Tensor) -> Tensor:
         return value
     # During tracing, computed values are fake tensors, and their cast must become part of the graph. Constants are real
     # tensors. Tracing is suspended to convert them at once, so that no float64 enters the graph.
-    with nullcontext() if isinstance(value, FakeTensor) else _disable_current_modes():
+    with nullcontext() if isinstance(value, FakeTensor) else disable_current_modes():
         return value.float()
 
 

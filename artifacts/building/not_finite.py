@@ -15,10 +15,9 @@ from typing import Any, NamedTuple
 
 import torch
 from torch import Tensor
-from torch.utils._python_dispatch import TorchDispatchMode
-from torch.utils._pytree import tree_leaves
 
 from fedbus.artifacts.building.diagnosis import frames_in, innermost_user_location
+from fedbus.artifacts.building.torch_internals import TorchDispatchMode, current_autograd_node, tree_leaves
 
 _GRADIENT_NODE = re.compile(r"(\w+?)Backward\d*$")
 """Finds the operator in the name of an autograd node, such as `SqrtBackward0`."""
@@ -99,7 +98,7 @@ def _current_origin(operator: Any) -> NotFiniteOrigin:
     """Describe the operator that is running, or the one whose gradient is being computed."""
     # There is a node only during the backward pass. The stack then does not show the model's code, so the frames come
     # from the traceback that torch stored during the forward pass.
-    node = torch._C._current_autograd_node()
+    node = current_autograd_node()
     name = operator.overloadpacket.__name__
     cause = _REASONS.get(name, f"the operator {name}")
     if node is None:

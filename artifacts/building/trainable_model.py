@@ -17,10 +17,12 @@ import torch
 
 from fedbus.artifacts.building.lora import add_lora
 from fedbus.artifacts.building.outputs import OutputForm, output_form
+from fedbus.artifacts.building.torch_internals import AnyBatchNorm, AnyDropout
 from fedbus.artifacts.building.trained_parameters import order_of_use, outside_base, trained_names, unshared_head
 from fedbus.artifacts.graph_names import plain_name
 from fedbus.artifacts.manifest import FOLDED_PREFIX
 from fedbus.artifacts.train_mode import TrainMode
+from fedbus.artifacts.transformers_internals import use_plain_attention
 
 _LEVELS_BUFFER = f"{FOLDED_PREFIX}levels"
 """Name of the buffer with the levels. Its prefix marks it as added by the build, so that exports leave it out."""
@@ -149,13 +151,31 @@ def _logits_of(outputs: Any) -> torch.Tensor:
     return logits
 
 
+def count_fixed_norms(model: torch.nn.Module) -> int:
+    """Return the number of batch norms with running statistics. The caller subtracts those that are trained."""
+    norms = [module for module in model.modules() if isinstance(module, AnyBatchNorm)]
+    return sum(norm.running_mean is not None for norm in norms)
+
+
+def count_dropouts(model: torch.nn.Module) -> int:
+    """Return the number of dropout layers with a probability above zero. The build turns them off."""
+    count = 0
+    for module in model.modules():
+        if isinstance(module, AnyDropout) and module.p > 0:
+            count += 1
+        elif isinstance(module, torch.nn.RNNBase) and module.dropout > 0:
+            # It has a dropout between every two of its layers.
+            count += module.num_layers - 1
+    return count
+
+
 def _make_exportable(model: torch.nn.Module) -> None:
     """Turn dropout off, and replace fused attention, whose gradient cannot be exported."""
     config = getattr(model, "config", None)
     if config is not None:
-        config._attn_implementation = "eager"
+        use_plain_attention(config)
     for module in model.modules():
-        if isinstance(module, torch.nn.modules.dropout._DropoutNd):
+        if isinstance(module, AnyDropout):
             module.p = 0.0
         if hasattr(module, "attention_dropout"):
             module.attention_dropout = 0.0  # type: ignore[assignment]

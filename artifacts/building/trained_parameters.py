@@ -16,6 +16,7 @@ from fnmatch import fnmatchcase
 
 import torch
 
+from fedbus.artifacts.building.torch_internals import sequence_number
 from fedbus.artifacts.errors import TrainModeError
 from fedbus.artifacts.train_mode import TrainMode
 from fedbus.data.wording import first_of
@@ -209,7 +210,7 @@ def _last_uses(output: torch.Tensor) -> dict[int, int]:
             # Only the nodes that accumulate the gradient of a parameter have a `variable`.
             parameter = getattr(source, "variable", None)
             if parameter is not None:
-                number: int = operation._sequence_nr()
+                number = sequence_number(operation)
                 last_uses[id(parameter)] = max(number, last_uses.get(id(parameter), number))
             elif source not in seen:
                 seen.add(source)

@@ -24,6 +24,7 @@ from transformers.utils.logging import disable_progress_bar, get_verbosity, set_
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.missing_packages import missing_package_error, timm_advice
 from fedbus.artifacts.progress import Stage, StageReporter, repeating
+from fedbus.artifacts.transformers_internals import NONE_IF_UNAVAILABLE
 from fedbus.data.encodings import read_text
 from fedbus.data.tokens import TOKENIZER_NAME, VOCABULARIES, convert_tokenizer
 from fedbus.data.wording import some_of
@@ -184,13 +185,7 @@ def fetch_file(source: str, name: str) -> Path | None:
     folder = Path(source).resolve()
     if CHECKPOINT.fullmatch(folder.name) and not (folder / name).exists() and (folder.parent / name).is_file():
         return folder.parent / name
-    path = cached_file(
-        source,
-        name,
-        _raise_exceptions_for_gated_repo=False,
-        _raise_exceptions_for_missing_entries=False,
-        _raise_exceptions_for_connection_errors=False,
-    )
+    path = cached_file(source, name, **NONE_IF_UNAVAILABLE)
     return Path(path) if path else None
 
 

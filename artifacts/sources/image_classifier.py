@@ -27,6 +27,7 @@ from fedbus.artifacts.progress import Stage
 from fedbus.artifacts.sources.class_order import classes_of, has_classes, sort_head
 from fedbus.artifacts.sources.hub import fetch_json, fetch_licence, loading
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
+from fedbus.artifacts.transformers_internals import revision_of, use_plain_attention
 from fedbus.data.class_names import check_name_lengths, make_unique
 from fedbus.data.errors import PreparationError
 from fedbus.data.image_format import Resizing, as_size, sides
@@ -173,7 +174,7 @@ def load_base(
         mean=preprocessing.mean,
         std=preprocessing.std,
         licence=fetch_licence(source),
-        origin={"source": source, "revision": getattr(config, "_commit_hash", None), "processor": processor},
+        origin={"source": source, "revision": revision_of(config), "processor": processor},
         size=size,
         resizing=preprocessing.resizing,
         swaps_channels=preprocessing.swaps_channels,
@@ -236,7 +237,7 @@ def replace_head(base: ImageModel, classes: Sequence[str], *, seed: int) -> Imag
     classes = make_unique(classes)
     config = type(base.model.config).from_dict(base.model.config.to_dict())
     config.update(class_settings(classes))
-    config._attn_implementation = "eager"
+    use_plain_attention(config)
     model = type(base.model)(config)
     head = head_parameters(model)
     body = {name: values for name, values in base.model.state_dict().items() if name not in head}

@@ -6,6 +6,7 @@ import torch
 from torch import nn
 
 from fedbus.artifacts.building.diagnosis import forward_error
+from fedbus.artifacts.building.torch_internals import uncompiled
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.sources.declared_model import Images, Text, Vectors
 
@@ -55,8 +56,7 @@ def _unwrap(module: nn.Module) -> nn.Module:
 
 def _wrapped_module(module: nn.Module) -> nn.Module | None:
     """Return the module in a wrapper, or None for any other module."""
-    # `torch.compile` keeps the original module as `_orig_mod`.
-    inner = module.module if isinstance(module, _PARALLEL_WRAPPERS) else getattr(module, "_orig_mod", None)
+    inner = module.module if isinstance(module, _PARALLEL_WRAPPERS) else uncompiled(module)
     return inner if isinstance(inner, nn.Module) else None
 
 

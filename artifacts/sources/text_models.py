@@ -36,6 +36,7 @@ from fedbus.artifacts.sources.class_order import classes_of, has_classes, sort_h
 from fedbus.artifacts.sources.hub import fetch_licence, fetch_tokenizer, load_config, load_pretrained, loading
 from fedbus.artifacts.sources.image_classifier import saved_names
 from fedbus.artifacts.sources.mean_pooling import MeanPoolingClassifier
+from fedbus.artifacts.transformers_internals import revision_of
 from fedbus.data.class_names import check_name_lengths, make_unique
 from fedbus.data.tokens import BYTES, MAX_TOKENS, TOKENIZER_NAME, Tokenizer, open_tokenizer
 
@@ -150,7 +151,7 @@ def load_text_classifier(
     without_labels = {key: value for key, value in settings.items() if "label" not in key}
     origin = {
         "source": source,
-        "revision": getattr(config, "_commit_hash", None),
+        "revision": revision_of(config),
         "config": without_labels,
         "tensors": _tensor_names(module, model),
         DESCRIPTIONS_KEY: dict(descriptions or {}),

@@ -125,8 +125,7 @@ class BrokerConnection:
     @property
     def server_version(self) -> str:
         """Version of the connected nats-server, such as ``2.15.1``."""
-        # nats-py 2.16 has public access only to the parts of the version.
-        return str(self.nc._server_info.get("version", ""))
+        return str(self.nc.greeting.get("version", ""))
 
     async def open(self, *, name: str, wait_s: float | None, on_waiting: Callable[[str], object] | None) -> None:
         """Connect, and wait for the broker without limit or for ``wait_s`` seconds.

@@ -58,6 +58,11 @@ class NatsClient(Client):
     """
 
     @property
+    def greeting(self) -> dict[str, Any]:
+        """The fields of the server's INFO line, of which nats-py 2.16 makes only a few public."""
+        return self._server_info
+
+    @property
     def lacks_greeting(self) -> bool:
         """Whether a server accepted the connection but has not sent a greeting. An HTTP server never sends one."""
         return self._current_server is not None and not self._server_info

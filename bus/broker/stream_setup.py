@@ -123,6 +123,5 @@ def _may_get_jetstream(link: BrokerConnection) -> bool:
 
     The other one is a member of its cluster, or the main broker to which the leaf node of an edge site forwards.
     """
-    # nats-py 2.16 has no public access to this part of the server's greeting.
-    greeting = link.nc._server_info
+    greeting = link.nc.greeting
     return bool(greeting.get("jetstream") or greeting.get("cluster") or link.user == EDGE)

@@ -19,6 +19,8 @@ from torch import Tensor
 from torch.fx import Graph, GraphModule, Node
 from torch.fx.node import map_arg
 
+from fedbus.artifacts.building.torch_internals import AnyBatchNorm
+
 aten = torch.ops.aten
 _MEAN = 3
 _VARIANCE = 4
@@ -31,7 +33,7 @@ does not know their number."""
 def set_momentum(model: torch.nn.Module) -> None:
     """Give the batch norms with ``momentum=None`` that have never seen an example a momentum."""
     for module in model.modules():
-        if not isinstance(module, torch.nn.modules.batchnorm._BatchNorm) or module.momentum is not None:
+        if not isinstance(module, AnyBatchNorm) or module.momentum is not None:
             continue
         mean = module.running_mean
         variance = module.running_var

@@ -21,11 +21,11 @@ from typing import Any
 
 import torch
 from torch import Tensor
-from torch._decomp import core_aten_decompositions, get_decompositions
 from torch.nn.functional import pad
 
 from fedbus.artifacts.building.step import winograd
 from fedbus.artifacts.building.step.windows import extract_windows
+from fedbus.artifacts.building.torch_internals import core_aten_decompositions, get_decompositions
 
 aten = torch.ops.aten
 _Extents = Sequence[int]

@@ -44,7 +44,6 @@ from fedbus.artifacts.building.folder import path_of
 from fedbus.artifacts.building.losses import Loss
 from fedbus.artifacts.building.step.loops import LOOP, write_scan
 from fedbus.artifacts.building.step.model_parts import SplitModel
-from fedbus.artifacts.building.step.rewriting import mutates
 from fedbus.artifacts.building.step.trace import (
     Traced,
     frozen_tensors,
@@ -52,6 +51,7 @@ from fedbus.artifacts.building.step.trace import (
     trace_prefix,
     trace_step,
 )
+from fedbus.artifacts.building.torch_internals import mutates
 from fedbus.artifacts.errors import ExportError, TrainModeError
 from fedbus.artifacts.graph_names import exported_name
 from fedbus.artifacts.graphs import IR_VERSION

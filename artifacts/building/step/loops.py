@@ -23,10 +23,10 @@ from typing import Any
 import onnx_ir as ir
 import torch
 from torch import Tensor
-from torch.onnx._internal.exporter._torchlib.ops.hop import call_op
 from torch.overrides import TorchFunctionMode
 
 from fedbus.artifacts.building.step.cells import CELLS, CellStep
+from fedbus.artifacts.building.torch_internals import onnx_node
 
 _OPERATORS = {
     "add": "Add", "sub": "Sub", "mul": "Mul", "matmul": "MatMul",
@@ -174,8 +174,8 @@ def write_scan(
     for value in (*inputs, *outputs):
         value.dtype = ir.DataType.FLOAT
         value.shape = ir.Shape([None, None])
-    return call_op(
-        "Scan", *states, *sequences, _num_outputs=len(outputs), num_scan_inputs=len(sequences),
+    return onnx_node(
+        "Scan", *states, *sequences, outputs=len(outputs), num_scan_inputs=len(sequences),
         body=ir.Graph(inputs, outputs, nodes=[*nodes, *copies], name=cell),
         scan_input_axes=[1] * len(sequences), scan_input_directions=[int(reverse)] * len(sequences),
         scan_output_axes=[1] * len(stacked), scan_output_directions=[int(reverse)] * len(stacked),

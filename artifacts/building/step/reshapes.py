@@ -19,6 +19,8 @@ import torch
 from torch.fx import Graph, GraphModule, Node
 from torch.fx.node import map_arg
 
+from fedbus.artifacts.building.torch_internals import OpOverload
+
 aten = torch.ops.aten
 _VIEWS = (aten.view.default, aten._unsafe_view.default, aten.reshape.default)
 _COPIES = (aten.alias.default, aten.clone.default, aten.detach.default)
@@ -132,7 +134,7 @@ def _treats_rows_alike(node: Any) -> bool:
         # The arguments are (input, axes, keepdim).
         keeps_axis = node.args[2:3] == (True,)
         return list(node.args[1]) in ([-1], [len(shape) - 1]) and keeps_axis
-    is_pointwise = isinstance(node.target, torch._ops.OpOverload) and torch.Tag.pointwise in node.target.tags
+    is_pointwise = isinstance(node.target, OpOverload) and torch.Tag.pointwise in node.target.tags
     if not is_pointwise:
         return False
     # Scalars and vectors apply to every row. Other inputs must have the same rows as the result.

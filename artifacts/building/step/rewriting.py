@@ -19,6 +19,7 @@ from torch.fx import GraphModule, Node
 from torch.fx.node import map_arg
 
 from fedbus.artifacts.building.step.positions import prune_positions
+from fedbus.artifacts.building.torch_internals import mutates
 from fedbus.artifacts.manifest import FOLDED_PREFIX
 
 aten = torch.ops.aten
@@ -128,9 +129,3 @@ def _replace_argument(user: Node, old: Node, new: Any) -> None:
 
 def _is_random(node: Node) -> bool:
     return torch.Tag.nondeterministic_seeded in getattr(node.target, "tags", ())
-
-
-def mutates(node: Node) -> bool:
-    """Return whether an operator changes one of its arguments in place."""
-    schema = getattr(node.target, "_schema", None)
-    return schema is not None and schema.is_mutable

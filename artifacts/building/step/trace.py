@@ -17,10 +17,6 @@ from typing import Any
 
 import torch
 from torch import Tensor
-from torch._decomp import get_decompositions
-from torch._dispatch.python import enable_python_dispatcher
-from torch._dynamo.source import ConstantSource
-from torch._subclasses import FakeTensorMode
 from torch.export import Dim, ExportedProgram, export
 from torch.fx import GraphModule
 from torch.fx.experimental.proxy_tensor import make_fx
@@ -35,6 +31,12 @@ from fedbus.artifacts.building.step.loops import RecurrentLayersAsLoops
 from fedbus.artifacts.building.step.optimizers import UpdateInputs, apply_update
 from fedbus.artifacts.building.step.reshapes import simplify_shapes
 from fedbus.artifacts.building.step.rewriting import simplify_graph
+from fedbus.artifacts.building.torch_internals import (
+    FakeTensorMode,
+    constant_source,
+    enable_python_dispatcher,
+    get_decompositions,
+)
 from fedbus.artifacts.options import STATE_ROWS, BuildOptions
 
 GRADIENT_SCALE = 1024.0
@@ -248,7 +250,7 @@ def _decompose(
             # DUCK gives axes of equal size the same symbol.
             sizes[0] = DimDynamic.DUCK
         context: Any = StatelessSymbolicContext(dynamic_sizes=sizes)
-        fakes.append(mode.from_tensor(tensor, source=ConstantSource(f"given_{position}"), symbolic_context=context))
+        fakes.append(mode.from_tensor(tensor, source=constant_source(f"given_{position}"), symbolic_context=context))
     with mode, enable_python_dispatcher():
         graph: GraphModule = make_fx(function, decomposition_table=table)(*fakes)
     return graph

@@ -21,8 +21,8 @@ import torch
 from numpy.typing import NDArray
 from onnx import TensorProto, helper, numpy_helper
 from onnxruntime import SessionOptions
-from onnxruntime.capi import _pybind_state as ort
 
+from fedbus.artifacts.engines.sessions import ort
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.graph_names import (
     ACTIVATIONS,

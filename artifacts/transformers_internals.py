@@ -1,0 +1,22 @@
+"""Reach the private parts of transformers, without importing it: builds of other models would wait for that."""
+
+from __future__ import annotations
+
+from typing import Any
+
+NONE_IF_UNAVAILABLE = {
+    "_raise_exceptions_for_gated_repo": False,
+    "_raise_exceptions_for_missing_entries": False,
+    "_raise_exceptions_for_connection_errors": False,
+}
+"""Arguments with which `cached_file` returns None for a file that it cannot get."""
+
+
+def use_plain_attention(config: Any) -> None:
+    """Make the model of this config compute its attention without a fused operator."""
+    config._attn_implementation = "eager"
+
+
+def revision_of(config: object) -> str | None:
+    """Return the hub's commit from which a model's config was loaded, or None for a local one."""
+    return getattr(config, "_commit_hash", None)
