@@ -35,9 +35,10 @@ MAY_READ_THE_KIND = (
     "browser_client/src/runs/contents.ts",
     "browser_client/src/dashboard/wording.ts",
     # These repeat what agents compute, or load a model.
-    "fedbus/tools/analysis/replay/rounds.py",
+    "fedbus/tools/analysis/replay/",
     "fedbus/tools/analysis/replay_evaluation.py",
     "fedbus/tools/analysis/run_model.py",
+    "fedbus/tools/analysis/verify.py",
     "browser_client/src/runs/model_choice.ts",
     # These start runs, or list the settings themselves.
     "fedbus/tools/cli/runs/runs.py",
