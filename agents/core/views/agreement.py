@@ -9,13 +9,11 @@ the base model on several groups of photos. Summary, report and download all nam
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from typing import Literal
 
 from pydantic import Field
 
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
-from fedbus.agents.core.views.best import ScoredRound, best_round
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.bus.schemas.values import Frozen
@@ -43,11 +41,12 @@ class Agreement(Frozen):
 
 def agreement_of(view: RunView) -> Agreement | None:
     """Return the result of a completed run with a labeller, or None for any other run."""
-    if view.started is None or view.status != "completed":
+    if view.started is None or view.status != "completed" or not reports_agreement(view.started):
         return None
-    number = result_round(view.started, view.scored.values())
-    if number is None:
+    result = view.result
+    if result is None or result.round == 0:
         return None
+    number = result.round
     groups: dict[Group, GroupAgreement] = {}
     own = view.own_accuracy
     if 0 in own and number in own:
@@ -60,14 +59,11 @@ def agreement_of(view: RunView) -> Agreement | None:
     return Agreement(round=number, groups=groups)
 
 
-def result_round(started: RunStarted, scores: Iterable[ScoredRound]) -> int | None:
-    """Return the round of the best trained model if a labeller teaches the run, and else None."""
+def reports_agreement(started: RunStarted) -> bool:
+    """Return whether the run's result is compared with a labeller on groups of photos."""
     has = contents_of(started)
     # A run with a stop rule has its result on one half of the held-out photos.
-    if not (has.labeller and has.images) or started.config.has_stop_rule:
-        return None
-    best = best_round(scored for scored in scores if scored.round > 0)
-    return best.round if best else None
+    return has.labeller and has.images and not started.config.has_stop_rule
 
 
 def _held_out_groups(evaluated: ModelEvaluated) -> dict[Group, GroupAgreement]:

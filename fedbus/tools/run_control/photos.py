@@ -30,7 +30,7 @@ from fedbus.agents.core.schemas.corrections import SHORTCUTS
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunFinished, RunStarted, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.run_dataset import RunDataset, on_server
 from fedbus.agents.core.schemas.task_spec import TaskSpec
-from fedbus.agents.core.views.agreement import result_round
+from fedbus.agents.core.views.agreement import reports_agreement
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.core.views.photos import Correction, Photo, PhotoGroup, Photos
 from fedbus.agents.core.views.predictions import (
@@ -95,9 +95,11 @@ async def read_photos(bus: EventBus, started: RunStarted) -> Photos:
 
 async def _held_out_photos(bus: EventBus, started: RunStarted, models: RunModels) -> Photos | None:
     """Return the photos for the result of a finished run with a labeller, or None if it has no such predictions."""
-    number = result_round(started, models.scores.values())
+    number = models.result_round
+    if not number or not reports_agreement(started):
+        return None
     # While the run goes on, its page asks every few seconds, which is too often to fetch all held-out photos.
-    if number is None or await bus.newest(filter_of(RunFinished, run=started.run)) is None:
+    if await bus.newest(filter_of(RunFinished, run=started.run)) is None:
         return None
     stored = await bus.newest(filter_of(ModelEvaluated, run=started.run, round=str(number)))
     evaluated = stored.event.data if stored else None
