@@ -2,10 +2,6 @@
 
 Each aggregator adds its share of the updates. After the round has closed, one of them merges the sums of the others.
 ``SplitRound`` chooses an aggregator's next step without doing I/O, and this module performs the steps on the bus.
-
-A ``RoundAggregation`` holds a round's ``state`` and this aggregator's running ``sum``. Its ``wanted()`` returns the
-updates that count and are not in that sum yet. ``SplitRound.wanted()`` narrows them to this aggregator's share.
-To *decide* on a round means to close, extend or fail it, or to make its model. The caller does that after ``add_all``.
 """
 
 from __future__ import annotations
@@ -14,8 +10,9 @@ import asyncio
 import contextlib
 import logging
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Callable
 from datetime import UTC, datetime, timedelta
+from typing import Literal
 
 from fedbus.agents.aggregator.settings import AggregatorSettings
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
@@ -34,24 +31,18 @@ REPORT_INTERVAL = timedelta(seconds=HEARTBEAT_S)
 """How often an unchanged progress report is repeated, because core NATS may drop messages."""
 _RoundKey = tuple[str, int]
 """The name of a run and the number of a round."""
-OnBatch = Callable[[int], Awaitable[None]]
-"""Called after each batch of updates with the stream sequence of the last one."""
-AddUpdates = Callable[[RoundAggregation, Sequence[PendingUpdate], OnBatch], Awaitable[bool]]
-"""Adds updates to a round. Returns False if the round cannot be decided on yet."""
 log = logging.getLogger(__name__)
 
 
 class DistributedAggregation:
-    """Adds the updates of each round, in this aggregator alone or together with others.
+    """Says which updates this aggregator adds, and exchanges partial sums with any others.
 
     Args:
-        add: adds updates to a round in this aggregator.
         wake: called when a report of another aggregator may allow a decision.
     """
 
-    def __init__(self, bus: Bus, add: AddUpdates, wake: Callable[[], object]) -> None:
+    def __init__(self, bus: Bus, wake: Callable[[], object]) -> None:
         self._bus = bus
-        self._add = add
         self._wake = wake
         self._own_id = own_id()
         self._split_bytes = int(AggregatorSettings().split_mb * 1e6)
@@ -111,48 +102,41 @@ class DistributedAggregation:
         self._reported.pop(key, None)
 
     def next_check_at(self, aggregation: RoundAggregation) -> datetime | None:
-        """Return when to call ``add_all`` again even if the round has no new event, or None."""
+        """Return when to call ``exchange`` again even if the round has no new event, or None."""
         return self._check_at.get(_key(aggregation))
 
-    async def add_all(self, aggregation: RoundAggregation) -> bool:
-        """Add the updates that count and were not added yet. Return False if the round cannot be decided on yet."""
+    def own_share(self, aggregation: RoundAggregation) -> list[PendingUpdate]:
+        """Return the updates that this aggregator has to add now, in stream order."""
+        split = self._rounds.get(_key(aggregation))
+        return aggregation.wanted() if split is None else split.wanted()
+
+    async def exchange(self, aggregation: RoundAggregation) -> Literal["add", "decide", "wait"]:
+        """Report that the own share is added, store or merge a sum if that is due, and return the ``NextStep``."""
         key = _key(aggregation)
         if (split := self._rounds.get(key)) is None:
-            return await self._add(aggregation, aggregation.wanted(), _report_nothing)
+            return "decide"
+        self._check_at[key] = datetime.now(UTC) + REPORT_INTERVAL
+        await self.report(aggregation)
+        step = split.next_step(self._alive(), datetime.now(UTC))
+        if isinstance(step, Merge):
+            await self._merge(aggregation, split, step)
+            return "add"
+        if step == "store_sum":
+            # The next report refers to the stored sum, so that the aggregator that merges can fetch it.
+            split.sum_stored(await self._bus.objects.put(aggregation.sum.total()))
+            crash_point("aggregator.sum_put")
+            return "add"
+        return step
 
-        async def report(through: int) -> None:
-            await self._report(split, through)
-
-        # The step "add" needs no case below. It means that this aggregator takes over the work of others, so
-        # ``split.wanted()`` returns their updates in the next pass.
-        while await self._add(aggregation, split.wanted(), report):
-            self._check_at[key] = datetime.now(UTC) + REPORT_INTERVAL
-            await self._report(split)
-            match split.next_step(self._alive(), datetime.now(UTC)):
-                case "decide":
-                    # No update is awaited: each is in this sum or, while the round is open, in another aggregator's.
-                    return True
-                case "wait":
-                    # Another aggregator still has time for its share. Its report or ``next_check_at`` ends the wait.
-                    return False
-                case "store_sum":
-                    # The round has closed, and another aggregator is first in line to merge. The next report refers to
-                    # the stored sum, so that the other one can fetch it.
-                    split.sum_stored(await self._bus.objects.put(aggregation.sum.total()))
-                    crash_point("aggregator.sum_put")
-                case Merge() as merge:
-                    # It is this aggregator's turn to merge, and another one has reported a stored sum.
-                    await self._merge(aggregation, split, merge)
-        return False
-
-    async def _report(self, split: SplitRound, through: int | None = None) -> None:
-        """Publish this aggregator's progress, unless the same report was published within ``REPORT_INTERVAL``.
+    async def report(self, aggregation: RoundAggregation, through: int | None = None) -> None:
+        """Publish the progress in a split round, unless the same report was published within ``REPORT_INTERVAL``.
 
         While updates are still being added, ``through`` is the stream sequence of the latest one in the sum.
         """
-        if (report := split.report(through)) is None:
+        key = _key(aggregation)
+        split = self._rounds.get(key)
+        if split is None or (report := split.report(through)) is None:
             return
-        key = (report.run, report.round)
         now = datetime.now(UTC)
         last, reported_at = self._reported.get(key, (None, now))
         if report != last or now >= reported_at + REPORT_INTERVAL:
@@ -171,10 +155,6 @@ class DistributedAggregation:
             split.sum_unusable(merge.sum)
         else:
             crash_point("aggregator.merged")
-
-
-async def _report_nothing(through: int) -> None:
-    """Report no progress: no other aggregator waits for it."""
 
 
 def _key(aggregation: RoundAggregation) -> _RoundKey:

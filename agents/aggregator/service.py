@@ -12,11 +12,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Sequence
+from contextlib import aclosing
 from datetime import datetime
+from typing import Literal
 from weakref import WeakSet
 
-from fedbus.agents.aggregator.distributed_aggregation import DistributedAggregation, OnBatch
+from fedbus.agents.aggregator.distributed_aggregation import DistributedAggregation
 from fedbus.agents.aggregator.progress_listener import ProgressListener
 from fedbus.agents.aggregator.update_fetcher import fetch_in_order
 from fedbus.agents.core.fits.interface import FitFailedError
@@ -35,7 +36,7 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
 )
 from fedbus.agents.core.strategies.strategy import StrategyBrokenError
-from fedbus.agents.runtime.driver import FetchedUpdate
+from fedbus.agents.runtime.driver import AfterBatch
 from fedbus.agents.runtime.heartbeats import DECLINED, FAILING, in_heartbeats, reasons_in
 from fedbus.agents.runtime.live_agent import LiveAgent
 from fedbus.agents.runtime.metric_values import MetricValue
@@ -60,8 +61,7 @@ class Aggregator(LiveAgent):
 
     def __init__(self, bus: Bus) -> None:
         super().__init__(bus, "aggregator")
-        self._updates = DistributedAggregation(bus, self._add, self._follower.wake)
-        """Decides which updates this process adds, and exchanges partial sums with any other aggregators."""
+        self._sharing = DistributedAggregation(bus, self._follower.wake)
         self._progress = ProgressListener(bus, self._note_progress)
         """Calls ``_note_progress`` when a client reports progress in a run that was passed to its ``wait_for``."""
         self._runs: dict[str, RunAggregation] = {}
@@ -80,7 +80,7 @@ class Aggregator(LiveAgent):
         """Process events and deadlines until cancelled."""
         with in_heartbeats(FAILING, self._missing_strategies):
             async with (
-                self._updates.connected(),
+                self._sharing.connected(),
                 background(self._progress.serve()),
                 background(self._note_client_errors()),
             ):
@@ -149,12 +149,13 @@ class Aggregator(LiveAgent):
         # Several aggregators can split the work of a newly planned round. An asynchronous round is not split, because
         # it has few updates, and it is not known beforehand which ones.
         if isinstance(data, RoundPlanned) and self.is_live and run.started.config.asynchronous is None:
-            self._updates.begin(run.rounds[data.round])
+            self._sharing.begin(run.rounds[data.round])
 
     def _forget(self, aggregation: RoundAggregation) -> None:
+        aggregation.release()
         for rounds in (self._open, self._changed, self._causes):
             rounds.pop(aggregation, None)
-        self._updates.forget(aggregation)
+        self._sharing.forget(aggregation)
 
     def _watch_period(self, run: str) -> None:
         """Find out whether clients make progress until the next deadline of the run's open round."""
@@ -176,7 +177,7 @@ class Aggregator(LiveAgent):
         return min(filter(None, map(self._due, self._open)), default=None)
 
     def _due(self, aggregation: RoundAggregation) -> datetime | None:
-        times = (aggregation.state.next_decision_at(), self._updates.next_check_at(aggregation))
+        times = (aggregation.state.next_decision_at(), self._sharing.next_check_at(aggregation))
         return min(filter(None, times), default=None)
 
     def _is_due(self, aggregation: RoundAggregation, now: datetime) -> bool:
@@ -196,38 +197,35 @@ class Aggregator(LiveAgent):
                 return
             if aggregation in self._changed:
                 self._causes[aggregation] = self._changed.pop(aggregation)
-            # The base class carries out the decision, and calls ``add_updates``, ``publish`` and ``report`` for that.
-            await self.aggregate(aggregation, self._causes.get(aggregation))
+            await self.publish_rejections(aggregation, self._causes.get(aggregation))
             if aggregation.is_over:
                 self._forget(aggregation)
-            elif (missing := aggregation.waits_for) is not None and aggregation not in self._warned:
-                # ``waits_for`` is the error that says why the run's aggregation strategy is not available here.
-                self._warned.add(aggregation)
-                text = "the round is closed and waits for its strategy: %s [%s] (%s)"
-                log.warning(text, missing.message, missing.code, missing.hint, extra=_log_fields(aggregation.state))
+            elif await self._add_updates(aggregation) == "decide":
+                await self.decide_round(aggregation, self._causes.pop(aggregation, None))
+            self._warn_of_missing_strategy(aggregation)
 
-    async def add_updates(self, aggregation: RoundAggregation) -> bool:
-        """Add the updates that count, alone or with other aggregators. Return False if the decision has to wait."""
-        if is_ready := await self._updates.add_all(aggregation):
-            self._causes.pop(aggregation, None)
-        return is_ready
+    async def _add_updates(self, aggregation: RoundAggregation) -> Literal["decide", "wait"]:
+        """Add this aggregator's share of the updates, and any that it takes over. Return the ``NextStep``."""
+        while True:
+            updates = self._sharing.own_share(aggregation)
+            async with aclosing(fetch_in_order(self._bus.objects, updates)) as batches:
+                async for batch in batches:
+                    if await self.add_batch(aggregation, batch) is AfterBatch.FAIL_ROUND:
+                        break
+                    if self._follower.may_decide:
+                        await self._sharing.report(aggregation, through=batch[-1].pending.sequence)
+            if not self._follower.may_decide:
+                # A rejection was published. Its update counts until that event has been read back.
+                return "wait"
+            step = await self._sharing.exchange(aggregation)
+            if step != "add":
+                return step
 
-    async def _add(self, aggregation: RoundAggregation, updates: Sequence[PendingUpdate], on_batch: OnBatch) -> bool:
-        """Add these updates, and reject those with missing or invalid bytes.
-
-        After each batch, ``on_batch`` gets the stream position of its last update. The result is False if a rejection
-        was published. The caller then has to wait until that event is read back from the stream.
-        """
-
-        async def add_batch(batch: Sequence[FetchedUpdate]) -> bool:
-            # The inherited method of the same name adds the updates, and returns False if the round has to fail.
-            goes_on = await self.add_batch(aggregation, batch)
-            if goes_on and self._follower.may_decide:
-                await on_batch(batch[-1].pending.sequence)
-            return goes_on
-
-        await fetch_in_order(self._bus.objects, updates, add_batch)
-        return self._follower.may_decide
+    def _warn_of_missing_strategy(self, aggregation: RoundAggregation) -> None:
+        if (missing := aggregation.waits_for) is not None and aggregation not in self._warned:
+            self._warned.add(aggregation)
+            text = "the round is closed and waits for its strategy: %s [%s] (%s)"
+            log.warning(text, missing.message, missing.code, missing.hint, extra=_log_fields(aggregation.state))
 
     async def publish(self, data: Payload, cause: Event | None) -> None:
         """Publish and log an event."""

@@ -7,7 +7,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections import deque
+from collections.abc import AsyncGenerator, Iterator, Sequence
+from itertools import islice
 
 from fedbus.agents.core.rounds.submissions import PendingUpdate
 from fedbus.agents.runtime.driver import FetchedUpdate, fetch_update
@@ -31,49 +33,42 @@ def batches(updates: Sequence[PendingUpdate]) -> Iterator[list[PendingUpdate]]:
 
 
 async def fetch_in_order(
-    objects: ObjectStore,
-    updates: Sequence[PendingUpdate],
-    process: Callable[[Sequence[FetchedUpdate]], Awaitable[bool]],
-) -> None:
-    """Call ``process`` with one batch after the other until it returns False.
-
-    The bytes of a batch are available only during its call.
+    objects: ObjectStore, updates: Sequence[PendingUpdate]
+) -> AsyncGenerator[Sequence[FetchedUpdate], None]:
+    """Yield one batch after the other. Each is emptied when the next is requested. Use ``contextlib.aclosing``.
 
     Raises:
         ObjectTimeoutError, BrokerUnavailableError: the broker does not answer.
-        any error of ``process``.
     """
-    slots = asyncio.Semaphore(_BATCHES_AHEAD)
-    ended = False
-
-    async def handle(batch: Sequence[PendingUpdate], previous: asyncio.Event, done: asyncio.Event) -> None:
-        nonlocal ended
-        async with slots:
-            if not ended:
-                async with _fetch_batch(objects, batch) as fetched:
-                    await previous.wait()
-                    if not ended:
-                        ended = not await process(fetched)
-            done.set()
-
-    # Batches are read at the same time, but each is processed only when the one before it is done.
-    previous = asyncio.Event()
-    previous.set()
-    handlers = []
-    for batch in batches(updates):
-        done = asyncio.Event()
-        handlers.append(handle(batch, previous, done))
-        previous = done
-    await gather_or_cancel(handlers)
+    unstarted = (_Download(objects, batch) for batch in batches(updates))
+    downloads = deque(islice(unstarted, _BATCHES_AHEAD))
+    try:
+        while downloads:
+            await asyncio.wait([downloads[0].task])
+            fetched = downloads[0].task.result()
+            yield fetched
+            # The caller's loop variable would otherwise keep a third batch in memory.
+            fetched.clear()
+            await downloads.popleft().files.aclose()
+            downloads.extend(islice(unstarted, 1))
+    finally:
+        for download in downloads:
+            download.task.cancel()
+        await asyncio.gather(*(download.task for download in downloads), return_exceptions=True)
+        for download in downloads:
+            await download.files.aclose()
 
 
-@contextlib.asynccontextmanager
-async def _fetch_batch(objects: ObjectStore, batch: Sequence[PendingUpdate]) -> AsyncIterator[Sequence[FetchedUpdate]]:
-    """Yield the updates of a batch with their bytes. The files of large ones stay open until the block ends."""
-    refs = [pending.update.update for pending in batch]
-    if all(ref.size <= SHORT_BYTES for ref in refs):
-        # The object store can read many small objects with few requests.
-        yield [FetchedUpdate(*pair) for pair in zip(batch, await objects.get_all(refs), strict=True)]
-        return
-    async with contextlib.AsyncExitStack() as files:
-        yield await gather_or_cancel(fetch_update(objects, pending, files) for pending in batch)
+class _Download:
+    """A ``task`` that reads one batch, and the open ``files`` of its large updates."""
+
+    def __init__(self, objects: ObjectStore, batch: Sequence[PendingUpdate]) -> None:
+        self.files = contextlib.AsyncExitStack()
+        self.task = asyncio.create_task(self._read(objects, batch))
+
+    async def _read(self, objects: ObjectStore, batch: Sequence[PendingUpdate]) -> list[FetchedUpdate]:
+        refs = [pending.update.update for pending in batch]
+        if all(ref.size <= SHORT_BYTES for ref in refs):
+            # The object store can read many small objects with few requests.
+            return [FetchedUpdate(*pair) for pair in zip(batch, await objects.get_all(refs), strict=True)]
+        return await gather_or_cancel(fetch_update(objects, pending, self.files) for pending in batch)

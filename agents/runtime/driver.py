@@ -18,6 +18,7 @@ import contextlib
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from datetime import datetime
+from enum import Enum, auto
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 from uuid import uuid4
@@ -57,6 +58,13 @@ class FetchedUpdate(NamedTuple):
     data: Buffer | FedbusError
 
 
+class AfterBatch(Enum):
+    """What follows once a batch of updates has been handled."""
+
+    NEXT_BATCH = auto()
+    FAIL_ROUND = auto()
+
+
 class Driver(ABC):
     """Carries out the decisions of the dispatcher (``dispatch``) and of the aggregator (``aggregate``).
 
@@ -94,19 +102,6 @@ class Driver(ABC):
         """Publish the tasks of a round."""
         for task in tasks:
             await self.publish(task, cause)
-
-    async def add_updates(self, aggregation: RoundAggregation) -> bool:
-        """Add the updates that count to a round. Return False to postpone the decision on the round.
-
-        By default, they are read one by one, so that memory does not grow with their number.
-        """
-        # ``wanted`` lists those that are not in the sum yet. After a failed batch, the result is still True, because
-        # the decision to fail the round is due.
-        for pending in aggregation.wanted():
-            async with contextlib.AsyncExitStack() as files:
-                if not await self.add_batch(aggregation, [await fetch_update(self.objects, pending, files)]):
-                    break
-        return True
 
     async def store_spec(self, spec: TaskSpec) -> Ref:
         """Store the settings of a round's tasks.
@@ -171,22 +166,58 @@ class Driver(ABC):
 
     # The aggregator
 
-    async def aggregate(self, aggregation: RoundAggregation, cause: Event | None = None) -> bool:
-        """Publish a round's rejections, and carry out the next decision on it. Return whether there was one.
+    async def aggregate(self, aggregation: RoundAggregation) -> bool:
+        """Publish a round's rejections, add its updates, and decide on it. Return whether there was a decision.
 
-        Raises:
-            FedbusError: an accepted update of a closed round is invalid, or the broker does not answer.
+        The updates are read one by one, so that memory does not grow with their number. The live aggregator and
+        simulations get theirs in batches, and therefore call the three steps themselves.
         """
-        # The rules have already rejected these updates, but the events that report it are not published yet.
-        for rejection in aggregation.refusals():
-            await self.publish(rejection, cause)
+        await self.publish_rejections(aggregation)
         if aggregation.is_over:
-            # Free the memory of the round's sum.
             aggregation.release()
             return False
-        if not await self.add_updates(aggregation):
-            return False
-        # The decision is an event that closes or fails the round, the request to compute its model, or none yet.
+        for pending in aggregation.wanted():
+            async with contextlib.AsyncExitStack() as files:
+                after = await self.add_batch(aggregation, [await fetch_update(self.objects, pending, files)])
+            if after is AfterBatch.FAIL_ROUND:
+                break
+        return await self.decide_round(aggregation)
+
+    async def publish_rejections(self, aggregation: RoundAggregation, cause: Event | None = None) -> None:
+        """Report the updates that the rules have rejected from their events alone."""
+        for rejection in aggregation.refusals():
+            await self.publish(rejection, cause)
+
+    async def add_batch(
+        self, aggregation: RoundAggregation, batch: Sequence[tuple[PendingUpdate, Buffer | FedbusError]]
+    ) -> AfterBatch:
+        """Add updates to a round's sum.
+
+        Each update has one of four outcomes:
+
+        - It is added.
+        - It is rejected, if its bytes are lost or invalid and the round is still open.
+        - The round fails, if the strategy is broken, or if the bytes are lost and the round is closed.
+        - Its error is raised, if the bytes are invalid although the closed round has accepted them.
+        """
+        errors = {pending.sequence: data for pending, data in batch if isinstance(data, FedbusError)}
+        readable = [(pending, data) for pending, data in batch if not isinstance(data, FedbusError)]
+        errors |= await self._compute(aggregation.sum.add_all, readable)
+        for pending, _ in batch:
+            if (error := errors.get(pending.sequence)) is None:
+                self.reached("aggregator.added")
+            elif aggregation.state.closed is None and not isinstance(error, StrategyBrokenError):
+                await self.publish(aggregation.rejection_of(pending, error), cause=None)
+            elif isinstance(error, (StrategyBrokenError, *LOST_OBJECT)):
+                # The accepted updates of a closed round are final, so there is no model without this one.
+                self._fail(aggregation, error)
+                return AfterBatch.FAIL_ROUND
+            else:
+                raise error
+        return AfterBatch.NEXT_BATCH
+
+    async def decide_round(self, aggregation: RoundAggregation, cause: Event | None = None) -> bool:
+        """Close, extend or fail a round, or publish its model. Return whether one of these was due."""
         decision = aggregation.decide(self.decides_at())
         if isinstance(decision, MakeModel):
             if (published := await self._make_model(aggregation)) is not None:
@@ -199,35 +230,6 @@ class Driver(ABC):
             return False
         self.reached("aggregator.closing")
         await self.publish(decision, cause)
-        return True
-
-    async def add_batch(
-        self, aggregation: RoundAggregation, batch: Sequence[tuple[PendingUpdate, Buffer | FedbusError]]
-    ) -> bool:
-        """Add updates to a round. Return False if the round has to fail.
-
-        Each update has one of four outcomes:
-
-        - It is added.
-        - It is rejected, if its bytes are lost or invalid and the round is still open.
-        - The round fails, if the strategy is broken, or if the bytes are lost and the round is closed.
-        - Its error is raised, if the bytes are invalid although the closed round has accepted them.
-        """
-        # An update is identified by its event's position in the stream. ``add_all`` returns only the failed updates.
-        errors = {pending.sequence: data for pending, data in batch if isinstance(data, FedbusError)}
-        readable = [(pending, data) for pending, data in batch if not isinstance(data, FedbusError)]
-        errors |= {pending.sequence: error for pending, error in await self._compute(aggregation.add_all, readable)}
-        for pending, _ in batch:
-            if (error := errors.get(pending.sequence)) is None:
-                self.reached("aggregator.added")
-            elif aggregation.state.closed is None and not isinstance(error, StrategyBrokenError):
-                await self.publish(aggregation.rejection_of(pending, error), cause=None)
-            elif isinstance(error, (StrategyBrokenError, *LOST_OBJECT)):
-                # The accepted updates of a closed round are final, so there is no model without this one.
-                self._fail(aggregation, error)
-                return False
-            else:
-                raise error
         return True
 
     async def _make_model(self, aggregation: RoundAggregation) -> ModelPublished | None:

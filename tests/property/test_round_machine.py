@@ -131,7 +131,7 @@ class RoundMachine(RuleBasedStateMachine):
     def add(self, which: int, pending: PendingUpdate) -> None:
         aggregation = self.rounds[which]
         try:
-            aggregation.add(pending, self.objects[pending.update.update.sha256])
+            aggregation.sum.add(pending, self.objects[pending.update.update.sha256])
         except FedbusError as error:
             self.publish_from(which, aggregation.rejection_of(pending, error))
 

@@ -81,7 +81,7 @@ class SimulatedAggregator:
             return
         for pending in self.split.wanted():
             try:
-                self.aggregation.add(pending, self.world.objects[pending.update.update.sha256])
+                self.aggregation.sum.add(pending, self.world.objects[pending.update.update.sha256])
             except FedbusError as error:
                 assert self.aggregation.state.closed is None, "a closed round must have valid updates only"
                 self.published = self.world.publish(self.aggregation.rejection_of(pending, error))
@@ -151,5 +151,5 @@ def test_crashes_and_lost_messages_of_aggregators_do_not_change_the_model(
     for stored in world.stream.events:
         single.fold(stored)
     for pending in single.wanted():
-        single.add(pending, world.objects[pending.update.update.sha256])
+        single.sum.add(pending, world.objects[pending.update.update.sha256])
     assert world.models == {model_digest(single, BASE.tobytes())}

@@ -149,7 +149,7 @@ class Aggregator(Reader):
         for aggregation in self.rounds.values():
             self.publish(aggregation.refusals())
             for pending in aggregation.wanted():
-                aggregation.add(pending, objects[pending.update.update.sha256])
+                aggregation.sum.add(pending, objects[pending.update.update.sha256])
             decision = aggregation.decide(now)
             if isinstance(decision, MakeModel):
                 decision = publish(aggregation, objects)

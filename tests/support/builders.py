@@ -128,7 +128,7 @@ def publish(one: RoundAggregation, objects: dict[str, bytes]) -> ModelPublished:
     """Makes the model of a closed round from ``objects``, puts it there too, and gives the event that announces it."""
     plan = one.required_plan()
     for candidate in one.wanted():
-        one.add(candidate, objects[candidate.update.update.sha256])
+        one.sum.add(candidate, objects[candidate.update.update.sha256])
     before = objects[plan.server_state.sha256] if plan.server_state is not None else None
     made = one.made(objects[plan.base_model.sha256], before)
     if made is None:

@@ -68,8 +68,8 @@ class MakeModel:
 class RoundAggregation:
     """One round from its first event to its model.
 
-    Call ``fold`` with every event that ``RunAggregation`` delivers to the round, then ``add`` with every update that
-    ``wanted`` returns, and then ``decide``.
+    Call ``fold`` with every event that ``RunAggregation`` delivers to the round, then add the ``wanted`` updates to
+    ``sum``, and then call ``decide``. Pass errors of the sum and of ``made`` to ``rejection_of`` or ``fail``.
 
     Attributes:
         state: which updates count, and when the round closes. It keeps the event of each step in ``plan``, ``closed``,
@@ -112,7 +112,7 @@ class RoundAggregation:
         return [rejection.as_event() for rejection in self.state.unpublished_rejections()]
 
     def wanted(self) -> list[PendingUpdate]:
-        """Return the updates that count and still have to be passed to ``add``, in stream order.
+        """Return the updates that count and are not in the sum yet, in stream order.
 
         They may be added in any order if the plan limits the values of updates (``largest_value``). Plans of earlier
         versions do not. The order then decides which update overflows the sum.
@@ -134,42 +134,6 @@ class RoundAggregation:
         """Return the ``count`` updates that were counted last, in stream order."""
         return list(islice(reversed(self.state.counted.values()), count))[::-1]
 
-    def add(self, pending: PendingUpdate, data: Buffer) -> None:
-        """Add an update. If it was added before with another limit of its norm, replace it.
-
-        Args:
-            data: the encoded update.
-
-        Raises:
-            StrategyBrokenError: the strategy failed. The round gets no model, and ``decide`` returns ``round.failed``.
-            FedbusError: the update is invalid and was not added. If the round is open, publish the event that
-                ``rejection_of`` returns.
-        """
-        try:
-            self.sum.add(pending, data)
-        except StrategyBrokenError as error:
-            self._failure = error
-            raise
-
-    def add_all(self, updates: Sequence[tuple[PendingUpdate, Buffer]]) -> list[tuple[PendingUpdate, FedbusError]]:
-        """Add updates, as ``add`` does. Return those that are invalid, each with the reason.
-
-        Small updates are added together, which is much faster and gives the same sum. If the strategy fails, its error
-        is the last one in the result, and the remaining updates are not added.
-        """
-        # ``add_together`` returns False if the updates have to be added one by one.
-        if self.sum.add_together(updates):
-            return []
-        failed = []
-        for pending, data in updates:
-            try:
-                self.add(pending, data)
-            except FedbusError as error:
-                failed.append((pending, error))
-                if isinstance(error, StrategyBrokenError):
-                    break
-        return failed
-
     @property
     def encoding(self) -> str:
         """The encoding of the round's updates."""
@@ -180,7 +144,7 @@ class RoundAggregation:
         self._failure = error
 
     def rejection_of(self, pending: PendingUpdate, error: FedbusError) -> UpdateRejected:
-        """Return the event that rejects an update because ``add`` raised ``error``."""
+        """Return the event that rejects an update because adding it raised ``error``."""
         return Rejection(pending.sequence, pending.update, code_of(error), error.message[:MAX_SHORT_TEXT]).as_event()
 
     def decide(self, now: datetime) -> Payload | MakeModel | None:
@@ -265,33 +229,29 @@ class RoundAggregation:
             ObjectCorruptError: ``parent`` or ``before`` has a wrong size.
             UnknownStrategyError, StrategyNotAllowedError, StrategySettingsError: this machine cannot create the run's
                 strategy.
-            StrategyBrokenError: the strategy failed. The round gets no model, and ``decide`` returns ``round.failed``.
+            StrategyBrokenError: the strategy failed.
         """
         name = self._config.strategy
         # A run that was forked from another one continues the numbers of its rounds.
         number = round_since_origin(self._started, self.state.round)
-        try:
-            if isinstance(self.sum, IntegerSum):
-                # These updates are exact statistics of the examples. The model is solved from them, without a step.
-                return self.sum.solve(parent, before, sums)
-            accumulator = self.sum.finish(sums)
-            return server_update(
-                self._strategy,
-                name,
-                accumulator,
-                number,
-                self.required_plan().base_model.size // 4,  # float32
-                parent,
-                before,
-                new,
-                users=self._config.users,
-                learning_rate=self.required_plan().learning_rate,
-                batch_norms=self._started.batch_norms,
-                earlier=list(zip(earlier, self.earlier_models.values(), strict=True)),
-            )
-        except StrategyBrokenError as error:
-            self._failure = error
-            raise
+        if isinstance(self.sum, IntegerSum):
+            # These updates are exact statistics of the examples. The model is solved from them, without a step.
+            return self.sum.solve(parent, before, sums)
+        accumulator = self.sum.finish(sums)
+        return server_update(
+            self._strategy,
+            name,
+            accumulator,
+            number,
+            self.required_plan().base_model.size // 4,  # float32
+            parent,
+            before,
+            new,
+            users=self._config.users,
+            learning_rate=self.required_plan().learning_rate,
+            batch_norms=self._started.batch_norms,
+            earlier=list(zip(earlier, self.earlier_models.values(), strict=True)),
+        )
 
     def published(
         self,

@@ -1,9 +1,9 @@
 """Add the updates of a round to the strategy's accumulator, after clipping them and scaling stale ones down.
 
-``RoundAggregation`` passes each update in as it arrives, so that a mean never needs all updates in memory. ``RoundSum``
+The aggregator passes each update in as it arrives, so that a mean never needs all updates in memory. ``RoundSum``
 is the sum of a plain run. Its subclasses add masked updates (``unmasking.py``) and integer sums (``integer_sum.py``).
 
-The caller adds the ``outstanding`` updates with ``add`` or ``add_together``, and calls ``finish`` once the round has
+The caller adds the ``outstanding`` updates with ``add_all``, and calls ``finish`` once the round has
 closed. If several aggregators share a round, one of them takes the ``total`` of the others through ``merge``.
 
 Only the accumulator ``RunningMean`` can subtract and merge, because it keeps an exact integer sum. The plan's
@@ -41,6 +41,7 @@ MAX_BATCHED_PARAMETERS = 1 << 18
 """Parameters of the largest model whose updates are added together. For larger ones, the overhead of a call for each
 update hardly matters, and copying them into one array would need much memory."""
 _FLOAT32_BYTES = 4
+Updates = Sequence[tuple[PendingUpdate, Buffer]]
 
 
 class RoundSum:
@@ -76,11 +77,21 @@ class RoundSum:
                 outstanding.append(pending)
         return outstanding
 
-    def add_together(self, updates: Sequence[tuple[PendingUpdate, Buffer]]) -> bool:
-        """Add small updates at once and return True. After False, none was added, and the caller has to use ``add``."""
-        plan = self._state.plan
-        if plan is None or plan.largest_value is None:
-            return False
+    def add_all(self, updates: Updates) -> dict[int, FedbusError]:
+        """Add updates in their order, and return the errors of ``add`` by sequence. Stop if the strategy fails."""
+        errors = {}
+        remaining = self._add_together(updates) if self._suit_one_array(updates) else updates
+        for pending, data in remaining:
+            try:
+                self.add(pending, data)
+            except FedbusError as error:
+                errors[pending.sequence] = error
+                if isinstance(error, StrategyBrokenError):
+                    break
+        return errors
+
+    def _suit_one_array(self, updates: Updates) -> bool:
+        """Return whether the updates can be added as the rows of an array: much faster, and with the same sum."""
         is_worthwhile = len(updates) >= 2 and self._parameters <= MAX_BATCHED_PARAMETERS
         if not is_worthwhile or self._config.encoding != "float32":
             return False
@@ -89,22 +100,31 @@ class RoundSum:
         # ``add`` explains why an update of another size is invalid.
         if any(len(data) != _FLOAT32_BYTES * self._parameters for _, data in updates):
             return False
-        # Nothing is merged here, but ``can_merge`` creates the accumulator and checks that it is a ``RunningMean``.
-        if not self.can_merge:
-            return False
+        # Rows need the same as partial sums: a bound on their values, and a ``RunningMean``.
+        return self.can_merge
+
+    def _add_together(self, updates: Updates) -> Updates:
+        """Add all updates at once, or none if one is invalid. Return those that remain."""
+        bound = self._plan.largest_value
+        assert bound is not None
         assert isinstance(self._accumulator, RunningMean)
         deltas = np.concatenate([np.frombuffer(data, "<f4") for _, data in updates]).reshape(len(updates), -1)
-        if not self._accumulator.add_rows(deltas, [pending.weight for pending, _ in updates], plan.largest_value):
-            return False
+        if not self._accumulator.add_rows(deltas, [pending.weight for pending, _ in updates], bound):
+            return updates
         self.added |= {pending.sequence: None for pending, _ in updates}
-        return True
+        return ()
 
     def _needs_own_step(self, pending: PendingUpdate) -> bool:
         """Return whether an update has to be replaced, clipped or scaled, which only ``add`` can do."""
         return self.has(pending) or self.limit.of(pending) is not None or self.scale_of(pending) is not None
 
     def add(self, pending: PendingUpdate, data: Buffer) -> None:
-        """Add one update. If it was added before, first subtract it as it was clipped then, so that it counts once."""
+        """Add one update. If it was added before, first subtract it as it was clipped then, so that it counts once.
+
+        Raises:
+            StrategyBrokenError: the strategy failed, so the round can have no model.
+            FedbusError: the update is invalid and was not added.
+        """
         sequence = pending.sequence
         weight = pending.weight
         self.limit.check(pending)

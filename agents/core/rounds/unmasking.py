@@ -124,7 +124,7 @@ class MaskedSum:
 class MaskedRoundSum(RoundSum):
     """Collects the updates of a protected round in a ``MaskedSum``. The strategy gets only their unmasked sum.
 
-    ``RoundAggregation`` calls ``add`` with each update that counts, and ``finish`` once ``helper_sums`` are known. The
+    The aggregator calls ``add`` with each update that counts, and ``finish`` once ``helper_sums`` are known. The
     base class provides ``_state``, which follows the round's events, including the helpers' ``helper_replies``.
     """
 

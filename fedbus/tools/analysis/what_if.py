@@ -176,8 +176,7 @@ class AggregatedRound:
         """Add the updates that the sum still lacks, and return the model and the strategy's new server state."""
         aggregation = self._aggregation
         updates = [(pending, self._update_bytes(pending)) for pending in aggregation.wanted()]
-        # `add_all` reports the updates that it has refused. The first one ends the analysis.
-        for _, error in aggregation.add_all(updates):
+        for error in aggregation.sum.add_all(updates).values():
             raise error
         base = aggregation.required_plan().base_model
         # In a protected run, the sums from the helpers of secure aggregation cancel the masks.

@@ -90,9 +90,6 @@ class Restart:
 class SimulatedRun(Driver):
     """A run that has been started and labelled in ``log``, and that ``finish`` carries out.
 
-    ``dispatch`` and ``aggregate`` of the base class each carry out one decision, and return whether there was one. They
-    call back ``now``, ``assign``, ``decides_at``, ``add_updates`` and ``publish``.
-
     Args:
         log: the run's events so far. Its clock is that of ``arrivals``.
         objects: the run's objects.
@@ -391,24 +388,23 @@ class SimulatedRun(Driver):
     async def _aggregate(self) -> bool:
         """Carry out the aggregator's next decision, and return whether there was one."""
         for number, aggregation in list(self._aggregator.rounds.items()):
-            if await self.aggregate(aggregation):
-                return True
+            await self.publish_rejections(aggregation)
             if aggregation.is_over:
+                aggregation.release()
                 self._aggregator.drop(number)
+            elif aggregation.decide(self.decides_at()) is not None or self._has_full_batch:
+                await self._add_updates(aggregation)
+                if await self.decide_round(aggregation):
+                    return True
         return False
 
-    async def add_updates(self, aggregation: RoundAggregation) -> bool:
+    async def _add_updates(self, aggregation: RoundAggregation) -> None:
         """Add the waiting updates that count to the round's sum, and drop the others.
 
         An update reaches the sum in one of three ways. If a worker has summed it, ``_submit`` merges that partial sum.
         With ``_adds_early``, it waits in ``_updates`` until a batch is full or a decision is due. Otherwise, it waits
         there until the round has closed.
-
-        ``Driver.aggregate`` calls this before each decision, and goes on only if it returns True. The result is False
-        while the updates are few and no decision is due.
         """
-        if aggregation.decide(self.decides_at()) is None and not self._has_full_batch:
-            return False
         closed = aggregation.state.closed
         updates = self._updates
         if self._adds_early:
@@ -421,11 +417,9 @@ class SimulatedRun(Driver):
             # ``through`` is the last sequence that the round counts. Later updates wait for the next one.
             self._updates = {sequence: data for sequence, data in updates.items() if sequence > closed.through}
         else:
-            # Nothing can be added before the round closes, so let the aggregator decide on that.
-            return True
+            return
         self._waiting_bytes = sum(map(len, self._updates.values()))
         await self.add_batch(aggregation, [(pending, updates[pending.sequence]) for pending in new])
-        return True
 
     async def publish(self, data: Payload, cause: Event | None) -> None:
         """Publish a decision. The scores of earlier models come before the end of a round."""

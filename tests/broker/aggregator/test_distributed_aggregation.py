@@ -63,7 +63,7 @@ async def check(bus: Bus, published: ModelPublished) -> None:
     aggregation = rounds_of(stream[0].event.data, stream)[1]
     assert len(aggregation.wanted()) == published.updates == USERS
     for pending in aggregation.wanted():
-        aggregation.add(pending, await bus.objects.get(pending.update.update))
+        aggregation.sum.add(pending, await bus.objects.get(pending.update.update))
     model = model_digest(aggregation, await bus.objects.get(published.parent))
     assert published.model.sha256 == model
 

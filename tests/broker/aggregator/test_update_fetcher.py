@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import asyncio
+from contextlib import aclosing
 
 import pytest
 
 from fedbus.agents.aggregator.update_fetcher import MAX_BATCH_BYTES, MAX_BATCH_UPDATES, batches, fetch_in_order
 from fedbus.agents.core.rounds.submissions import PendingUpdate
-from fedbus.agents.runtime.driver import FetchedUpdate
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.schemas.values import Ref
@@ -45,24 +45,22 @@ async def test_updates_of_all_sizes_come_in_order_and_a_missing_one_as_an_error(
     updates = [await bus.objects.put(body) for body in bodies]
     updates.insert(2, ref_of(b"never put"))
     seen: list[bytes | str] = []
-
-    async def process(batch: Sequence[FetchedUpdate]) -> bool:
-        seen.extend(
-            fetched.data.code if isinstance(fetched.data, FedbusError) else bytes(fetched.data) for fetched in batch
-        )
-        return True
-
-    await fetch_in_order(bus.objects, [pending_update(at, update) for at, update in enumerate(updates)], process)
+    async for batch in fetch_in_order(bus.objects, [pending_update(at, update) for at, update in enumerate(updates)]):
+        seen.extend(data.code if isinstance(data, FedbusError) else bytes(data) for _, data in batch)
     assert seen == [*bodies[:2], ObjectMissingError.code, *bodies[2:]]
 
 
-async def test_no_more_batches_come_after_the_caller_has_stopped(bus: Bus) -> None:
+async def test_a_used_batch_is_freed_and_no_download_outlives_the_caller(bus: Bus) -> None:
     updates = [await bus.objects.put(bytes([at]) * (MAX_BATCH_BYTES + 1)) for at in range(4)]
-    seen: list[int] = []
+    pending = [pending_update(at, update) for at, update in enumerate(updates)]
+    async with aclosing(fetch_in_order(bus.objects, pending)) as fetched:
+        first = await anext(fetched)
+        (second,) = await anext(fetched)
+        assert not first
+        assert second.pending.sequence == 1
+        assert running_downloads() <= 1
+    assert running_downloads() == 0
 
-    async def process(batch: Sequence[FetchedUpdate]) -> bool:
-        seen.extend(fetched.pending.sequence for fetched in batch)
-        return len(seen) < 2
 
-    await fetch_in_order(bus.objects, [pending_update(at, update) for at, update in enumerate(updates)], process)
-    assert seen == [0, 1]
+def running_downloads() -> int:
+    return sum("_Download" in repr(task.get_coro()) for task in asyncio.all_tasks())

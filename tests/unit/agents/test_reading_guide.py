@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pkgutil
 import re
+from pathlib import Path
 
 import pytest
 
@@ -24,6 +25,13 @@ def test_the_overview_has_paths_and_events() -> None:
 @pytest.mark.parametrize("path", PATHS)
 def test_every_path_in_the_overview_can_be_imported(path: str) -> None:
     assert pkgutil.resolve_name(path) is not None
+
+
+def test_the_overview_leads_through_files_of_the_browser_that_exist() -> None:
+    files = re.findall(r"``(browser_client/\S+)``", OVERVIEW)
+    root = Path(__file__).parents[3]
+    assert files
+    assert [file for file in files if not (root / file).is_file()] == []
 
 
 @pytest.mark.parametrize("event", EVENTS)

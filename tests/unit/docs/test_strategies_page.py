@@ -43,7 +43,7 @@ def test_the_classes_of_the_page_make_a_model(
         delta = np.full(BASE.size, value, "<f4")
         aggregation.fold(stream.add(assigned(f"u{index}")))
         aggregation.fold(stream.add(submitted(f"u{index}", delta)))
-        aggregation.add(aggregation.wanted()[0], delta.tobytes())
+        aggregation.sum.add(aggregation.wanted()[0], delta.tobytes())
     made = aggregation.made(BASE.tobytes(), None)
     assert made is not None
     assert made.model.tolist() == pytest.approx([wanted] * BASE.size)

@@ -50,6 +50,9 @@ class DryRun(Driver):
         """
         self.events = []
         try:
+            if not aggregation.is_over:
+                # Check the base model's size first, because a malformed plan could exhaust the memory.
+                await self.objects.expect(aggregation.required_plan().base_model)
             if await self.aggregate(aggregation):
                 return self.events[-1]
         except FedbusError as error:
@@ -63,11 +66,6 @@ class DryRun(Driver):
     async def publish(self, data: Payload, cause: Event | None) -> None:
         """Append an event to ``events``."""
         self.events.append(data)
-
-    async def add_updates(self, aggregation: RoundAggregation) -> bool:
-        """Add a round's updates, after a check of the base model's size. A malformed plan could exhaust the memory."""
-        await self.objects.expect(aggregation.required_plan().base_model)
-        return await super().add_updates(aggregation)
 
     async def store_spec(self, spec: TaskSpec) -> Ref:
         """Keep the settings in ``spec``, and return the reference that they would have."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import errno
 import itertools
 from collections.abc import Sequence
@@ -16,8 +15,11 @@ from fedbus.agents.core.learning.limits import clip_factor, median_limit, value_
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
 from fedbus.agents.core.schemas.events import RoundClosed, RoundFailed
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.core.strategies.strategy import StrategyBrokenError, StrategyFailedError, attributed_to_strategy
+from fedbus.agents.core.strategies.strategy import StrategyFailedError, attributed_to_strategy
+from fedbus.agents.runtime.driver import without_waiting
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.memory.objects import MemoryObjects
+from fedbus.tools.analysis.replay.dry_run import DryRun
 from tests.support.builders import (
     BASE,
     BASE_REF,
@@ -59,7 +61,7 @@ class Round:
     def add(self, aggregation: RoundAggregation, order: Sequence[int] | None = None) -> int:
         wanted = aggregation.wanted()
         for index in order or range(len(wanted)):
-            aggregation.add(wanted[index], self.objects[wanted[index].update.update.sha256])
+            aggregation.sum.add(wanted[index], self.objects[wanted[index].update.update.sha256])
         return len(wanted)
 
     def close(self, *readers: RoundAggregation) -> None:
@@ -86,10 +88,10 @@ def test_the_aggregator_rejects_a_huge_value_as_the_gateway_does(value: float, s
     for pending in aggregation.wanted():
         data = given.objects[pending.update.update.sha256]
         if pending.update.user != "u4":
-            aggregation.add(pending, data)
+            aggregation.sum.add(pending, data)
             continue
         with pytest.raises(FedbusError) as rejected:
-            aggregation.add(pending, data)
+            aggregation.sum.add(pending, data)
         assert aggregation.rejection_of(pending, rejected.value).code == "magnitude"
 
 
@@ -197,9 +199,9 @@ def test_a_run_that_clips_rejects_an_update_without_a_norm() -> None:
     given.stream.add(without_norm)
     aggregation = given.read()
     valid, invalid = aggregation.wanted()
-    aggregation.add(valid, given.objects[valid.update.update.sha256])
+    aggregation.sum.add(valid, given.objects[valid.update.update.sha256])
     with pytest.raises(FedbusError) as rejected:
-        aggregation.add(invalid, given.objects[invalid.update.update.sha256])
+        aggregation.sum.add(invalid, given.objects[invalid.update.update.sha256])
     assert aggregation.rejection_of(invalid, rejected.value).code == "norm"
 
 
@@ -221,16 +223,13 @@ def faulty(fault: str, monkeypatch: pytest.MonkeyPatch) -> Round:
 
 def failure_of(round_: Round, aggregation: RoundAggregation) -> object:
     """Add the updates, close the round and compute the model. Return the decision after the first failure."""
-    with contextlib.suppress(StrategyBrokenError):
-        round_.add(aggregation)
-    closed = aggregation.decide(round_.stream.now)
+    driver = DryRun(MemoryObjects({**round_.objects, BASE_REF.sha256: BASE.tobytes()}))
+    driver.time = round_.stream.now
+    closed = without_waiting(driver.last_event(aggregation))
     if not isinstance(closed, RoundClosed):
         return closed
     aggregation.fold(round_.stream.add(closed))
-    with contextlib.suppress(StrategyBrokenError):
-        round_.add(aggregation)
-        aggregation.made(BASE.tobytes(), None)
-    return aggregation.decide(round_.stream.now)
+    return without_waiting(driver.last_event(aggregation))
 
 
 @pytest.mark.parametrize("fault", FAULTS)

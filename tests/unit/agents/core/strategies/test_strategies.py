@@ -93,7 +93,7 @@ def round_of(
         aggregation.fold(stream.add(update.model_copy(update={"encoding": encoding})))
     wanted = aggregation.wanted()
     for index in order or range(len(updates)):
-        aggregation.add(wanted[index], data[wanted[index].update.user])
+        aggregation.sum.add(wanted[index], data[wanted[index].update.user])
     assert aggregation.wanted() == []
     return aggregation, PARENT.tobytes(), kept or None
 

@@ -115,7 +115,7 @@ def change_of_model(strategy: str, settings: dict[str, float] | None = None) -> 
         delta = np.full(BASE.size, value, "<f4")
         aggregation.fold(stream.add(submitted(f"u{index}", delta, examples=2, objects=objects)))
     for pending in aggregation.wanted():
-        aggregation.add(pending, objects[pending.update.update.sha256])
+        aggregation.sum.add(pending, objects[pending.update.update.sha256])
     result = aggregation.made(BASE.tobytes(), None)
     assert result is not None
     changes = result.model - BASE

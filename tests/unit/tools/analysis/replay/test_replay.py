@@ -128,7 +128,7 @@ def test_the_rejection_of_an_update_with_a_huge_value_is_replayed(value: float) 
     aggregation.fold(huge.add(submitted("u0").model_copy(update={"update": ref_of(body)})))
     pending = next(update for update in aggregation.wanted() if update.update.user == "u0")
     with pytest.raises(UpdateMagnitudeError) as caught:
-        aggregation.add(pending, body)
+        aggregation.sum.add(pending, body)
     huge.add(aggregation.rejection_of(pending, caught.value))
     assert replay_run(huge.events, objects, roles=["aggregator"]).differences == []
     # The gateway would have rejected the update itself, so its acceptance is a difference.
@@ -154,10 +154,10 @@ def test_without_a_maximum_value_in_the_plan_the_update_that_causes_an_overflow_
         replay.check(stored, outcome)
         if isinstance(stored.event.data, UpdateSubmitted) and stored.event.data.user == "u1":
             (first,) = aggregation.wanted()
-            aggregation.add(first, objects[first.update.update.sha256])
+            aggregation.sum.add(first, objects[first.update.update.sha256])
     (second,) = aggregation.wanted()
     with pytest.raises(AggregationOverflowError) as caught:
-        aggregation.add(second, objects[second.update.update.sha256])
+        aggregation.sum.add(second, objects[second.update.update.sha256])
     replay.check(stream.add(aggregation.rejection_of(second, caught.value)), outcome)
     assert outcome.differences == []
 

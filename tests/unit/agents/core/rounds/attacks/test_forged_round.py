@@ -47,7 +47,7 @@ def model_of(
     assert isinstance(closed, RoundClosed)
     aggregation.fold(stream.add(closed))
     for pending in aggregation.wanted():
-        aggregation.add(pending, objects[pending.update.update.sha256])
+        aggregation.sum.add(pending, objects[pending.update.update.sha256])
     # Several aggregators cannot share the round, because the attack needs all updates in one place.
     assert attack is None or not aggregation.sum.can_merge
     made = aggregation.made(BASE.tobytes(), None)
