@@ -63,8 +63,8 @@ describe('the axes of a fit', () => {
   });
 
   it('space the knots evenly only for a skewed column', () => {
-    expect(knotAxis([20, 40, 50, 60, 90]).places).toEqual([20, 40, 50, 60, 90]);
-    expect(knotAxis([0, 1, 3, 10, 900]).places).toEqual([0, 1, 2, 3, 4]);
+    expect(knotAxis([20, 40, 50, 60, 90]).positions).toEqual([20, 40, 50, 60, 90]);
+    expect(knotAxis([0, 1, 3, 10, 900]).positions).toEqual([0, 1, 2, 3, 4]);
   });
 });
 

@@ -107,7 +107,7 @@ async def fork_of(bus: EventBus, started: RunStarted, choice: RoundChoice, chang
     has_states = config.keeps_user_state and _meaning_of_state(config) == _meaning_of_state(started.config)
     states = await _user_states(bus, started, successor.round) if has_states else {}
     # A successor warns if it starts from a model that is clearly worse than the best one. A fork drops that warning.
-    return Fork(replace(successor, file=file, warning=""), states)
+    return Fork(replace(successor, prepared=file, warning=""), states)
 
 
 def _check_changes(started: RunStarted, changes: Draft) -> None:
