@@ -13,7 +13,7 @@ from functools import partial
 
 from starlette.applications import Starlette
 from starlette.requests import Request
-from starlette.responses import PlainTextResponse, Response
+from starlette.responses import FileResponse, PlainTextResponse, Response
 from starlette.routing import BaseRoute, Route, WebSocketRoute, request_response
 from starlette.types import ASGIApp
 
@@ -24,7 +24,6 @@ from fedbus.agents.gateway.routes.erasures import follow_erasures
 from fedbus.agents.gateway.routes.event_feed import EventFeed
 from fedbus.agents.gateway.routes.helpers import HelperPaths, for_helper
 from fedbus.agents.gateway.routes.info_paths import InfoPaths
-from fedbus.agents.gateway.routes.manual_pages import manual_route
 from fedbus.agents.gateway.routes.objects import ObjectPaths
 from fedbus.agents.gateway.routes.receipts import ReceiptPath
 from fedbus.agents.gateway.routes.run_preview import PreviewPath
@@ -42,6 +41,7 @@ from fedbus.agents.gateway.transport.security_headers import WithHeaders, header
 from fedbus.agents.gateway.transport.static_files import dashboard_route
 from fedbus.agents.runtime.metric_values import MetricSource, MetricValue, expose
 from fedbus.agents.runtime.metrics import Telemetry
+from fedbus.bus.manual import manual_pages
 from fedbus.bus.process.tasks import background
 
 
@@ -153,7 +153,7 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
         WebSocketRoute("/ws", ClientSocket(driver, origins).__call__),
         Route("/ws", not_upgraded),
         *package.routes(),
-        manual_route(),
+        _manual_route(),
         *SiteWheelPaths().routes(),
         # An earlier name of a path above, for dashboards that were opened before an upgrade.
         Route("/runs/{run}/scaling", guard("train", endpoint(info.standardisation), one_run=True)),
@@ -178,3 +178,17 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
 
 def _takes_post(route: Route) -> bool:
     return route.methods is not None and "POST" in route.methods
+
+
+def _manual_route() -> Route:
+    """Return the route of the manual, to which messages link. It needs no token, because every wheel has the pages."""
+    pages = manual_pages()
+
+    async def page(request: Request) -> Response:
+        file = pages.get(f"docs/{request.path_params['page']}")
+        if file is None:
+            return PlainTextResponse("the manual has no such page; see docs/README.md\n", 404)
+        # Some browsers would download text/markdown instead of showing it.
+        return FileResponse(file, media_type="text/plain")
+
+    return Route("/docs/{page:path}", page)

@@ -7,12 +7,12 @@ images or more tokens.
 from __future__ import annotations
 
 import json
+import re
 from dataclasses import dataclass
 from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, BeforeValidator, ValidationError
 
-from fedbus.agents.labeller.plain_replies import label_in_text
 from fedbus.agents.labeller.prompt import MalformedReply, Prompt
 from fedbus.bus.schemas.problems import describe_error
 
@@ -20,6 +20,12 @@ _MOST_TOKENS = 100_000_000
 """Larger token counts are errors of the server, because no model accepts a request of that size."""
 _SAMPLE = 160
 """Characters of an unreadable reply that the error message quotes, enough to recognise the kind of text."""
+_KEY = re.compile(r"^\W*image[ _-]?1[\s\"'*]*[:=]", re.IGNORECASE)
+_INTRODUCTION = re.compile(
+    r"^(?:i see|the (?:class|label|answer) is|(?:this is |it is )?an? (?:photo|picture|image) of)\b", re.IGNORECASE
+)
+_UNFINISHED = re.compile(r'\{|\[\s*"|<think>')
+"""The start of JSON that could not be read, or of reasoning without an end."""
 
 
 @dataclass(frozen=True)
@@ -127,7 +133,7 @@ def read_reply(content: bytes, images: int, prompt: Prompt) -> Reply:
     except MalformedReply as error:
         is_cut = choice.finish_reason == "length"
         is_reasoning = is_cut and _is_reasoning(text, usage.completion_tokens_details.reasoning_tokens)
-        raw_label = label_in_text(text) if images == 1 and not is_reasoning else ""
+        raw_label = _label_in_text(text) if images == 1 and not is_reasoning else ""
         # A text that was cut after "apple" might have gone on with "pie".
         if raw_label and not (is_cut and prompt.is_class(raw_label)):
             return Reply((raw_label,), "", *tokens, cached_tokens=cached, not_json=True)
@@ -164,3 +170,16 @@ def _error_text(content: bytes) -> str:
 def _is_reasoning(text: str, reasoning_tokens: int) -> bool:
     """Return whether a truncated reply ended within its reasoning, which some servers leave in the text."""
     return reasoning_tokens > 0 or not text.strip() or ("<think>" in text and "</think>" not in text)
+
+
+def _label_in_text(text: str) -> str:
+    """Return the label in a plain reply about one image, such as ``Image_1: Pineapple``, or an empty text.
+
+    Only the words that introduce a label are removed. A class that a longer text mentions may be in the background, or
+    the first of a list that the model repeats, so it is not picked out.
+    """
+    _, _, raw_label = text.rpartition("</think>")
+    if _UNFINISHED.search(raw_label):
+        return ""
+    raw_label = _KEY.sub("", raw_label).strip()
+    return _INTRODUCTION.sub("", raw_label).strip()

@@ -24,14 +24,22 @@ from fedbus.data.checks.masks import find_masks
 from fedbus.data.checks.names import find_named_persons
 from fedbus.data.checks.persons import find_shared_persons, find_shared_users, person_column
 from fedbus.data.checks.repeated_persons import find_repeated_persons
-from fedbus.data.checks.strongest import note_strongest
-from fedbus.data.checks.survey import MIN_PAIRS, Column, Survey
+from fedbus.data.checks.survey import MIN_PAIRS, Column, Survey, chance_margin
 from fedbus.data.examples import Examples
 from fedbus.data.findings import MAX_FINDINGS, Finding
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.splits import ROW
 from fedbus.data.tables.content import Contents
-from fedbus.data.wording import Note
+from fedbus.data.wording import Note, one_line
+
+_MIN_INPUTS = 3
+"""Fewest inputs that have a meaningful median."""
+_MAX_LISTED = 8
+"""Most inputs in the note on the strongest ones, which keeps it short."""
+_TIMES_MEDIAN = 2
+"""A listed input explains this many times as much as the median one, so equally useful inputs get no note."""
+_MIN_EXPLAINED = 0.05
+"""Share of the label's variation, beyond chance, below which an input could not flatter a score much."""
 
 
 def check_examples(
@@ -101,7 +109,7 @@ def _find_faults(survey: Survey, persons: Column | None, *, are_files: bool) -> 
 def _most_serious(survey: Survey, ranked: Sequence[Finding], note: Note, *, has_schema: bool) -> tuple[Finding, ...]:
     """Return the first findings with advice that can be followed, and note the strongest inputs."""
     findings = tuple(ranked[:MAX_FINDINGS])
-    note_strongest(survey, note, "remove it from schema.json" if has_schema else "leave it out with --without")
+    _note_strongest(survey, note, "remove it from schema.json" if has_schema else "leave it out with --without")
     return tuple(map(_for_schema, findings)) if has_schema else findings
 
 
@@ -169,3 +177,21 @@ def _for_schema(finding: Finding) -> Finding:
         return finding
     advice = "the schema chooses columns and label, so change its file schema.json"
     return finding.model_copy(update={"advice": advice, "options": ()})
+
+
+def _note_strongest(survey: Survey, note: Note, remedy: str) -> None:
+    """Pass `note` a sentence on the strongest inputs, if any stand out. `remedy` says how to leave one out.
+
+    They may show a leak that no rule finds. This is a note and not a warning, because only those who know the data can
+    tell whether an input is measured after the outcome.
+    """
+    ranked = sorted(survey.inputs, key=lambda column: -column.explained)
+    # The positions of an array have no names by which the owner could judge them or leave them out.
+    if len(ranked) < _MIN_INPUTS or any(column.is_in_array for column in ranked):
+        return
+    median = ranked[len(ranked) // 2].explained
+    least = max(_TIMES_MEDIAN * median, _MIN_EXPLAINED + chance_margin(len(survey.sample)))
+    strongest = [column for column in ranked[:_MAX_LISTED] if column.explained > least]
+    if strongest:
+        shares = one_line(", ".join(f"{column.name} {column.explained:.0%}" for column in strongest))
+        note(f"inputs that explain most of {survey.label}: {shares}; if one is known only afterwards, {remedy}")

@@ -31,14 +31,13 @@ from fedbus.data.tables.column_arrays import object_column
 from fedbus.data.tables.columns import NOT_CHOSEN, NOT_WANTED, Selection, select_columns
 from fedbus.data.tables.content import Content, Contents, read_as
 from fedbus.data.tables.encode import encode, positions_of
-from fedbus.data.tables.frequency_tables import column_of_counts
 from fedbus.data.tables.label import check_recurring, find_label
 from fedbus.data.tables.levels import is_quantity, level_name, levels_of, nearest_levels
 from fedbus.data.tables.notation import Notation, find_notation, units_in
 from fedbus.data.tables.one_hot_labels import with_joined_label
 from fedbus.data.tables.origin import Origin
 from fedbus.data.tables.recoding import GapCodes, parse_codes, without_codes
-from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, QuantityLabel, TableSchema
+from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, QuantityLabel, TableSchema, YesNoColumn
 from fedbus.data.tables.table import Table
 from fedbus.data.tables.useless_columns import may_be_id
 from fedbus.data.wording import OTHER_DATA, Note, number_of, quoted, some_of, summarised
@@ -48,6 +47,8 @@ _WARNING_SHARE = 0.1
 _STRAY_ROWS = 2
 _STRAY_SHARE = 0.02
 """So many held-out quantities, or this share of them, may lie outside the users' range by chance. More show a trend."""
+_COUNT_NAMES = ("freq", "frequency", "count", "n")
+"""Usual names, in lower case, of columns that count the rows that a summary of a table has merged."""
 
 
 def vectors_of(
@@ -395,7 +396,7 @@ def _input_columns(rows: _Rows, names: Sequence[str], label: str, values: int | 
     if options.column:
         # The person has chosen the columns with --column, so they need no warning.
         return selection
-    if counts := column_of_counts(selection.columns):
+    if counts := _column_of_counts(selection.columns):
         rows.note(
             f"{counts} may be the number of people or things in each row, but is used as an input; if it is, write a "
             f"row for each of them, and leave the column out: --without {shell_word(counts)}"
@@ -482,3 +483,13 @@ def _filled(columns: Sequence[Column], values: NDArray[np.float32]) -> tuple[Col
             column = column.model_copy(update={"gap": mean})
         filled.append(column)
     return tuple(filled)
+
+
+def _column_of_counts(columns: Sequence[Column]) -> str | None:
+    """Return the column of counts if the table looks like a frequency table, in which a row stands for many cases.
+
+    That column has a name such as "freq", and all other columns are categories.
+    """
+    numbers = [column for column in columns if not isinstance(column, CategoryColumn | YesNoColumn)]
+    is_count = len(numbers) == 1 < len(columns) and numbers[0].name.lower() in _COUNT_NAMES
+    return numbers[0].name if is_count else None

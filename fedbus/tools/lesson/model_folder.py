@@ -11,14 +11,17 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.artifacts.errors import ArtifactIntegrityError, ExportError, ManifestError
 from fedbus.artifacts.manifest import STEP, load_manifest
 from fedbus.artifacts.missing_packages import missing_package_error
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL, BuildOptions
-from fedbus.tools.lesson.loss import head_loss
 from fedbus.tools.lesson.messages import FEWEST_THINGS, MOST_THINGS
+
+if TYPE_CHECKING:
+    from torch import Tensor
 
 _BUILD = "MobileNetV3 for lessons 1"
 """Name of the model in its artifacts. Increase the number if ``prepare`` changes so that old folders are unusable."""
@@ -106,3 +109,23 @@ def _is_foreign(folder: Path) -> bool:
         return folder.exists()
     names = {path.name for path in folder.iterdir() if not path.name.startswith(".")}
     return bool(names) and names.isdisjoint(_FOLDERS.values())
+
+
+def head_loss(logits: Tensor, targets: Tensor, *, feature_length: float) -> Tensor:
+    """Return the cross-entropy at a high temperature, for logits and class probabilities [photos, things].
+
+    Each thing counts the same, whatever its number of photos. ``feature_length`` is the L2 norm of the features that
+    the head gets. The last factor makes the learning rate independent of that norm and of the temperature.
+
+    At a high temperature, an update hardly depends on how wrong the model is. Otherwise, the honest phones would undo
+    an attack in the next round, and the pupils could not see its effect.
+
+    This loss is built into the cached model. After changing it, increase the number in ``_BUILD``.
+    """
+    things = logits.shape[1]
+    # The weights grow with the temperature, which predictions do not apply. With this value, a phone shows a clear
+    # winner for a clear photo.
+    temperature = 16 * things
+    log_probabilities = (logits / temperature).log_softmax(1)
+    mean_by_thing = (targets * log_probabilities).sum(0) / targets.sum(0).clamp(min=1)
+    return -mean_by_thing.mean() * (temperature / feature_length) ** 2

@@ -15,8 +15,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from fedbus.agents.core.learning.confusion import MAX_DENSE_CLASSES
 from fedbus.agents.core.rounds.settings import SettingsConflictError
 from fedbus.agents.core.schemas import fields
+from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.sources_spec import SourcesSpec
 from fedbus.agents.runtime.bundled_files import artifacts_folder
@@ -34,7 +36,6 @@ from fedbus.tools.starting.code_settings import code_of, has_own_model, python_o
 from fedbus.tools.starting.fit_run import with_task_type
 from fedbus.tools.starting.request import RunRequest
 from fedbus.tools.starting.run_kind import RunKind
-from fedbus.tools.starting.site_criterion import with_criterion
 from fedbus.tools.starting.site_model import artifacts_for, dataset_fields
 
 _OF_SERVER_DATA = (fields.EXAMPLES_PER_USER, fields.DATA, fields.HELD_OUT, fields.PARTITION, fields.EDGES)
@@ -179,3 +180,19 @@ def _check_sources(spec: SourcesSpec, functions: frozenset[str], *, code_has_mod
         )
     if spec.like and "load" in functions:
         raise WrongUsageError(f"{spec.code} reads the data itself, and needs no schema", hint="omit `sources.like`")
+
+
+def with_criterion(draft: Draft, like: Path) -> Draft:
+    """Make the AUC the default criterion for the best round, if the run trains the suggested classifier of a table.
+
+    If a class is rare, accuracy would prefer an early model that always predicts the frequent class. A run that stops
+    at a target (``stop_at``) keeps accuracy, because another criterion would change what the target means. Call this
+    only for runs without own code.
+    """
+    dataset, _ = read_schema(like)
+    # There is no AUC for regression, whose label is a `quantity`, or for very many classes.
+    has_auc = dataset.table is not None and dataset.quantity is None and len(dataset.classes) <= MAX_DENSE_CLASSES
+    is_suggested = not draft.is_on(fields.ARTIFACTS)
+    if has_auc and is_suggested and not draft.is_on(fields.STOP_AT):
+        return draft.with_defaults(fields.BEST_BY.to("auc"))
+    return draft

@@ -32,7 +32,7 @@ from fedbus.tools.analysis.run_model import ExportFormat, fetched_model
 from fedbus.tools.sites.common_schema import merged_schema
 from fedbus.tools.sites.learner import SiteSetup
 from fedbus.tools.sites.summaries import summary_of
-from fedbus.tools.starting.site_criterion import with_criterion
+from fedbus.tools.starting.site_run import with_criterion
 
 LABEL = ClassLabel(name="ill", classes=("no", "yes"))
 YEAR = 2011.37

@@ -11,8 +11,8 @@ from fedbus.agents.core.rounds.settings import check_settings
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.core.strategies.strategy import Step
 from fedbus.tools.lesson.classroom import Phone, quorum_among
-from fedbus.tools.lesson.loss import head_loss
 from fedbus.tools.lesson.messages import MAX_PHONES
+from fedbus.tools.lesson.model_folder import head_loss
 from fedbus.tools.lesson.recipe import FEWEST_TO_CHEAT, LOUDNESS, ignored_users, run_config, saboteurs_among
 
 
