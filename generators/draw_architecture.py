@@ -1,4 +1,4 @@
-"""Write the part of docs/architecture.md that follows from the code: the sizes of its parts, and the packages.
+"""Write the part of docs/architecture.md that follows from the code: the table of packages.
 
 ``python generators/draw_architecture.py`` replaces the text between ``<!-- packages -->`` and ``<!-- /packages -->``.
 With ``--check`` it exits with 1 if the page is out of date.
@@ -11,7 +11,6 @@ from __future__ import annotations
 import ast
 import re
 import sys
-from collections import Counter
 from pathlib import Path
 
 from tables import cell, table  # beside this script
@@ -20,7 +19,6 @@ from written_page import keep
 ROOT = Path(__file__).resolve().parents[1]
 PAGE = ROOT / "docs" / "architecture.md"
 PART = re.compile(r"(<!-- packages -->\n).*?(<!-- /packages -->)", re.DOTALL)
-SIZED_ROW = re.compile(r"(?m)^(\|.*`.*\|) \d+ \|$")
 FOLDERS = ("agents", "bus", "artifacts", "data", "fedbus/tools", "browser_client/src")
 
 
@@ -49,22 +47,10 @@ def packages_part() -> str:
     return table(("folder", "purpose"), ((f"`{file.parent.relative_to(ROOT)}`", description(file)) for file in files))
 
 
-def with_sizes(page: str) -> str:
-    """Return the page with the sizes in its map. A file counts for the deepest folder that a row names."""
-    rows = {ROOT / folder: row for row in SIZED_ROW.findall(page) for folder in re.findall(r"`(.*?)`", row)}
-    lines = Counter[str]()
-    files = {file for folder in rows for file in folder.rglob("*")}
-    for file in files:
-        if file.suffix in (".py", ".ts", ".tsx"):
-            deepest = next(folder for folder in file.parents if folder in rows)
-            lines[rows[deepest]] += file.read_bytes().count(b"\n")
-    return SIZED_ROW.sub(lambda match: f"{match[1]} {round(lines[match[1]] / 1000)} |", page)
-
-
 def main(arguments: list[str]) -> int:
     """Write the page, or return 1 if it is out of date and ``--check`` is given."""
     text = PART.sub(lambda match: f"{match[1]}{packages_part()}\n{match[2]}", PAGE.read_text())
-    return keep(PAGE, with_sizes(text), arguments)
+    return keep(PAGE, text, arguments)
 
 
 if __name__ == "__main__":

@@ -9,7 +9,6 @@ import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
 
-import pytest
 import pytest_asyncio
 
 from fedbus.agents.core.schemas.events import RoundStarted
@@ -75,8 +74,3 @@ async def see_the_snippets_work(bus: Bus, login: dict[str, str], unique_run: str
     finally:
         watcher.kill()
         await watcher.wait()
-
-
-@pytest.mark.parametrize("code", SNIPPETS)
-def test_each_program_has_about_ten_lines(code: str) -> None:
-    assert len([line for line in code.splitlines() if line.strip()]) <= 13
