@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import logging
 from pathlib import Path
 
 from fedbus.bus.broker.highway_hash import highway_hash
@@ -18,6 +19,7 @@ from fedbus.bus.schemas.subjects import EVENT_STREAM
 
 _DENIED = b'"deny_delete":true'
 _ALLOWED = b'"deny_delete":false'
+log = logging.getLogger(__name__)
 
 
 def allow_deletions(store: Path) -> None:
@@ -33,6 +35,11 @@ def allow_deletions(store: Path) -> None:
         if after != before and is_understood and is_ours_on_disk(json.loads(before)):
             _replace(checksum, _checksum(after))
             _replace(settings, after)
+            log.warning(
+                "upgraded the store of an earlier version: turned deny_delete off in %s, so that runs can be deleted; "
+                "no event has changed",
+                settings,
+            )
 
 
 def _checksum(settings: bytes) -> bytes:

@@ -11,9 +11,11 @@ import nats
 import pytest
 
 from fedbus.agents.runtime.connection import FILE_NAME, read_connection
+from fedbus.bus.broker.cluster import store_of
+from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
-from fedbus.bus.schemas.subjects import OBJECT_STREAM
+from fedbus.bus.schemas.subjects import EVENT_STREAM, OBJECT_STREAM
 from tests.broker.bus.conftest import any_server
 from tests.commands.conftest import Shell
 
@@ -97,3 +99,14 @@ async def test_a_login_that_is_printed_before_the_broker_restarts_is_valid_after
     password = next(line for line in printed.splitlines() if "NATS_PASSWORD" in line)
     assert password in await shell.run("env", role)
     assert "old-" not in password
+
+
+async def test_the_broker_tells_its_operator_that_it_has_edited_an_old_store(shell: Shell) -> None:
+    store = store_of(shell.folder / ".fedbus", None)
+    async with embedded_server(store) as server, Bus.connect(server.settings, name="test") as bus:
+        config = (await bus.connection.stream_info(EVENT_STREAM)).config
+        await bus.connection.js.update_stream(replace(config, deny_delete=True))
+    broker = await shell.start("broker", "--nats-port", "0")
+    await broker.says("NATS on")
+    assert "WARNING: upgraded the store of an earlier version" in broker.said
+    assert "EVENTS/meta.inf" in broker.said

@@ -87,7 +87,9 @@ async def test_a_kept_event_can_lose_one_of_its_objects(tmp_path: Path) -> None:
         assert secret not in on_disk(tmp_path)
 
 
-async def test_an_earlier_store_is_upgraded_and_readers_tell_erased_events_from_lost_ones(tmp_path: Path) -> None:
+async def test_an_earlier_store_is_upgraded_and_readers_tell_erased_events_from_lost_ones(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     async with started(tmp_path) as bus:
         runs = ("kept", "gone", "lost", "gone", "kept")
         await bus.publish_many(RoundStarted(run=run, round=number) for number, run in enumerate(runs))
@@ -102,6 +104,7 @@ async def test_an_earlier_store_is_upgraded_and_readers_tell_erased_events_from_
         async with started(tmp_path) as bus:
             assert [stored.sequence async for stored in stored_events(bus, subjects)] == [1, 5]
             assert bus.unreadable == (3,)
+    assert caplog.text.count("upgraded the store") == 1
 
 
 async def test_garbage_collection_leaves_no_summary_on_the_disk(tmp_path: Path) -> None:
