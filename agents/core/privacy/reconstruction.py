@@ -122,9 +122,12 @@ def exceeds_chance(matched: int, images: int, false_alarms: int, strangers: int)
 
     By chance, ``false_alarms`` of the ``strangers`` have matched. Adding 1 to both keeps that rate above 0.
     """
+    # Imported here, because scipy loads slowly, and sites do not install it.
+    from scipy.special import bdtrc
+
     rate = (false_alarms + 1) / (strangers + 1)
-    fewer = sum(math.comb(images, count) * rate**count * (1 - rate) ** (images - count) for count in range(matched))
-    return 1 - fewer < SIGNIFICANCE_LEVEL
+    chance_of_as_many = float(bdtrc(matched - 1, images, rate))
+    return chance_of_as_many < SIGNIFICANCE_LEVEL
 
 
 def _unit(pictures: NDArray[np.floating] | NDArray[np.uint8]) -> NDArray[np.float32]:

@@ -13,7 +13,7 @@ from fedbus.agents.client import runner, uploader
 from fedbus.agents.client.handshake import GatewayRefusedError
 from fedbus.agents.client.objects import ClientObjects, GatewayUnreachableError
 from fedbus.agents.client.runner import Client
-from fedbus.agents.client.trainer import EngineTrainer, SyntheticTrainer
+from fedbus.agents.client.trainer import EngineTrainer, MalformedObjectError, SyntheticTrainer
 from fedbus.agents.client.trainer import Progress as OnProgress
 from fedbus.agents.core.client_protocol import gateway_core
 from fedbus.agents.core.client_protocol.messages import ClientMessage, ProtocolError
@@ -230,7 +230,7 @@ async def test_a_client_declines_a_task_with_an_invalid_spec_and_continues(gatew
 
 async def test_a_synthetic_client_needs_a_valid_spec(gateway: Gateway, tmp_path: Path) -> None:
     async with cache(gateway, tmp_path) as objects:
-        with pytest.raises(Exception, match="not a TaskSpec"):
+        with pytest.raises(MalformedObjectError, match="not a TaskSpec"):
             await SyntheticTrainer(objects).prepare((await gateway.assign("u0"))[0])
 
 

@@ -146,6 +146,8 @@ def test_the_best_of_many_blurred_pictures_is_no_leak():
     assert not exceeds_chance(matched, len(own), false_alarms, len(strangers))
     assert exceeds_chance(1, 1, 10, 1000)
     assert not exceeds_chance(1, 20, 10, 1000)
+    assert not exceeds_chance(0, 20, 0, 1000)
+    assert exceeds_chance(300, 2000, 10, 100)
 
 
 async def test_an_update_from_own_examples_is_neither_attacked_nor_added():

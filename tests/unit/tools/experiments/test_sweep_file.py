@@ -94,7 +94,7 @@ def test_rows_and_columns_divide_the_dimensions():
     ],
 )
 def test_a_wrong_file_is_refused_before_anything_runs(content: dict[str, Any], problem: str):
-    with pytest.raises(RunFileError if "strategy" not in content else Exception, match=problem):
+    with pytest.raises(RunFileError, match=problem):
         planned(**content)
 
 

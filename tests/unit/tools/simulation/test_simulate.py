@@ -23,6 +23,7 @@ from fedbus.agents.core.schemas.protection import ProtectionSpec
 from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec, QuorumSpec, RunConfig, StragglerSpec
 from fedbus.agents.core.views.run import RunView
+from fedbus.artifacts.errors import ManifestError
 from fedbus.bus.schemas.payload import Payload
 from fedbus.tools.analysis.replay import replay_run
 from fedbus.tools.analysis.tables import round_rows
@@ -282,7 +283,7 @@ def test_a_program_with_an_event_loop_can_simulate():
 
 
 def test_missing_artifacts_are_named(tmp_path):
-    with pytest.raises(Exception, match=str(tmp_path)):
+    with pytest.raises(ManifestError, match=str(tmp_path)):
         simulate("trial", small(), RunSources(tmp_path), SimulationOptions())
 
 
