@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence, Sized
 from typing import Any
 
 OTHER_DATA = "docs/guides/other_data.md"
@@ -41,10 +41,19 @@ def size_text(count: int) -> str:
     return f"{count / 1e9:.1f} GB" if count >= 1e8 else f"{count / 1e6:.1f} MB"
 
 
-def some_of(names: Sequence[str], shown: int = 5) -> str:
+def and_more(items: Sized, shown: int, *, commas: bool = False) -> str:
+    """Return "and 3 more" for the items after the first `shown`, or an empty text if there are none."""
+    more = len(items) - shown
+    if more <= 0:
+        return ""
+    return f"and {more:,} more" if commas else f"and {more} more"
+
+
+def some_of(names: Sequence[str], shown: int = 5, *, commas: bool = False) -> str:
     """Return the first names as a list for a message, such as "a, b and 3 more"."""
-    more = len(names) - shown
-    return ", ".join(map(printable, names[:shown])) + (f" and {more} more" if more > 0 else "")
+    first = ", ".join(map(printable, names[:shown]))
+    rest = and_more(names, shown, commas=commas)
+    return f"{first} {rest}" if rest else first
 
 
 def first_of(names: Sequence[str], shown: int, separator: str = ", ") -> str:

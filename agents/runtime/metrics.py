@@ -25,6 +25,7 @@ from fedbus.agents.runtime.web import listening, serving
 from fedbus.bus.client import Bus
 from fedbus.bus.process.installation import installed_version
 from fedbus.bus.workers.measuring import BusFigures
+from fedbus.data.wording import and_more
 
 SHOWN_UNREADABLE_EVENTS = 20
 """Maximum number of unreadable events that ``/readyz`` lists, so that its answer stays short."""
@@ -86,8 +87,8 @@ class Telemetry:
                 f"event {sequence} of the stream cannot be read: the broker's store is damaged"
                 for sequence in lost[:SHOWN_UNREADABLE_EVENTS]
             ]
-            if len(lost) > SHOWN_UNREADABLE_EVENTS:
-                gaps.append(f"and {len(lost) - SHOWN_UNREADABLE_EVENTS} more")
+            if rest := and_more(lost, SHOWN_UNREADABLE_EVENTS):
+                gaps.append(rest)
             text = "\n".join([f"not ready: {why}" if why else "ready", *gaps])
             return PlainTextResponse(f"{text}\n", 503 if why else 200)
 

@@ -12,6 +12,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from fedbus.agents.core.schemas.measures import ACCURACY, MEASURES, NAME_PATTERN, Measure, ModelFigures, named_measure
+from fedbus.data.wording import some_of
 
 DEFAULT_CRITERION = ACCURACY.key
 CLASS_MEASURES = {key: measure.name for key, measure in MEASURES.items() if measure.is_per_class}
@@ -136,6 +137,5 @@ class Criterion(NamedTuple):
         if is_quantity and self.needs_classes:
             return f"a model that estimates a quantity has no {self.measure}: use accuracy, which is its R², or loss"
         if self.class_name and self.class_name not in classes:
-            more = f" and {len(classes) - _SHOWN_CLASSES:,} more" if len(classes) > _SHOWN_CLASSES else ""
-            return f"there is no class {self.class_name!r}: use one of {', '.join(classes[:_SHOWN_CLASSES])}{more}"
+            return f"there is no class {self.class_name!r}: use one of {some_of(classes, _SHOWN_CLASSES, commas=True)}"
         return ""

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from fedbus.data.dataset import DatasetManifest
-from fedbus.data.wording import OTHER_DATA, number_of, printable, some_of
+from fedbus.data.wording import OTHER_DATA, and_more, number_of, printable, some_of
 from fedbus.tools.cli.shared.console import console, print_warnings
 from fedbus.tools.run_control.prepared_data import PreparedData
 
@@ -59,8 +59,8 @@ def print_summary(manifest: DatasetManifest, out: Path, *, with_labels: bool = T
         print_names("  no example of:", [name for name in manifest.classes if name not in seen])
     for skipped in manifest.skipped[:SHOWN_NAMES]:
         print_line(f"  skipped {skipped.source}: {skipped.reason}")
-    if len(manifest.skipped) > SHOWN_NAMES:
-        print_line(f"  and {len(manifest.skipped) - SHOWN_NAMES} more; the manifest lists all")
+    if rest := and_more(manifest.skipped, SHOWN_NAMES):
+        print_line(f"  {rest}; the manifest lists all")
 
 
 def print_prepared(prepared: PreparedData) -> None:
