@@ -39,7 +39,7 @@ from fedbus.tools.simulation.processes import WorkerFailedError
 T = TypeVar("T")
 log = logging.getLogger(__name__)
 TRIES = 3
-"""Most starts of a job whose worker or process dies. A job's own error ends it, unless ``_LACK`` matches."""
+"""Most starts of a job whose worker or process dies. A job's own error ends it, unless it is a ``_Lack``."""
 CONNECT_S = 10.0
 """Seconds to reach the scheduler."""
 REPLY_S = 60.0
@@ -50,10 +50,24 @@ KEPT_PIECES = 6
 """Pieces that stay in the memory of the cluster. A run has about so many parcels: data, model, code and labels."""
 _REQUIRED = ("fedbus", "Python", "onnxruntime")
 """Software that a worker must have in the same version. Other differences cause only a warning."""
-_LACK = re.compile(r"\b(ModuleNotFound|Import|FileNotFound)Error\b.*")
-"""Matches errors about a missing package or file, after which another worker tries the job.
 
-Such a job fails at once and frees its place. So one incomplete worker would otherwise take and fail most of a sweep."""
+
+@dataclass(frozen=True)
+class _Lack:
+    """A package or file that a worker does not have, so that another worker should try the job.
+
+    Such a job fails at once and frees its slot. So one incomplete worker would otherwise take and fail most of a sweep.
+    """
+
+    line: str
+    is_file: bool
+
+    @classmethod
+    def behind(cls, error: FedbusError) -> _Lack | None:
+        """Return the lack that has caused an error, or None if it has another cause."""
+        # The cause has passed through another interpreter or an event, which keep only what Python prints for it.
+        cause = re.search(r"\b(ModuleNotFound|Import|FileNotFound)Error\b.*", error.message)
+        return cls(cause[0], is_file="FileNotFoundError" in error.message) if cause else None
 
 
 @dataclass
@@ -121,10 +135,10 @@ def _connection_hint(address: str, error: Exception) -> str:
     return "use the address that the scheduler prints, and let DASK_CONFIG name a file with its certificate"
 
 
-def _with_worker(error: FedbusError, name: str) -> FedbusError:
+def _with_worker(error: FedbusError, name: str, lack: _Lack | None) -> FedbusError:
     """Return the error of a job with the name of its worker, which may lack a package or a file."""
     error.args = (f"on worker {name}: {error.message}",)
-    if "FileNotFoundError" in error.message:
+    if lack and lack.is_file:
         error.hint = "only Python files travel with own code; name others by an absolute path that each worker has"
         error.__notes__ = [error.hint]
     return error
@@ -282,17 +296,16 @@ class Cluster:
         complete = [worker for worker in usable if worker.address not in lacking]
         return complete or usable
 
-    def _leave_to_others(self, worker: _Worker, error: FedbusError, needs_gpu: bool) -> bool:
+    def _leave_to_others(self, worker: _Worker, lack: _Lack, needs_gpu: bool) -> bool:
         """Exclude a worker that reports a missing package or file. Return whether another can retry the job."""
-        lack = _LACK.search(error.message)
-        if self._lacking is None or not lack:
+        if self._lacking is None:
             return False
         self._lacking.add(worker.address)
         if self._lacking.issuperset(other.address for other in self._usable(needs_gpu)):
             # All workers fail alike, so the job is at fault. From now on, no worker is excluded for such an error.
             self._lacking = None
             return False
-        self._warn_once(f"other workers take the work of {worker.name}, which reports {lack[0]}")
+        self._warn_once(f"other workers take the work of {worker.name}, which reports {lack.line}")
         return True
 
     def _free_worker(self, needs_gpu: bool) -> _Worker | None:
@@ -343,9 +356,10 @@ class Cluster:
                 result = pickle.loads(reply)
                 if not isinstance(result, FedbusError):
                     return result
-                if self._leave_to_others(worker, result, needs_gpu):
+                lack = _Lack.behind(result)
+                if lack and self._leave_to_others(worker, lack, needs_gpu):
                     continue
-                raise _with_worker(result, worker.name)
+                raise _with_worker(result, worker.name, lack)
             # The worker may have lost its files too.
             worker.parcels.clear()
             left -= 1
