@@ -79,7 +79,7 @@ def summarised(notes: Sequence[str], summary: str) -> list[str]:
 def number_of(count: int, things: str, *, commas: bool = True) -> str:
     """Return a text such as "3,000 rows", "1 round" or "1 class". `things` has to be a plural that ends in s.
 
-    Do not change `commas` for a text in an event, because a replay has to give the recorded text.
+    Do not change `commas` for a text that is stored, as in an event: later versions have to give the same text.
     """
     if count == 1:
         ending = "es" if things.endswith("sses") else "s"

@@ -253,12 +253,12 @@ def _object(fields: object, events: list[Stored]) -> tuple[Ref, bytes]:
     line = _ObjectLine.model_validate(fields)
     data = base64.b64decode(line.base64, validate=True)
     if len(data) != line.ref.size or hashlib.sha256(data).hexdigest() != line.ref.sha256:
-        owners = (
+        referrers = (
             f"; event {stored.sequence} refers to them: {event_subject(stored.event.data)}"
             for stored in events
             if any(reference.ref.sha256 == line.ref.sha256 for reference in references(stored.event.data))
         )
-        raise ValueError(f"the bytes of {line.ref.name} do not have its size and digest{next(owners, '')}")
+        raise ValueError(f"the bytes of {line.ref.name} do not have its size and digest{next(referrers, '')}")
     return line.ref, data
 
 

@@ -260,7 +260,7 @@ class Updates:
             # Any visitor of a website may take this task, and the next one may succeed. So it is never abandoned.
             delay_s = MAX_DELAY_S
         if delay_s is None:
-            clients = number_of(declined.client_count(lease.key), "clients")
+            clients = number_of(declined.client_count(lease.key), "clients", commas=False)
             reason = f"{clients} cannot do the task, and no other client does: {reason}"
             # Among the codes of ``UpdateRefusedError``, "refused" means that the task is abandoned.
             self._reject(lease, UpdateRefusedError("refused", reason))

@@ -749,7 +749,7 @@ class RunConfig(Frozen):
         """How long the run goes on, such as "10 rounds"."""
         if self.fit:
             return f"with noise for ε = {self.row_epsilon:g}" if self.row_epsilon else "until it has converged"
-        return "no last round" if self.is_endless else number_of(self.rounds, "rounds")
+        return "no last round" if self.is_endless else number_of(self.rounds, "rounds", commas=False)
 
     @property
     def has_stop_rule(self) -> bool:

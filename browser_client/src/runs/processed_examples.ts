@@ -28,7 +28,7 @@ export function processedLabel(start: RunStart | null): string {
 
 /**
  * Return a function that estimates from the progress of a task how many examples its whole training processes. Each
- * epoch and augmented copy counts. Despite their names, the progress's fields count examples of any type: the predicted
+ * epoch and augmented copy counts. The progress's fields count examples: the predicted
  * ones, and the misclassified ones among them.
  */
 export function expectedExamples(

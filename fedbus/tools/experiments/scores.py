@@ -191,7 +191,7 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
         task_type=config.kind,
         model=last.model,
         dataset=started.dataset.sha256,
-        held_out=last.images,  # This counts examples of any type.
+        held_out=last.images,
         curves=of_classes.curves | curves({scored.round: scored.score for scored in rounds}),
         best_round=best.round,
         reported=reported,

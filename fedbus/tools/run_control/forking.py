@@ -48,7 +48,7 @@ class Fork:
     """A run that continues another one.
 
     Attributes:
-        successor: the original run and round. Its ``file`` has the new run's complete ``config``, and as ``sources``
+        successor: the original run and round. Its ``prepared`` has the new run's complete ``config``, and as ``sources``
             the names of its stored dataset and model.
         states: the states that users had after that round, by user.
     """
@@ -102,12 +102,12 @@ async def fork_of(bus: EventBus, started: RunStarted, choice: RoundChoice, chang
     sources = successor.prepared.sources
     assert isinstance(sources, RunObjects)
     origin = await _origin(bus, started, successor.round, config)
-    file = PreparedRun(config, sources.model_copy(update={"forked_from": origin}), earlier=started.config)
+    prepared = PreparedRun(config, sources.model_copy(update={"forked_from": origin}), earlier=started.config)
     # The users keep their states only if the fork's method uses the same kind of state.
     has_states = config.keeps_user_state and _meaning_of_state(config) == _meaning_of_state(started.config)
     states = await _user_states(bus, started, successor.round) if has_states else {}
     # A successor warns if it starts from a model that is clearly worse than the best one. A fork drops that warning.
-    return Fork(replace(successor, prepared=file, warning=""), states)
+    return Fork(replace(successor, prepared=prepared, warning=""), states)
 
 
 def _check_changes(started: RunStarted, changes: Draft) -> None:

@@ -47,7 +47,7 @@ class OnlyRunEnded(Exception):
 class RunRoster:
     """Follows the runs of a site.
 
-    It is also the ``Trainer`` of the site's client, which calls ``keep``, ``prepare`` and ``run`` for its tasks.
+    It is also the ``TaskTrainer`` of the site's client, which calls ``keep``, ``prepare`` and ``run`` for its tasks.
     """
 
     engine = "site native"

@@ -41,7 +41,7 @@ NO_CLIENT = Obstacle(
     advice="let a tab of the dashboard train, or start one",
     command=START_CLIENT,
 )
-NO_ANSWERING_CLIENT = Obstacle(
+NO_RESPONDING_CLIENT = Obstacle(
     kind="client",
     problem="no connected client answers",
     advice="wake or restart a client, or start another",

@@ -187,7 +187,7 @@ class Diagnosis:
             outdated = self.pulse.count(OUTDATED)
             return [advice.with_outdated(self.no_client, outdated) if outdated else self.no_client]
         if clients and clients == self.pulse.count(SILENT) and not self.pulse.present(EDGE):
-            return [advice.NO_ANSWERING_CLIENT]
+            return [advice.NO_RESPONDING_CLIENT]
         if clients and clients == self.pulse.count(f"{LEFT_OUT} {view.run}"):
             return [advice.NO_MASKING_CLIENT if view.has.helpers else advice.NO_WILLING_CLIENT]
         # A tab that has stopped after its errors stays connected.

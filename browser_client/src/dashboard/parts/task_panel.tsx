@@ -78,7 +78,7 @@ function activityOf(task: ActiveTask | null, download: ClientView['download']): 
   if (task.progress === null) return hasClasses ? 'Predicting the classes.' : 'Estimating the labels.';
   // An estimated quantity is neither right nor wrong.
   if (!hasClasses) return 'Training on all examples.';
-  // These fields count examples of any type. `exhibit.type` is their noun, such as "rows".
+  // `exhibit.type` is the noun for the examples, such as "rows".
   const { mismatched_images, images_seen } = task.progress;
   const misclassified = `${mismatched_images} of ${images_seen} ${exhibit.type}`;
   if (select === 'all') return `Training on all examples. The model misclassified ${misclassified}.`;

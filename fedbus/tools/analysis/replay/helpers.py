@@ -8,7 +8,7 @@ can open, and then the noisy sum of the masks.
 Without the helpers' keys, a replay cannot repeat their answers. It checks their signed statements, and that each sum
 keeps to them. It cannot check that a helper opened the seals or drew its noise honestly.
 
-A round's ``RoundState`` has the accepted updates by user in ``counted``, and the helpers' ``answers`` so far.
+A round's ``RoundState`` has the accepted updates by user in ``counted``, and the ``helper_replies`` so far.
 """
 
 from __future__ import annotations

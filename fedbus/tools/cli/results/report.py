@@ -117,7 +117,7 @@ def _print_fit(saved: SavedReport) -> None:
     print_warnings(on_scores)
     last_round = max(view.rounds)
     if scored := view.evaluations.get(last_round):
-        # ``images`` counts examples of any type, and ``updated`` is the score of this round's model.
+        # ``updated`` is the score of this round's model.
         console.print(f"on {scored.images:,} held-out rows: {measures_text(scored.updated)}", soft_wrap=True)
     # Real users are sites: institutions that keep their data, and score each model themselves.
     if saved.report.real_users:
