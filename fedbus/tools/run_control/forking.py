@@ -48,7 +48,7 @@ class Fork:
     """A run that continues another one.
 
     Attributes:
-        successor: the original run and round. Its ``prepared`` has the new run's complete ``config``, and as ``sources``
+        successor: the original run and round. Its ``prepared`` has the new run's whole ``config``, and as ``sources``
             the names of its stored dataset and model.
         states: the states that users had after that round, by user.
     """

@@ -62,7 +62,7 @@ def select_hostile(spec: AttackSpec, users: Sequence[str]) -> tuple[str, ...]:
         AttackError: there would be none, only hostile users, or more than ``MAX_ATTACKERS``.
     """
     count = round(spec.users * len(users))
-    total = number_of(len(users), "users")
+    total = number_of(len(users), "users", commas=False)
     if count == 0:
         raise AttackError(
             f"{spec.users:g} of {total} is less than one hostile user",

@@ -160,7 +160,7 @@ def _listing(
         notes: lines below the table, each as its text and its style.
         least: the number of lines without which the table is useless.
     """
-    counted = (number_of(len(rows), headings[0]), *headings[1:])
+    counted = (number_of(len(rows), headings[0], commas=False), *headings[1:])
 
     def draw(height: int) -> RenderableType:
         # The heading and the notes get their lines first, and the rows get the rest.

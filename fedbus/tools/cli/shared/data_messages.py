@@ -45,7 +45,8 @@ def print_summary(manifest: DatasetManifest, out: Path, *, with_labels: bool = T
         # A short list of classes reveals misspelt ones.
         named = f": {some_of(manifest.classes)}" if len(manifest.classes) <= SHOWN_NAMES else ""
         share = "all" if not unlabelled else labelled or "none"
-        print_line(f"{size}, {share} labelled with one of {number_of(len(manifest.classes), 'classes')}{named}")
+        class_count = number_of(len(manifest.classes), "classes", commas=False)
+        print_line(f"{size}, {share} labelled with one of {class_count}{named}")
     else:
         print_line(f"{size}, without labels. To add labels, use a folder for each class, or a labeller for the run.")
         print_line(f"  If a table or the names of the files have the labels, see {OTHER_DATA}.")
