@@ -14,7 +14,7 @@ from fedbus.artifacts.manifest import load_manifest
 from fedbus.tools.analysis.model_comparison import compare
 from fedbus.tools.analysis.report import build_report, summary_table
 from fedbus.tools.cli.results.evaluate import comparison_table
-from fedbus.tools.cli.server.doctor import Finding, lines_about
+from fedbus.tools.cli.server.doctor import CheckResult, lines_about
 from fedbus.tools.cli.shared.console import PlainConsole
 from tests.unit.tools.analysis.report.runs import a_run
 
@@ -32,7 +32,10 @@ def printed(*what: RenderableType, soft_wrap: bool = False, markup: bool = False
 
 def test_a_path_that_doctor_names_stays_in_one_piece() -> None:
     path = "/home/somebody/" + "a-long-folder/" * 6 + "browser_client/dist/index.html"
-    good, bad = Finding("built page", True, path), Finding("Chromium", False, "no Chromium found", f"look at {path}")
+    good, bad = (
+        CheckResult("built page", True, path),
+        CheckResult("Chromium", False, "no Chromium found", f"look at {path}"),
+    )
     lines = printed(*lines_about(good), *lines_about(bad), soft_wrap=True, markup=True)
     assert lines == [f"ok       built page: {path}", "missing  Chromium: no Chromium found", f"         look at {path}"]
 
