@@ -22,7 +22,7 @@ def is_module(name: str) -> bool:
 
 def test_each_old_name_leads_to_a_module_and_hides_none() -> None:
     assert [old for old in MOVED if not is_module(new_name(old))] == []
-    assert [old for old in MOVED if is_module(old)] == []
+    assert [old for old in MOVED if is_module(f"fedbus.{old}")] == []
 
 
 @pytest.mark.skipif(not is_known(COMMITS[-1]), reason="this checkout lacks the released commit")
@@ -51,6 +51,8 @@ def is_importable(name: str) -> bool:
     [
         ("fedbus.agents.schemas.events", "RunStarted"),
         ("fedbus.agents.cli.main", "main"),
+        ("fedbus.agents.tools.cli.watch", "watch"),
+        ("fedbus.agents.runtime.own_code.child.task", "UserTask"),
         ("fedbus.agents.labeller.replies", "Reply"),
     ],
 )
@@ -58,8 +60,9 @@ def test_an_old_name_gives_the_same_class_without_a_warning(old: str, name: str)
     assert getattr(importlib.import_module(old), name) is getattr(importlib.import_module(new_name(old)), name)
 
 
-def test_python_m_runs_a_moved_package_without_a_warning(tmp_path: Path) -> None:
-    command = [sys.executable, "-W", "error", "-m", "fedbus.agents.cli", "--version"]
+@pytest.mark.parametrize("package", ["fedbus.agents.cli", "fedbus.agents.tools.cli"])
+def test_python_m_runs_a_moved_package_without_a_warning(package: str, tmp_path: Path) -> None:
+    command = [sys.executable, "-W", "error", "-m", package, "--version"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=60, check=True)
     assert done.stdout.startswith("fedbus ")
     assert done.stderr == ""
