@@ -17,5 +17,3 @@ OWN_CODE = "code"
 """Task type of models for which fedbus has no ONNX graph, because a user's Python code trains and evaluates them."""
 SURVIVAL = "survival"
 """Task type of fits that rank the times until an event."""
-TASK_TYPES_OF_FITS = {"classes": "vectors", "quantity": REGRESSION, "survival": SURVIVAL}
-"""The task type with which a fit is evaluated, by the kind of its label. "vectors" classifies the rows of a table."""

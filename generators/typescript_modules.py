@@ -23,6 +23,7 @@ from fedbus.agents.core.client_protocol.messages import (
 )
 from fedbus.agents.core.client_protocol.presence import SILENT_HEARTBEATS
 from fedbus.agents.core.client_protocol.run_lines import RunLine
+from fedbus.agents.core.fits.families import family_named
 from fedbus.agents.core.fits.formula import MISSING
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.learning.task import MAX_JOINED
@@ -71,6 +72,7 @@ from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_CLASSES, Name, ShortTe
 from fedbus.data.image_format import Resizing
 from fedbus.data.tables.columns import NOT_WANTED
 from fedbus.data.tables.marks import GAPS, NO, NONE, YES
+from fedbus.data.tables.schema import FamilyName
 from fedbus.data.tokens import BYTES, PADDING
 from fedbus.tools.analysis.report.class_text import UNEVEN_RATIO
 from fedbus.tools.dashboard.data_folder import ID, Entry
@@ -249,6 +251,13 @@ MODULES = {
             "GUESSED_AUC": ("Up to this mean AUC, probabilities are hardly better than a guess.", GUESSED_AUC),
             "WARNING": ("Begins a note that readers must see before the estimates.", WARNING),
             "ON_RULES": ("Begins the warning about the sites' rules.", ON_RULES),
+            "FAMILIES": (
+                "What the report needs of each family of regression.",
+                {
+                    name: {key: getattr(family_named(name), key) for key in ("scale", "predicts_probability")}
+                    for name in get_args(FamilyName)
+                },
+            ),
             "CONCORDANCE": ("Name of the score of a survival model.", CONCORDANCE),
             "MISSING": ("The level that stands for a gap in the result of a fit.", MISSING),
             "OF_AVERAGING": ("The settings and groups of settings that a fit does not have.", OF_AVERAGING),

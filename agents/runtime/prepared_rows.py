@@ -14,6 +14,7 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.fits.formula import Rows, formula_of
 from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.data.errors import PreparationError
 from fedbus.data.tables.encode import positions_of
 from fedbus.data.tables.filled_gaps import GAP_TOLERANCE, encoded_gaps
 from fedbus.data.tables.schema import CategoryColumn, QuantityLabel, TableSchema
@@ -24,6 +25,8 @@ class PreparedRows:
 
     def __init__(self, dataset: RunDataset) -> None:
         assert dataset.table is not None
+        if roles := list(dataset.table.further_outcomes):
+            raise PreparationError(f"a prepared table has no {roles[0]}s", hint="name the table itself")
         self._label = dataset.table.label
         self._scaling = dataset.scaling
         self._formula = formula_of(dataset.table, dataset.scaling)
@@ -45,7 +48,7 @@ class PreparedRows:
         if self._scaling is not None:
             values = values * self._scaling.deviation + self._scaling.mean
         outcomes = np.array(self._label.levels)[labels] if isinstance(self._label, QuantityLabel) else labels
-        return Rows.of_encoded(self._formula, values, outcomes)
+        return Rows.of_encoded(self._formula, values, label=outcomes)
 
 
 def _is_at(values: NDArray[Any], fill: float) -> NDArray[np.bool]:

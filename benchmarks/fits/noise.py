@@ -19,7 +19,7 @@ import numpy as np
 
 from benchmarks import tables
 from benchmarks.common import write
-from fedbus.agents.core.fits.families import log_probabilities
+from fedbus.agents.core.fits.families.logistic import log_probabilities
 from fedbus.agents.core.fits.formula import Rows, formula_of
 from fedbus.agents.core.fits.interface import UNIT
 from fedbus.agents.core.fits.model import TableModel, read_model

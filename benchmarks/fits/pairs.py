@@ -20,7 +20,7 @@ import numpy as np
 from benchmarks.common import write
 from benchmarks.fits.studies import sites_in
 from benchmarks.tables import LABELS, Array, Rows, boosting, read_site, score, write_schema
-from fedbus.agents.core.fits.families import log_probabilities
+from fedbus.agents.core.fits.families.logistic import log_probabilities
 from fedbus.agents.core.fits.formula import Rows as FitRows
 from fedbus.agents.core.fits.formula import Variable, formula_of
 from fedbus.agents.core.fits.local import fitted_alone
@@ -88,7 +88,7 @@ def try_pairs(folder: Path, label: str, schema: Path) -> dict[str, float]:
     trainings, held_outs = zip(*(read_site(file, dataset) for file in files.values()), strict=True)
     encoded = [Rows.joined(trainings), Rows.joined(held_outs), *trainings]
     training, held_out, *sites = (
-        FitRows.of_encoded(formula, split_rows.in_own_units(dataset), split_rows.labels) for split_rows in encoded
+        FitRows.of_encoded(formula, split_rows.in_own_units(dataset), label=split_rows.labels) for split_rows in encoded
     )
 
     of_training, plain = probabilities_from(training, training, held_out)

@@ -372,11 +372,11 @@ class Survey:
     def _reasons_to_leave_out(self, origin: Origin) -> dict[str, str]:
         """Return `Column.left_out` for each column that has no special role.
 
-        Special are the label, the texts or images (`subject`), the users, and the event of a survival analysis.
+        Special are the label, the texts or images (`subject`), the users, and further outcomes, such as an event.
         """
         table = origin.contents.table
-        event = self.schema.event if self.schema else None
-        with_role = (origin.label, origin.subject, self.options.user or table.user, event)
+        outcomes = [column.name for column in self.schema.further_outcomes.values()] if self.schema else []
+        with_role = (origin.label, origin.subject, self.options.user or table.user, *outcomes)
         # Without a schema, as for texts and images, no such column is an input. A schema gives the exact reasons, and
         # its inputs get the empty reason.
         reasons = {name: "no input" for name in table.columns if name not in with_role}

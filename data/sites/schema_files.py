@@ -129,9 +129,9 @@ def _check_table(file: SchemaFile, classes: int) -> None:
         raise ValueError("its label needs at least two classes or levels")
     if file.label.name in names:
         raise ValueError(f"its label {file.label.name!r} is also one of its columns")
-    # In survival data, the event is the column that says whether the time in the label is censored.
-    if file.event and file.event in (*names, file.label.name):
-        raise ValueError(f"its event {file.event!r} is also its label or one of its columns")
+    for role, outcome in file.further_outcomes.items():
+        if outcome.name in (*names, file.label.name):
+            raise ValueError(f"its {role} {outcome.name!r} is also its label or one of its columns")
     if classes > MAX_CLASSES:
         raise ValueError(f"its label has {classes:,} classes or levels; the maximum is {MAX_CLASSES:,}")
     repeated = [name for name, count in names.items() if count > 1]

@@ -35,6 +35,10 @@ Misfits = Annotated[Literal["stop", "missing"], Field(exclude_if=lambda choice: 
 
 A linear fit stops for them, unless they count as "missing". The choice of a survival label also covers its event.
 """
+FamilyName = Literal["classes", "quantity", "survival"]
+"""What a fit predicts: a class, a number, or the time until an event."""
+EVENT = "event"
+"""The role of the column that is 1 if a survival time has ended in the event, and 0 if it is censored."""
 
 
 class Scaling(Frozen):
@@ -172,6 +176,16 @@ class TableSchema(Frozen):
     def event(self) -> str:
         """The column with the events if the label is a survival time, or else an empty text."""
         return self.label.event if isinstance(self.label, QuantityLabel) else ""
+
+    @property
+    def family(self) -> FamilyName:
+        """The family of regression that the label demands."""
+        return "survival" if self.event else self.label.type
+
+    @property
+    def further_outcomes(self) -> dict[str, Column]:
+        """The columns that belong to the label, by their role in its family."""
+        return {EVENT: YesNoColumn(name=self.event)} if self.event else {}
 
     @property
     def value_names(self) -> tuple[str, ...]:

@@ -57,12 +57,9 @@ class AdditiveFit(TableFit):
     is_for_estimates = False
 
     def start(self, formula: Formula) -> Solved:
-        """Return the base model. Raise FitFailedError if the study is too large, or has survival times."""
-        if formula.event:
-            raise FitFailedError(
-                "the additive model predicts classes and quantities, and the schema has survival times",
-                hint="use `sources.model=linear`, which is Cox's model",
-            )
+        """Return the base model. Raise FitFailedError if the study is too large, or its family has no curves."""
+        if refusal := family_of(formula).against_curves:
+            raise FitFailedError(refusal.message, hint=refusal.hint)
         return super().start(formula)
 
     def fewest_coefficients(self, formula: Formula) -> int:
@@ -82,9 +79,8 @@ class AdditiveFit(TableFit):
         """Return the report's sentences on the method. A label with levels is a class, and any other a number."""
         formula = description.formula
         reference = f" The reference class is {quoted(formula.label.levels[0])}." if formula.label.levels else ""
-        regression = "logistic regression" if formula.label.levels else "least squares"
         return (
-            f"Penalised {regression} on the training rows, with "
+            f"Penalised {family_of(formula).name} on the training rows, with "
             f"a linear spline of up to {MAX_KNOTS} knots for each number and a flag for its gaps.{reference} The "
             "Fellner-Schall method chose the penalties. Intervals are pointwise Bayesian credible intervals. "
             "Penalised estimates have no p-values."

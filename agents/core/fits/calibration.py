@@ -1,7 +1,6 @@
 """Compare predictions with outcomes in groups of held-out rows, and pool the groups of several sites.
 
-The groups are the points of a calibration plot. ``predictors`` are a model's linear predictors [outputs, rows], and
-``min_count`` is the fewest rows about which a site reveals anything.
+The groups are the points of a calibration plot.
 """
 
 from __future__ import annotations
@@ -13,10 +12,7 @@ from collections.abc import Callable, Iterable, Iterator
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.fits.families import log_probabilities
-from fedbus.agents.core.fits.formula import Rows
 from fedbus.agents.core.fits.interface import Floats
-from fedbus.agents.core.fits.survival import observed_risk
 from fedbus.agents.core.schemas.fits import CALIBRATION_GROUPS, CalibrationGroup
 from fedbus.agents.core.schemas.results import LARGEST_COUNT
 
@@ -26,32 +22,14 @@ _FEWEST_ROWS = 10
 """Fewest rows in a group. The observed outcome of a smaller group would be mostly chance."""
 
 
-def calibration_of(rows: Rows, predictors: Floats, min_count: int = 1) -> tuple[CalibrationGroup, ...]:
-    """Return the groups for a label that is a class or a number. Each class gets its own groups."""
-    label = rows.formula.label
-    if not label.levels:
-        # A label without levels is a number, which the model predicts in standardised units.
-        estimates = label.centre + label.spread * predictors[0]
-        return tuple(_groups(0, estimates, _mean_of(rows.labels), min_count))
-    probabilities = np.exp(log_probabilities(predictors))
-    groups: list[CalibrationGroup] = []
-    # A model with one output has two classes. The plot of class 0 would only mirror that of class 1.
-    outcomes = [1] if rows.formula.outputs == 1 else range(len(label.levels))
-    for outcome in outcomes:
-        groups += _groups(outcome, probabilities[outcome], _mean_of(rows.labels == outcome), min_count)
-    return tuple(groups)
-
-
-def calibration_of_risks(rows: Rows, risks: Floats, min_count: int) -> tuple[CalibrationGroup, ...]:
-    """Return the groups for survival times, given each row's predicted risk of an event up to a fixed time."""
-    return tuple(_groups(0, risks, lambda group: observed_risk(rows[group]), min_count))
-
-
-def _mean_of(outcomes: Floats) -> Observer:
+def mean_of(outcomes: Floats) -> Observer:
+    """Return an observer that averages these outcomes."""
     return lambda group: float(outcomes[group].mean())
 
 
-def _groups(outcome: int, predicted: Floats, observe: Observer, min_count: int) -> Iterator[CalibrationGroup]:
+def calibration_groups(
+    predicted: Floats, observe: Observer, min_count: int, outcome: int = 0
+) -> Iterator[CalibrationGroup]:
     """Yield equally large groups of rows with similar predictions. Each has at least ``min_count`` rows.
 
     ``outcome`` is the index of the predicted class, or 0 if the label is a number or a survival time.

@@ -14,7 +14,7 @@ from fedbus.agents.core.fits.interface import Floats
 
 @dataclass
 class Derivatives:
-    """The deviance of some rows, and the gradient and the negative Hessian of their log-likelihood."""
+    """The gradient and the negative Hessian of some rows' log-likelihood. The deviance is -2 times its value."""
 
     deviance: float
     gradient: Floats

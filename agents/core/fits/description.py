@@ -20,7 +20,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from fedbus.agents.core.fits.formula import MISSING, Formula, Variable
+from fedbus.agents.core.fits.formula import LABEL, MISSING, Formula, Variable
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.knots import grid_of
 from fedbus.agents.core.schemas.fits import Characteristic, RowsDescription
@@ -159,13 +159,12 @@ class Description:
     @property
     def label(self) -> VariableSums:
         """The tally of the label."""
-        return self.tallies[len(self.formula.inputs)]
+        return self.tallies[self.formula.index_of(LABEL)]
 
-    @property
-    def events(self) -> int:
-        """The number of events in a study of survival times."""
-        event = self.tallies[len(self.formula.inputs) + 1]
-        return round(event.total)
+    def total_of(self, role: str) -> int:
+        """Return the rounded sum of an outcome, such as the number of events."""
+        tally = self.tallies[self.formula.index_of(role)]
+        return round(tally.mean * tally.filled)
 
     def for_report(self) -> RowsDescription:
         """Return the baseline characteristics ("Table 1" of a medical paper), with the outcome before the inputs."""

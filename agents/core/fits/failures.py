@@ -15,6 +15,7 @@ from fedbus.agents.core.fits.algebra import applied, inverse
 from fedbus.agents.core.fits.basis import Levels
 from fedbus.agents.core.fits.derivatives import Derivatives
 from fedbus.agents.core.fits.description import Description, VariableSums
+from fedbus.agents.core.fits.families import family_of
 from fedbus.agents.core.fits.formula import Formula
 from fedbus.agents.core.fits.interface import FitFailedError, Floats
 from fedbus.agents.core.fits.model import TableModel
@@ -52,11 +53,11 @@ def check_rows(description: Description) -> None:
     ``description`` contains the pooled counts and moments, as one ``VariableSums`` for each column.
     """
     label = description.label
-    # Only a survival model has an event column, which says whether a row's time ended in the event or was censored.
-    event = description.formula.event
+    role = family_of(description.formula).role_of_events
     if description.totals.rows <= 0:
         raise too_few_rows(description, "no rows are left")
-    if event and not description.events:
+    if role and not description.total_of(role):
+        event = description.formula.outcomes[role]
         raise FitFailedError(f"no row has an event; write 1 or yes in {quoted(event.name)} where it has happened")
     if label.is_constant:
         same = f"the label {quoted(label.variable.name)} is the same in all rows"
@@ -102,8 +103,8 @@ def singular(model: TableModel, sums: Derivatives, index: int) -> FitFailedError
         return diverging(model, strongest_column(model, model.vector))
     names = _column_names(model)
     partners = [names[partner] for partner in _partners(sums.hessian, index) if names[partner]]
-    if model.formula.event and not partners:
-        # A survival model compares rows only within a site, so a column that is constant there has no information.
+    if family_of(model.formula).is_stratified and not partners:
+        # The model compares rows only within a site, so a column that is constant there has no information.
         return FitFailedError(
             f"the column {names[index]} is constant within each site, and each site has its own baseline hazard; "
             "leave the column out"
@@ -159,9 +160,8 @@ def early_end(model: TableModel) -> str:
 
 def _on_separation(model: TableModel) -> str:
     """Return advice on a column that may predict some rows perfectly."""
-    # The additive model's penalty keeps coefficients finite. It does not support survival times, and a model with
-    # ``smoothing`` is additive already.
-    has_alternative = not (model.formula.event or model.smoothing)
+    # The additive model's penalty keeps coefficients finite. A model with ``smoothing`` is additive already.
+    has_alternative = not (family_of(model.formula).against_curves or model.smoothing)
     alternative = ", or use --model additive" if has_alternative else ""
     return f"It may predict some rows perfectly (separation). Leave it out, or merge its rare categories{alternative}"
 

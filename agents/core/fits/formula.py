@@ -16,14 +16,15 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.fits.interface import Floats
-from fedbus.agents.core.schemas.fits import FamilyName
-from fedbus.bus.schemas.values import Frozen
+from fedbus.bus.schemas.values import Frozen, optional
 from fedbus.data.tables.schema import (
+    EVENT,
     SPREAD,
     CategoryColumn,
     ClassLabel,
     Column,
     DateColumn,
+    FamilyName,
     NumberColumn,
     QuantityLabel,
     Scaling,
@@ -32,6 +33,8 @@ from fedbus.data.tables.schema import (
     names_of,
 )
 
+LABEL = "label"
+"""The role of the outcome that every family has."""
 MISSING = "(missing)"
 """The name of a gap among the levels of a column."""
 _DAYS_OF_A_YEAR = 365.0
@@ -39,7 +42,7 @@ _DAYS_OF_A_YEAR = 365.0
 
 
 class Variable(Frozen):
-    """An input or the label.
+    """An input or an outcome.
 
     Attributes:
         levels: the categories or classes. A number has none.
@@ -72,15 +75,30 @@ class Variable(Frozen):
 
 
 class Formula(Frozen):
-    """The variables of a fit. With ``event``, the label is the time until the event or until the end of follow-up."""
+    """The variables of a fit. Its outcomes are the label and any further columns of its family, each with a role."""
 
     inputs: tuple[Variable, ...]
     label: Variable
+    # Released sites know only ``event``, so the two fields after it stay out of the JSON of their families.
     event: Variable | None = None
+    other_outcomes: dict[str, Variable] = optional({}, "the outcomes beside label and event, by role")
+    stated_family: FamilyName | None = optional(None, "the family, unless label and event imply it")
+
+    @property
+    def outcomes(self) -> dict[str, Variable]:
+        """The outcomes by role, the label first."""
+        event = {EVENT: self.event} if self.event else {}
+        return {LABEL: self.label, **event, **self.other_outcomes}
+
+    def index_of(self, role: str) -> int:
+        """Return the index of an outcome in ``variables``."""
+        return len(self.inputs) + list(self.outcomes).index(role)
 
     @property
     def family(self) -> FamilyName:
-        """The kind of the label."""
+        """The name of the family."""
+        if self.stated_family:
+            return self.stated_family
         if self.event:
             return "survival"
         return "classes" if self.label.levels else "quantity"
@@ -92,8 +110,8 @@ class Formula(Frozen):
 
     @property
     def variables(self) -> tuple[Variable, ...]:
-        """The inputs, the label and any event, in the order of ``Rows.columns``."""
-        return *self.inputs, self.label, *filter(None, [self.event])
+        """The inputs and the outcomes, in the order of ``Rows.columns``."""
+        return *self.inputs, *self.outcomes.values()
 
     def positions(self) -> Iterator[tuple[Variable, slice]]:
         """Yield each input with its positions among the encoded values of a row, which has one for each category."""
@@ -109,17 +127,23 @@ def formula_of(schema: TableSchema, scaling: Scaling | None) -> Formula:
     scales = {}
     if scaling is not None:
         scales = dict(zip(schema.value_names, zip(scaling.mean, scaling.deviation, strict=True), strict=True))
-    inputs = tuple(variable for column in schema.columns for variable in _inputs_of(column, scales))
-    label = schema.label
-    if isinstance(label, ClassLabel):
-        return Formula(inputs=inputs, label=Variable(name=label.name, levels=label.classes))
-    event = Variable(name=label.event, is_yes_no=True) if label.event else None
-    return Formula(inputs=inputs, label=_number(label.name, _scale_of_range(label), label.unit), event=event)
+    inputs = tuple(variable for column in schema.columns for variable in _variables_of(column, scales))
+    (label,) = _variables_of(schema.label, scales)
+    others = {role: next(_variables_of(column, scales)) for role, column in schema.further_outcomes.items()}
+    event = others.pop(EVENT, None)
+    formula = Formula(inputs=inputs, label=label, event=event, other_outcomes=others)
+    return formula if formula.family == schema.family else formula.model_copy(update={"stated_family": schema.family})
 
 
-def _inputs_of(column: Column, scales: dict[str, tuple[float, float]]) -> Iterator[Variable]:
+def _variables_of(
+    column: Column | ClassLabel | QuantityLabel, scales: dict[str, tuple[float, float]]
+) -> Iterator[Variable]:
     """Yield a column's variables: one, unless its cells are vectors. ``scales`` has centre and spread by name."""
     match column:
+        case ClassLabel():
+            yield Variable(name=column.name, levels=column.classes)
+        case QuantityLabel():
+            yield _number(column.name, _scale_of_range(column), column.unit)
         case CategoryColumn():
             levels = tuple(name.removeprefix(f"{column.name}=") for name in names_of(column))
             yield Variable(name=column.name, levels=levels)
@@ -152,8 +176,8 @@ class Rows:
     columns: Floats
 
     @classmethod
-    def of_encoded(cls, formula: Formula, values: NDArray[np.floating[Any]], *outcomes: NDArray[Any]) -> Rows:
-        """Return the rows with these encoded values [n, values]. ``outcomes`` are the labels, and then any events."""
+    def of_encoded(cls, formula: Formula, values: NDArray[np.floating[Any]], **outcomes: NDArray[Any]) -> Rows:
+        """Return the rows with these encoded values [n, values], and with these outcomes [n] by role."""
         columns = np.empty((len(formula.variables), len(values)))
         for column, (variable, positions) in zip(columns, formula.positions(), strict=False):
             if variable.levels:
@@ -161,7 +185,7 @@ class Rows:
                 column[:] = np.where(is_set.any(axis=1), is_set.argmax(axis=1), np.nan)
             else:
                 column[:] = values[:, positions.start]
-        columns[len(formula.inputs) :] = outcomes
+        columns[len(formula.inputs) :] = [outcomes[role] for role in formula.outcomes]
         return cls(formula, columns)
 
     def __len__(self) -> int:
@@ -176,9 +200,8 @@ class Rows:
     @property
     def labels(self) -> Floats:
         """The indices of the classes, the quantities or the times."""
-        return np.asarray(self.columns[len(self.formula.inputs)])
+        return self.outcome(LABEL)
 
-    @property
-    def events(self) -> Floats:
-        """For survival times, 1 for an event and 0 for a censored row."""
-        return np.asarray(self.columns[len(self.formula.inputs) + 1])
+    def outcome(self, role: str) -> Floats:
+        """Return the values of the outcome with this role."""
+        return np.asarray(self.columns[self.formula.index_of(role)])

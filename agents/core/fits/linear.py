@@ -18,7 +18,7 @@ from fedbus.agents.core.fits.interface import FitFailedError, Floats
 from fedbus.agents.core.fits.model import StepOrigin, TableModel
 from fedbus.agents.core.fits.newton import NewtonStep
 from fedbus.agents.core.fits.table_fit import TableFit
-from fedbus.data.wording import number_of, quoted
+from fedbus.data.wording import quoted
 
 _SMALL_GAIN = 1e-6
 """Limit of a last step's gain, the expected fall of the deviance. No estimate then moves by 0.001 standard errors."""
@@ -46,23 +46,10 @@ class LinearFit(TableFit):
 
     def title(self, formula: Formula) -> str:
         """Return the name of the model."""
-        if formula.outputs > 1:
-            return "Multinomial logistic regression"
-        # The family is the kind of the label. A "quantity" is a numeric label.
-        titles = {"classes": "Logistic regression", "quantity": "Linear regression", "survival": "Cox regression"}
-        return titles[formula.family]
+        return family_of(formula).titles(formula).model
 
     def _method(self, description: Description) -> str:
-        """Return the report's sentences on how the estimates and their intervals are computed."""
-        formula = description.formula
-        if formula.family == "quantity":
-            return "Ordinary least squares on all complete rows. Intervals and p-values use Student's t distribution."
-        tests = "Intervals and p-values come from Wald tests."
-        if formula.family == "survival":
-            events = f"The rows have {number_of(description.events, 'events')}."
-            return f"Proportional hazards on all complete rows, stratified by site, with Efron's ties. {tests} {events}"
-        reference = f"The reference class is {quoted(formula.label.levels[0])}."
-        return f"Maximum likelihood on all complete rows, without a penalty. {reference} {tests}"
+        return family_of(description.formula).method(description)
 
     def _terms(self, description: Description) -> list[Term]:
         """Return for each input its *term*, which turns that input into columns of the design matrix.

@@ -52,8 +52,8 @@ def without_held_out(model: TableModel, training: Rows, held_out: Rows, sent: De
     origin = np.array(model.origin.coefficients)
     others = Derivatives.unpacked(np.array(model.origin.derivatives), len(origin)) - sent
     others += _ridge(_RIDGE_WITH_OTHERS, origin)
-    if model.formula.event:
-        # This is a survival model. The rows of a risk set depend on each other, so their sums cannot be subtracted.
+    if family_of(model.formula).is_stratified:
+        # The rows of a risk set depend on each other, so their sums cannot be subtracted.
         own = derivatives_at(model, origin, training)
     else:
         # The held-out rows are fewer than the training rows, so subtracting them is faster.

@@ -5,9 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from fedbus.agents.core.fits.description import Description, VariableSums
-from fedbus.agents.core.fits.formula import Formula
 from fedbus.agents.core.fits.model import TableModel
-from fedbus.agents.core.fits.survival import horizon_of
 from fedbus.agents.core.schemas.fits import WARNING
 from fedbus.data.wording import number_of, quoted, some_of
 
@@ -70,29 +68,8 @@ def _changes_by_rules(description: Description) -> Iterator[str]:
         yield f"{number_of(totals.coarsening, 'sites')} sent sums for simpler curves, for lack of rows"
 
 
-def outcome_in_words(description: Description) -> str:
-    """Name the label for a title, with the value that the model is about and how often that occurs."""
-    formula = description.formula
-    name = formula.label.name
-    rows = number_of(description.totals.rows, "rows")
-    if formula.event:
-        return f"{name} until {formula.event.name} = yes ({number_of(description.events, 'events')} in {rows})"
-    if len(formula.label.levels) == 2:
-        reference, modelled = map(quoted, formula.label.levels)
-        return f"{name} = {modelled} against {reference} ({description.label.counts[1]:,.0f} of {rows})"
-    return name
-
-
 def gaps_in_words(description: Description) -> str:
     """Return the number of incomplete rows, and the columns that most of them lack."""
     tallies = sorted(description.tallies, key=lambda tally: -tally.gaps)
     columns = [f"{tally.variable.name}: {tally.gaps:,.0f}" for tally in tallies if tally.gaps]
     return f"{number_of(description.totals.incomplete, 'rows')} with a gap ({some_of(columns)})"
-
-
-def predicted_in_words(formula: Formula) -> str:
-    """Name what the model predicts, for the comparison of predicted and observed values in a report."""
-    # Only survival models have an event. Their risks are compared at one fixed time, the horizon.
-    if formula.event:
-        return f"risk of {formula.event.name} until {formula.label.name} = {horizon_of(formula):g}"
-    return f"probability of {formula.label.name}" if formula.label.levels else formula.label.name

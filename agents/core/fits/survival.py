@@ -1,8 +1,7 @@
 """Compute the derivatives and the scores of Cox's model on the rows of one site or simulated user.
 
 These rows are one stratum with its own baseline hazard, so no risk set spans two sites, and the server can add up their
-derivatives. ``rows.labels`` are the times, and ``rows.events`` is 1 for an event and 0 for a censored row. The *risk*
-of a row is the exponential of its linear predictor.
+derivatives. ``rows.labels`` are the times. The *risk* of a row is the exponential of its linear predictor.
 
 The ``Basis`` turns n rows into their transposed design matrix [width, n], or into their linear predictors [1, n].
 ``Derivatives.hessian`` is the negative Hessian of the log-likelihood.
@@ -19,6 +18,7 @@ from fedbus.agents.core.fits.derivatives import Derivatives
 from fedbus.agents.core.fits.formula import Formula, Rows
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.row_support import Support
+from fedbus.data.tables.schema import EVENT
 
 _LOWEST_LOG_RISK = -300.0
 """Lowest log risk, relative to the highest one. Below it, the square of a risk set's sum could underflow to 0."""
@@ -73,10 +73,10 @@ def cox_derivatives(rows: Rows, basis: Basis, coefficients: Floats, support: Sup
     The rows' weights are also added to ``support``, by which a site checks that the sums do not rest on a few rows.
     """
     total = Derivatives.zeros(len(coefficients))
-    if not rows.events.any():
+    if not rows.outcome(EVENT).any():
         return total
     order = np.argsort(-rows.labels, kind="stable")
-    events = rows.events[order]
+    events = rows.outcome(EVENT)[order]
     predictors = basis.predictors(rows, coefficients)[0, order]
     log_risks = _log_risks(predictors, predictors.max())
     risks = np.exp(log_risks)
@@ -119,7 +119,7 @@ def concordance(rows: Rows, predictors: Floats) -> float | None:
 
     Equal risks count half. Return None if no row outlives an event.
     """
-    has_event = rows.events > 0
+    has_event = rows.outcome(EVENT) > 0
     # ``ends`` orders the rows by time. A row that is censored at the time of an event has outlived it, so it gets +1.
     _, time_ranks = np.unique(rows.labels, return_inverse=True)
     ends = 2 * time_ranks + ~has_event
@@ -173,5 +173,5 @@ def _hazards_until_horizon(rows: Rows, risks: Floats) -> Floats:
     """Return for each distinct time up to the horizon its number of events, divided by the sum of its risk set."""
     times, time_of_row = np.unique(rows.labels, return_inverse=True)
     at_risk = np.bincount(time_of_row, risks)[::-1].cumsum()[::-1]
-    hazards = np.bincount(time_of_row, rows.events) / at_risk
+    hazards = np.bincount(time_of_row, rows.outcome(EVENT)) / at_risk
     return np.asarray(hazards[times <= horizon_of(rows.formula)])

@@ -14,7 +14,6 @@ from __future__ import annotations
 
 from abc import abstractmethod
 from collections.abc import Sequence
-from decimal import Decimal
 
 import numpy as np
 from numpy.typing import NDArray
@@ -31,7 +30,7 @@ from fedbus.agents.core.fits.formula import Formula, Rows
 from fedbus.agents.core.fits.interface import Fit, FitFailedError, Floats, Solved
 from fedbus.agents.core.fits.model import StepOrigin, TableModel, read_model
 from fedbus.agents.core.fits.newton import NewtonStep, newton_step
-from fedbus.agents.core.fits.notes import notes_on, outcome_in_words, predicted_in_words
+from fedbus.agents.core.fits.notes import notes_on
 from fedbus.agents.core.learning.threads import one_thread
 from fedbus.agents.core.schemas.fits import MAX_ATTEMPTS, MAX_STEPS, FitName, FitResult
 
@@ -162,9 +161,7 @@ class TableFit(Fit[Contributor]):
         # Each class but the first has an output, with its own row of coefficients. A numeric label has one output.
         coefficients = np.zeros((formula.outputs, basis.width))
         failures.check_size(formula, coefficients.size)
-        if formula.label.levels:
-            # The label is a class, so the intercepts start at the classes' frequencies.
-            coefficients[:, 0] = _log_odds(description.label.counts)
+        coefficients[:, 0] = family_of(formula).first_intercepts(description)
         return TableModel(
             fit=self.name,
             formula=formula,
@@ -225,21 +222,16 @@ class TableFit(Fit[Contributor]):
     def _finished(self, model: TableModel, description: Description, step: NewtonStep, *notes: str) -> Solved:
         """Return the final model with its report: the effects of the inputs, and these notes before the usual ones."""
         formula = model.formula
+        family = family_of(formula)
         result = FitResult(
-            title=f"{self.title(formula)} of {outcome_in_words(description)}",
+            title=f"{self.title(formula)} of {family.outcome_in_words(description)}",
             method=self._method(description),
             family=formula.family,
             classes=formula.label.levels,
-            ratio=family_of(formula).ratio,
-            predicts=predicted_in_words(formula),
+            ratio=family.ratio,
+            predicts=family.titles(formula).predicts,
             description=description.for_report(),
             effects=tuple(effects_of(model, description, step)),
             notes=(*notes, *notes_on(model, description)),
         )
         return Solved(model.model_copy(update={"has_converged": True}).to_bytes(), result=result)
-
-
-def _log_odds(counts: Floats) -> list[float]:
-    """Return the log-odds of each class against the first. Half a row more keeps those of an empty class finite."""
-    # Unlike that of a float, the logarithm of a decimal has the same digits on every machine.
-    return [float(Decimal((count + 0.5) / (counts[0] + 0.5)).ln()) for count in counts[1:]]

@@ -8,7 +8,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from fedbus.agents.core.fits.formula import Formula, Rows, Variable
+from fedbus.agents.core.fits.families import family_of
+from fedbus.agents.core.fits.formula import LABEL, Formula, Rows, Variable
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.data.wording import quoted, some_of
 
@@ -60,11 +61,13 @@ class TotalCounts:
 
     def small_outcomes(self, minimum: int) -> Iterator[str]:
         """Yield a clause if a class or the events have too few rows, or if rows have no class of the schema."""
-        label, *event = self.of_variables[len(self.formula.inputs) :]
-        name = quoted(self.formula.label.name)
-        if self.formula.event and _Spread(*event[0]).above < minimum:
-            yield f"{quoted(self.formula.event.name)} has fewer than {minimum} events"
-        if rare := _rare(self.formula.label.levels, label, minimum):
+        formula = self.formula
+        role = family_of(formula).role_of_events
+        # A yes/no column has the centre 0. For a count, the rows above the centre are a lower limit.
+        if role and _Spread(*self.of_variables[formula.index_of(role)]).above < minimum:
+            yield f"{quoted(formula.outcomes[role].name)} has fewer than {minimum} events"
+        name = quoted(formula.label.name)
+        if rare := _rare(formula.label.levels, self.of_variables[formula.index_of(LABEL)], minimum):
             yield f"{name} has fewer than {minimum} rows of the class {rare}"
         elif self.unlisted:
             # A right guess of a rare class would remove this clause. So it is left out after any guess.

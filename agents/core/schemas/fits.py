@@ -15,6 +15,7 @@ from pydantic import Field
 from fedbus.agents.core.schemas.results import Count, Loss
 from fedbus.bus.schemas.payload import Document
 from fedbus.bus.schemas.values import Frozen, Ref, optional
+from fedbus.data.tables.schema import FamilyName
 
 FitName = Literal["linear", "additive"]
 FITS: tuple[FitName, ...] = get_args(FitName)
@@ -69,9 +70,6 @@ OBSTACLES: dict[RemarkKind, str] = {
     "misfits": "{column} has cells that do not fit the schema",
 }
 """The remarks that stop a linear fit, in words. All but ``misfits`` are small cells."""
-
-FamilyName = Literal["classes", "quantity", "survival"]
-"""What a fit predicts: a class, a number, or the time until an event."""
 
 
 class CalibrationGroup(Frozen):

@@ -1,18 +1,17 @@
-"""Produce the files that ``fedbus model export`` writes for a fit: the ONNX model, and a README on how to use it.
-
-A *fit* is a linear or additive model of a table, solved from sums over the sites' rows. Its *family* is what it
-predicts: classes, a quantity (regression), or survival. A *gap* is a missing value.
-"""
+"""Produce the files that ``fedbus model export`` writes for a fit: the ONNX model, and a README on how to use it."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from pathlib import Path
+from string import Template
+from textwrap import indent
 
 import onnx
 
+from fedbus.agents.core.fits.families import family_named
 from fedbus.agents.core.fits.model import TableModel
-from fedbus.agents.core.schemas.fits import FamilyName, FitResult
+from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.artifacts.exported.inference import MODEL_SPEC_KEY, TASK_TYPE_KEY
 from fedbus.artifacts.exported.table_program import has_plain_cells, table_usage
 from fedbus.artifacts.fit_manifest import FitManifest
@@ -20,25 +19,8 @@ from fedbus.artifacts.graph_names import INPUTS
 from fedbus.bus.process.files import write_atomically
 from fedbus.data.tables.schema import TableSchema
 from fedbus.data.wording import markdown_text
-from fedbus.tools.analysis.fit_graph import OUTPUT_NAMES, graph_of
+from fedbus.tools.analysis.fit_graph import graph_of
 from fedbus.tools.analysis.fit_tables import COEFFICIENTS, result_in_words
-
-_OUTPUTS: dict[FamilyName, str] = {
-    "classes": "the logit of each class, float32 [n, classes]",
-    "quantity": "the label in its own unit, float32 [n]",
-    "survival": "the logarithm of the hazard ratio, float32 [n]. It compares with a row of the same site that has the "
-    f"reference of each column in {COEFFICIENTS}, or else its mean",
-}
-"""The README's description of the model's output."""
-_PRINTING: dict[FamilyName, str] = {
-    "classes": f"""odds = numpy.exp(output - output.max())
-        classes = json.loads(session.get_modelmeta().custom_metadata_map["{MODEL_SPEC_KEY}"])["classes"]
-        probabilities = (odds / odds.sum()).astype(float).round(4).tolist()
-        print(f"row {{number}}:", dict(zip(classes, probabilities)))""",
-    "quantity": 'print(f"row {number}: {output:.6g}")',
-    "survival": 'print(f"row {number}: hazard ratio {numpy.exp(output):.4g}")',
-}
-"""The lines of the README's example program that print one row's output. They are indented for ``_output_code``."""
 
 
 def write_graph(model: TableModel, manifest: FitManifest, path: Path, properties: Mapping[str, str]) -> None:
@@ -51,21 +33,24 @@ def write_graph(model: TableModel, manifest: FitManifest, path: Path, properties
 
 def readme_of(result: FitResult, table: TableSchema, about: str, graph: str) -> str:
     """Return the README.md. ``about`` is Markdown on the run, and ``graph`` the name of the ONNX file."""
+    output = family_named(result.family).output
+    meaning = Template(output.meaning).substitute(coefficients=COEFFICIENTS)
+    printing = Template(output.printing).substitute(spec_key=MODEL_SPEC_KEY)
     sections = [f"# {markdown_text(result.title)}", *map(markdown_text, result_in_words(result)), about]
     sections.append(f"`{COEFFICIENTS}` has the estimates in the units of the columns.")
     # The example program reads a CSV file, which cannot hold a table with several numbers in one cell.
     if has_plain_cells(table):
-        sections.append(table_usage(table, _output_code(result.family, graph), keeps_gaps=True))
+        sections.append(table_usage(table, _output_code(printing, graph), keeps_gaps=True))
     sections.append(
         f"## {graph}\n\n`{INPUTS}` is float32 [n, {len(table.value_names)}], in the columns' own units. A missing "
         "number is NaN. A column of words has 1 at its category, and only zeros if it is empty. "
-        f"`{OUTPUT_NAMES[result.family]}` is {_OUTPUTS[result.family]}. A linear model returns NaN for a row with a "
+        f"`{output.name}` is {meaning}. A linear model returns NaN for a row with a "
         f"gap or an unknown category.\n\nThe order of the values: {markdown_text(', '.join(table.value_names))}."
     )
     return "\n\n".join(sections) + "\n"
 
 
-def _output_code(family: FamilyName, graph: str) -> str:
+def _output_code(printing: str, graph: str) -> str:
     """Return the end of the README's program.
 
     ``table_usage`` writes the beginning, which has the imports and defines ``examples`` and ``row_numbers``.
@@ -76,4 +61,4 @@ for number, output in zip(row_numbers, outputs):
     if numpy.isnan(output).any():
         print(f"row {{number}} has no prediction: it has a gap, or a category that the model does not know")
     else:
-        {_PRINTING[family]}"""
+{indent(printing, " " * 8)}"""

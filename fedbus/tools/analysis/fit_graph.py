@@ -17,14 +17,13 @@ import numpy as np
 from onnx import ModelProto, NodeProto, TensorProto, helper, numpy_helper
 
 from fedbus.agents.core.fits.basis import Curve, Levels, Slope
+from fedbus.agents.core.fits.families import family_of
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.fits.registry import fit_named
-from fedbus.agents.core.schemas.fits import FamilyName
-from fedbus.artifacts.graph_names import INPUTS, LOGITS, QUANTITY
+from fedbus.artifacts.graph_names import INPUTS
 from fedbus.artifacts.graphs import IR_VERSION
 
-OUTPUT_NAMES: dict[FamilyName, str] = {"classes": LOGITS, "quantity": QUANTITY, "survival": "log_hazard"}
 _OPSET = 17
 
 
@@ -51,7 +50,8 @@ class _Pieces:
         assert model.basis is not None
         # The study describes the table's columns. This list has the slice of positions of each input column.
         positions = [span for _, span in model.formula.positions()]
-        coefficients = _in_output_units(model)
+        by_output = model.vector.reshape(model.formula.outputs, -1).T
+        coefficients = family_of(model.formula).exported(by_output, model.formula)
         self.pieces: list[_Piece] = []
         # Without an intercept, the first coefficients belong to a term.
         self.constant = coefficients[0] * (1.0 if model.basis.has_intercept else 0.0)
@@ -102,20 +102,6 @@ class _Pieces:
             self.constant -= slopes * low
 
 
-def _in_output_units(model: TableModel) -> Floats:
-    """Return the coefficients, with a column for each output: the logits, the label in its unit, or the log-hazard."""
-    formula = model.formula
-    coefficients = model.vector.reshape(formula.outputs, -1).T
-    if formula.family == "classes":
-        # The first class is the reference, whose logit is 0.
-        return np.insert(coefficients, 0, 0.0, axis=1)
-    if formula.family == "quantity":
-        # The label of a regression was standardised for the fit. Undo that; row 0 is the intercept.
-        coefficients *= formula.label.spread
-        coefficients[0] += formula.label.centre
-    return coefficients
-
-
 class _Nodes:
     """Collects the nodes and the constants of a graph."""
 
@@ -156,10 +142,10 @@ def graph_of(model: TableModel) -> ModelProto:
         filled = graph.add("Sub", graph.add("MatMul", values, parts.is_known), graph.add("ReduceSum", gaps, [1]))
         total = graph.add("Where", graph.add("Less", filled, float(word_columns)), np.nan, total)
     shape: list[str | int] = ["n", len(parts.constant)]
-    if model.formula.family != "classes":
+    if len(parts.constant) == 1:
         total = graph.add("Squeeze", total, [1])
         shape.pop()
-    output = graph.add("Cast", total, to=TensorProto.FLOAT, output=OUTPUT_NAMES[model.formula.family])
+    output = graph.add("Cast", total, to=TensorProto.FLOAT, output=family_of(model.formula).output.name)
     inputs = [helper.make_tensor_value_info(INPUTS, TensorProto.FLOAT, ["n", len(parts.fillings)])]
     outputs = [helper.make_tensor_value_info(output, TensorProto.FLOAT, shape)]
     whole = helper.make_graph(graph.nodes, model.fit, inputs, outputs, graph.constants)

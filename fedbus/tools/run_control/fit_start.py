@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 from pathlib import Path
 
+from fedbus.agents.core.fits.families import family_of
 from fedbus.agents.core.fits.formula import Formula, formula_of
 from fedbus.agents.core.fits.interface import Solved
 from fedbus.agents.core.fits.registry import fit_named
@@ -17,7 +18,6 @@ from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.artifacts.label_scale import quantity_of
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactFile
 from fedbus.artifacts.model_specs import VectorSpec
-from fedbus.artifacts.task_type_names import TASK_TYPES_OF_FITS
 from fedbus.bus.interface import JSON_TYPE
 from fedbus.data.dataset import DatasetManifest
 from fedbus.tools.run_control.data_checks import DataMismatchError
@@ -57,7 +57,7 @@ def write_fit(name: FitName, dataset: DatasetManifest, folder: Path) -> FitManif
     )
     return FitManifest(
         name=fit.title(formula),
-        kind=TASK_TYPES_OF_FITS[formula.family],
+        kind=family_of(formula).task_type,
         model=model,
         sums=base.sums,
         trainable_count=coefficients,

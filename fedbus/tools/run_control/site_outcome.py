@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 
 from pydantic import ValidationError
 
+from fedbus.agents.core.fits.families import family_of
 from fedbus.agents.core.fits.formula import Formula
 from fedbus.agents.core.fits.model import read_model
 from fedbus.agents.core.rounds.protection_notices import Notice
@@ -16,7 +17,7 @@ from fedbus.data.class_names import as_classes
 from fedbus.data.sites.summary import Summary
 from fedbus.data.tables.marks import YES
 from fedbus.data.tables.spellings import folded
-from fedbus.data.wording import number_of, one_line, quoted
+from fedbus.data.wording import number_of, one_line
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.site_budgets import base_model_of
 
@@ -30,25 +31,23 @@ async def outcome_notices(run: PreparedRun, states: Sequence[SiteState], objects
     for ref in filter(None, (state.summary for state in states if not state.budget)):
         with suppress(ValidationError):
             summaries.append(Summary.model_validate_json(await objects.get(ref)))
-    sentences = [*_on_outcome(read_model(base_model).formula, summaries)]
+    sentences = [_on_outcome(read_model(base_model).formula, summaries)]
     if run.config.uses_all_rows:
         sentences.append("It uses all complete rows, also those that sites hold out or pass as --held-out.")
     return [Notice(one_line(sentence)) for sentence in sentences]
 
 
-def _on_outcome(formula: Formula, summaries: Sequence[Summary]) -> Iterator[str]:
+def _on_outcome(formula: Formula, summaries: Sequence[Summary]) -> str:
     label = formula.label
-    if formula.event:
-        frequency = _frequency(formula.event.name, summaries, lambda word: word == "1" or word.lower() in YES)
-        yield f"The fit models the time until {quoted(formula.event.name)} is 1 or yes{frequency}."
+    family = family_of(formula)
+    event = formula.outcomes[family.role_of_events] if family.role_of_events else None
+    frequency = ""
+    if event and event.is_yes_no:
+        frequency = _frequency(event.name, summaries, lambda word: word == "1" or word.lower() in YES)
     elif len(label.levels) == 2:
-        reference, modelled = label.levels
+        _, modelled = label.levels
         frequency = _frequency(label.name, summaries, lambda word: as_classes([word], label.levels) == [modelled])
-        yield f"The fit models {quoted(label.name)} = {quoted(modelled)} against {quoted(reference)}{frequency}."
-    elif label.levels:
-        yield f"The fit compares each class of {quoted(label.name)} with {quoted(label.levels[0])}."
-    else:
-        yield f"The fit models the quantity {quoted(label.name)}."
+    return f"The fit {family.titles(formula).aim}{frequency}."
 
 
 def _frequency(name: str, summaries: Sequence[Summary], is_modelled: Callable[[str], bool]) -> str:

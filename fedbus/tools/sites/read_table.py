@@ -20,7 +20,7 @@ from fedbus.data.tables.encode import positions_of
 from fedbus.data.tables.levels import level_name, nearest_levels
 from fedbus.data.tables.notation import find_notation
 from fedbus.data.tables.origin import Origin
-from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, Scaling, TableSchema, YesNoColumn
+from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, Scaling, TableSchema
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note, number_of, quoted
 from fedbus.tools.sites import table_fit
@@ -36,7 +36,7 @@ class ReadTable:
     Attributes:
         contents: the table, with its headers spelt as in the schema.
         schema: the run's schema with the site's notation, and with a value for the gaps of each column.
-        columns: the inputs, the label and any event, by name.
+        columns: the inputs and the outcomes, by name.
     """
 
     contents: Contents
@@ -103,19 +103,13 @@ class ReadTable:
         return vectors
 
 
-def declared_columns(schema: TableSchema) -> list[Declared]:
-    """Return the inputs, the label, and for survival times the column that says whether the event occurred."""
-    events = [YesNoColumn(name=schema.event)] if schema.event else []
-    return [*schema.columns, schema.label, *events]
-
-
 def read_table(table: Table, schema: TableSchema, source: SiteSource, setup: SiteSetup) -> ReadTable:
     """Read one of the source's tables.
 
     Raises:
         SiteProblemError: a column is missing, withheld or an id, or most of its cells have another type or unit.
     """
-    declared = declared_columns(schema)
+    declared: list[Declared] = [*schema.columns, schema.label, *schema.further_outcomes.values()]
     names = [column.name for column in declared]
     table_fit.check_names_once(names)
     table_fit.check_allowed(source.contents, names, setup)

@@ -9,11 +9,12 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterator, Sequence
 
+from fedbus.agents.core.fits.families import family_named
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.setting_tables import flat
 from fedbus.agents.core.schemas.written_settings import file_names
-from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column
+from fedbus.data.tables.schema import CategoryColumn, Column
 from fedbus.data.wording import number_of, one_line, quoted, some_of
 from fedbus.tools.sites.audit import SHOWN_DIGEST
 from fedbus.tools.sites.learner import SiteRun
@@ -43,9 +44,7 @@ def data_lines(dataset: RunDataset, names: Callable[[Sequence[str]], str]) -> It
     table = dataset.table
     examples = dataset.examples
     if table is not None:
-        values = names(table.label.classes) if isinstance(table.label, ClassLabel) else "a quantity"
-        if table.event:
-            values = f"the time until the event {table.event!r}"
+        values = family_named(table.family).label_in_words(table, names)
         yield f"label: {table.label.name!r} ({values})"
         yield f"columns: {', '.join(_column_text(column) for column in table.columns)}"
     elif examples is None:

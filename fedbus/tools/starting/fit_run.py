@@ -11,21 +11,16 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import cast
 
+from fedbus.agents.core.fits.families import family_of
 from fedbus.agents.core.rounds.fit_settings import FIXED, OF_AVERAGING
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import SettingField
-from fedbus.agents.core.schemas.fits import CONCORDANCE, FITS, FitName
+from fedbus.agents.core.schemas.fits import FITS, FitName
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.runtime.errors import WrongUsageError
-from fedbus.artifacts.task_type_names import TASK_TYPES_OF_FITS
 from fedbus.data.dataset import DatasetManifest
 from fedbus.tools.run_control.fit_start import planned_fit
 from fedbus.tools.starting.request import DEMO, RunRequest
-
-_CRITERIA_AT_SITES = {"classes": "auc", "quantity": "accuracy", "survival": f"max:{CONCORDANCE}"}
-"""The score that displays show first, by the kind of the label. For a number (quantity), "accuracy" stands for R².
-
-It selects no round, because the last model of a fit is its result."""
 
 
 def names_fit(request: RunRequest) -> bool:
@@ -101,11 +96,12 @@ def with_task_type(request: RunRequest, dataset: DatasetManifest) -> RunRequest:
         raise WrongUsageError(
             f"there is no fit {draft.written(fields.FIT)!r}", hint=f"set `sources.model` to {' or '.join(FITS)}"
         )
-    # The study describes the table's variables, and its ``family`` is the kind of the label.
-    study, _ = planned_fit(name, dataset)
+    formula, _ = planned_fit(name, dataset)
+    family = family_of(formula)
     if draft.is_on(fields.SITES):
-        request = request.with_defaults(fields.BEST_BY.to(_CRITERIA_AT_SITES[study.family]))
+        # The criterion selects no round, because the last model of a fit is its result.
+        request = request.with_defaults(fields.BEST_BY.to(family.criterion))
     # If a run file sets ``fit`` itself, ``read_fit`` has not added ``FIXED``. Add it as defaults here, but leave a
     # section ``training`` of that file as it is.
     defaults = FIXED.without(fields.TRAINING) if fields.TRAINING in draft else FIXED
-    return request.with_defaults(defaults).changed(fields.TASK_TYPE.to(TASK_TYPES_OF_FITS[study.family]))
+    return request.with_defaults(defaults).changed(fields.TASK_TYPE.to(family.task_type))

@@ -25,6 +25,7 @@ from itertools import takewhile
 import numpy as np
 
 from fedbus.agents.core.fits import failures
+from fedbus.agents.core.fits.families import family_of
 from fedbus.agents.core.fits.formula import Formula, Rows
 from fedbus.agents.core.fits.interface import Fit, FitFailedError, Floats, Solved
 from fedbus.agents.core.fits.model import TableModel, read_model
@@ -94,13 +95,9 @@ class NoisyFit(Fit[Rows]):
         return self.noise_in(self.stages[0].share, absent) * math.sqrt(len(formula.variables))
 
     def start(self, formula: Formula) -> Solved:
-        """Return the base model. Raise FitFailedError if the study is too large, or has survival times."""
-        # The study lists the input variables and the label. Only survival times come with an ``event`` column.
-        if formula.event:
-            raise FitFailedError(
-                "noise cannot protect survival times, because each row changes the sums of all earlier ones",
-                hint="predict whether the event has happened within a fixed time, or choose sites without --epsilon",
-            )
+        """Return the base model. Raise FitFailedError if the study is too large, or its family allows no noise."""
+        if refusal := family_of(formula).against_noise:
+            raise FitFailedError(refusal.message, hint=refusal.hint)
         # Even the simplest curves, with two knots, must stay within the limit for coefficients.
         failures.check_size(formula, _coefficients(formula, knots=2) if self.exact.has_curves else 0)
         base = self.exact.start(formula)

@@ -26,7 +26,6 @@ from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.fits.noisy.design import Design
 from fedbus.agents.core.fits.noisy.histograms import fixed_knots
 from fedbus.agents.core.fits.noisy_state import NoisyState
-from fedbus.agents.core.fits.notes import predicted_in_words
 from fedbus.agents.core.fits.table_fit import TableFit
 from fedbus.agents.core.schemas.fits import Characteristic, FitResult, RowsDescription
 from fedbus.data.wording import quoted, some_of
@@ -74,7 +73,7 @@ def finished(fit: TableFit, design: Design, state: NoisyState, covariance: Float
         family=formula.family,
         classes=formula.label.levels,
         ratio=family_of(formula).ratio,
-        predicts=predicted_in_words(formula),
+        predicts=family_of(formula).titles(formula).predicts,
         description=RowsDescription(rows=round(state.rows), incomplete=0, lines=tuple(_lines(formula, state))),
         effects=tuple(effects_from(model, estimates, np.flatnonzero(are_flags).tolist())),
         notes=tuple(_notes(design, state)),

@@ -4,7 +4,7 @@
  */
 import type { JSX } from 'preact';
 import type { CalibrationGroup } from '../../schemas/generated/events';
-import type { FitResult } from '../../schemas/generated/results';
+import { FAMILIES, type FitResult } from '../../schemas/generated/results';
 import { capital, quantity } from '../format';
 import { linearAxis, rangeOf, scaleOf } from './axes';
 import { Drawing, inGroups, panelsAcross, sideBySide, type Strip } from './drawing';
@@ -30,21 +30,19 @@ export function Calibration(props: { result: FitResult; groups: readonly Calibra
   return <Drawing id="calibration" title="Calibration" caption={CAPTION} draw={draw} />;
 }
 
-/**
- * Draw the square panel of one outcome, `width` pixels wide. `predicts` names what the panel compares. A model of the
- * family `quantity` predicts a number. The others predict probabilities, so their axes include 0.
- */
+/** Draw the square panel of one outcome, `width` pixels wide. An axis of probabilities includes 0. */
 function panelOf({ family, classes, predicts }: FitResult, groups: readonly CalibrationGroup[], width: number): Strip {
+  const isProbability = FAMILIES[family].predicts_probability;
   const values = groups.flatMap(({ predicted, observed }) => [predicted, observed]);
-  const axis = linearAxis(rangeOf(family === 'quantity' ? values : [0, ...values]));
+  const axis = linearAxis(rangeOf(isProbability ? [0, ...values] : values));
   const left = leftAxisWidth(axis);
   const side = width - left - 2 * GAP;
   const top = LINE + GAP;
   const box = { left, right: left + side, top, bottom: top + side };
   const x = scaleOf(axis, box.left, box.right);
   const y = scaleOf(axis, box.bottom, box.top);
-  const subject = family === 'quantity' ? predicts : capital(predicts);
-  const title = family === 'classes' ? `${subject} = ${classes[groups[0]!.outcome]}` : subject;
+  const subject = isProbability ? capital(predicts) : predicts;
+  const title = classes.length > 0 ? `${subject} = ${classes[groups[0]!.outcome]}` : subject;
   const points = groups.map(({ predicted, observed }) => `${x(predicted)},${y(observed)}`);
   const content = (
     <>

@@ -7,7 +7,7 @@
  */
 import { Fragment, type JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import type { Effect, FitResult } from '../../schemas/generated/results';
+import { type Effect, FAMILIES, type FitResult } from '../../schemas/generated/results';
 import { capital } from '../format';
 import { Card, ExternalText } from '../parts/elements';
 import { Table } from '../parts/tables';
@@ -18,8 +18,6 @@ import { effectTexts, numberText, pText } from './numbers';
 import { Row } from './table_rows';
 
 const FILE = 'coefficients.csv';
-/** What an estimate changes in a logistic, a linear and a survival model. */
-const CHANGED = { classes: 'the log-odds', quantity: 'the label', survival: 'the log-hazard' };
 
 /** A column of the table: its heading, its cell for an effect, and that for a reference category. */
 interface Field {
@@ -60,7 +58,7 @@ export function Coefficients({ result }: { result: FitResult }): JSX.Element {
   return (
     <Card title="Coefficients" id="coefficients" aside={button}>
       <p class="lead">
-        An estimate is the change of {CHANGED[result.family]} if all other columns stay the same.
+        An estimate is the change of {FAMILIES[result.family].scale} if all other columns stay the same.
         {result.ratio !== '' && ` The interval is that of the ${result.ratio}.`}
         {hasKnots && ' The curves show the effects of numbers.'}
       </p>

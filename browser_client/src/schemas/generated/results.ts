@@ -26,6 +26,12 @@ export const GUESSED_AUC = 0.55;
 export const WARNING = 'Warning: ';
 /** Begins the warning about the sites' rules. */
 export const ON_RULES = 'The sites\' rules';
+/** What the report needs of each family of regression. */
+export const FAMILIES = {
+  classes: { scale: 'the log-odds', predicts_probability: true },
+  quantity: { scale: 'the label', predicts_probability: false },
+  survival: { scale: 'the log-hazard', predicts_probability: true },
+};
 /** Name of the score of a survival model. */
 export const CONCORDANCE = 'concordance';
 /** The level that stands for a gap in the result of a fit. */

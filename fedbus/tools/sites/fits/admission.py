@@ -12,7 +12,7 @@ from typing import NamedTuple
 import numpy as np
 
 from fedbus.agents.core.fits.description import LONGEST_NAME
-from fedbus.agents.core.fits.formula import Formula
+from fedbus.agents.core.fits.formula import LABEL, Formula
 from fedbus.agents.core.fits.table_fit import TableFit
 from fedbus.agents.core.schemas.fits import MAX_REMARKS, OBSTACLES, FitAnswer, Remark
 from fedbus.data.findings import CODES, REPEATED_PERSONS
@@ -84,7 +84,7 @@ def admission_of(read: ReadRows, fit: TableFit, setup: SiteSetup, run: SiteRun) 
     remarks.sort(key=lambda remark: remark.kind not in OBSTACLES)
     remarks += _on_findings(read, fit)
     remarks += _on_gaps(read, setup.min_count) if fit.is_for_estimates else []
-    label_index = len(read.rows.formula.inputs)
+    label_index = read.rows.formula.index_of(LABEL)
     counts_unlisted = fit.is_for_estimates and label_index in stops
     return Admission(
         rows=rows,
@@ -102,8 +102,8 @@ def _stopping_variables(schema: TableSchema) -> set[int]:
     choices: list[str] = []
     for column in schema.columns:
         choices += ["stop"] if isinstance(column, CategoryColumn) else [column.misfits] * len(names_of(column))
-    label_and_event = [schema.label.misfits] * 2
-    return {index for index, choice in enumerate([*choices, *label_and_event]) if choice == "stop"}
+    choices += [schema.label.misfits] * (1 + len(schema.further_outcomes))
+    return {index for index, choice in enumerate(choices) if choice == "stop"}
 
 
 def _on_misfits(read: ReadRows, fit: TableFit, stops: set[int], own_minimum: int, min_count: int) -> Iterator[Remark]:

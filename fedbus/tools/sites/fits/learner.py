@@ -8,25 +8,23 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from fedbus.agents.core.fits.calibration import calibration_of, calibration_of_risks
+from fedbus.agents.core.fits.families import family_of
 from fedbus.agents.core.fits.formula import Formula, Rows, formula_of
 from fedbus.agents.core.fits.interface import FitFailedError, SumsTooLargeError, as_integers
 from fedbus.agents.core.fits.local import fitted_alone, without_held_out
 from fedbus.agents.core.fits.model import TableModel, read_model
 from fedbus.agents.core.fits.registry import fit_named
 from fedbus.agents.core.fits.shared_minimum import shared_minimum_fit_of
-from fedbus.agents.core.fits.survival import concordance, predicted_risks
 from fedbus.agents.core.learning.task import NO_DELTA
 from fedbus.agents.core.learning.threads import one_thread
 from fedbus.agents.core.privacy.client_rules import statements_in
 from fedbus.agents.core.schemas.events import UserJoined
-from fedbus.agents.core.schemas.fits import CONCORDANCE, MAX_ROWS_DESCRIPTION_BYTES, CalibrationGroup, FitName
+from fedbus.agents.core.schemas.fits import MAX_ROWS_DESCRIPTION_BYTES, CalibrationGroup, FitName
 from fedbus.agents.core.schemas.protection import FEWEST_MASKED_SITES
 from fedbus.agents.core.schemas.real_users import PROBLEMS, Problem, ScoreSums, UserSums
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.views.contents import contents_of
-from fedbus.agents.runtime.fit_examples import score_sums
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.wording import listed
@@ -78,7 +76,8 @@ class FitLearner:
         self._solver = shared_minimum_fit_of(run.started.config) or self._fit
         self._shares_min_count = setup.shares_min_count_in(run.started.config)
         self._formula = formula_of(run.dataset.table, run.dataset.scaling)
-        # This refuses a study beyond the limits before the site reads its table.
+        self._family = family_of(self._formula)
+        # This refuses a formula beyond the limits before the site reads its table.
         self._fit.start(self._formula)
         self.admission = admission_of(read_rows(setup, run, self._formula), self._fit, setup, run)
         self.rows = self.admission.rows
@@ -158,13 +157,7 @@ class FitLearner:
         """Return the results of a model on held-out rows, or None if these allow no score."""
         if not self._allow_score(rows):
             return None
-        predictors = model.predictors(rows)  # The linear predictors [outputs, rows].
-        # Only a study of survival times has an ``event`` column.
-        if self._formula.event is None:
-            return score_sums(self._manifest, rows, predictors)
-        # A survival model has one predictor, the log-hazard, and its score is the concordance index.
-        share = concordance(rows, predictors[0])
-        return None if share is None else ScoreSums(examples=len(rows), means={CONCORDANCE: share})
+        return self._family.score_sums(self._manifest, model, rows)
 
     def _allow_score(self, rows: Rows) -> bool:
         return len(rows) >= 2 and len(self.admission.for_scores.training) > 0
@@ -172,12 +165,7 @@ class FitLearner:
     def _calibration(self, model: TableModel) -> tuple[CalibrationGroup, ...]:
         """Return groups of held-out rows with their predicted and observed outcomes."""
         scored = self.admission.for_scores.held_out
-        predictors = model.predictors(scored)
-        if self._formula.event is None:
-            return calibration_of(scored, predictors, self._min_count)
-        training = self.rows.training
-        risks = predicted_risks(predictors[0], training, model.predictors(training)[0])
-        return calibration_of_risks(scored, risks, self._min_count)
+        return tuple(self._family.calibration(model, scored, self.rows.training, self._min_count))
 
     def save(self, content: bytes, folder: Path) -> None:
         """Add nothing, because the exported model is complete."""

@@ -13,11 +13,11 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.fits.formula import Formula, Rows, Variable
+from fedbus.agents.core.fits.families import family_of
+from fedbus.agents.core.fits.formula import LABEL, Formula, Rows, Variable
 from fedbus.agents.core.fits.interface import LARGEST_TOTAL
 from fedbus.agents.runtime.prepared_rows import PreparedRows
 from fedbus.data.class_names import as_classes
-from fedbus.data.errors import PreparationError
 from fedbus.data.findings import POOR_INPUTS, Finding
 from fedbus.data.sites.single_cells import ReadColumn, class_key, word_key
 from fedbus.data.sites.source import Division
@@ -126,10 +126,12 @@ def _read_tables(division: Division, setup: SiteSetup, run: SiteRun, formula: Fo
     columns = np.empty(shape)
     words = {}
     misfits = {}
+    tests = {formula.index_of(role): family_of(formula).outcomes[role] for role in formula.outcomes}
     for index, variable in enumerate(formula.variables):
         read = [of_part[index] for of_part in variables]
-        is_time = formula.event is not None and variable is formula.label
-        read = [_within_limits(column, variable, run.started.config.users, is_time=is_time) for column in read]
+        read = [_within_limits(column, variable, run.started.config.users) for column in read]
+        if are_impossible := tests.get(index):
+            read = [column.rejecting(are_impossible(column.values)) for column in read]
         np.concatenate([column.values[part.rows] for column, part in zip(read, parts, strict=True)], out=columns[index])
         if variable.levels:
             words[index] = _words(read, parts, is_label=variable is formula.label)
@@ -158,15 +160,12 @@ def _variables_of(table: ReadTable) -> list[ReadColumn]:
     return variables
 
 
-def _within_limits(column: ReadColumn, variable: Variable, sites: int, *, is_time: bool) -> ReadColumn:
-    """Reject negative times, and numbers whose square alone exceeds a site's share of what the sums can hold."""
+def _within_limits(column: ReadColumn, variable: Variable, sites: int) -> ReadColumn:
+    """Reject numbers whose square alone exceeds a site's share of what the sums can hold."""
     if variable.levels:
         return column
     reach = abs(variable.spread) * np.sqrt(LARGEST_TOTAL / sites)
-    is_wrong = np.abs(column.values - variable.centre) > reach
-    if is_time:
-        is_wrong |= column.values < 0
-    return column.rejecting(is_wrong)
+    return column.rejecting(np.abs(column.values - variable.centre) > reach)
 
 
 def _words(columns: Sequence[ReadColumn], parts: Sequence[_Part], *, is_label: bool) -> Words:
@@ -198,14 +197,12 @@ def _read_prepared(division: Division, setup: SiteSetup, run: SiteRun, formula: 
     """Restore the rows of ``fedbus data prepare``, which no longer has the original cells."""
     encoder = Encoder(setup, run, division.source, note)
     parts = [encoder.examples(part) for part in division.parts()]
-    if formula.event:
-        raise PreparationError("a prepared table has no events", hint="name the table itself")
+    prepared = PreparedRows(run.dataset)
     labels = as_classes([entry.label or "" for part in parts for entry in part.entries], run.dataset.classes)
     index_of = {name: index for index, name in enumerate(dict.fromkeys([*run.dataset.classes, *labels]))}
     indices = np.array([index_of[label] for label in labels], np.int64)
     is_unlisted = indices >= len(run.dataset.classes)
     values = np.concatenate([part.values for part in parts])
-    prepared = PreparedRows(run.dataset)
     rows = prepared.rows(values, np.where(is_unlisted, 0, indices))
     rows.labels[is_unlisted] = np.nan
 
@@ -214,7 +211,7 @@ def _read_prepared(division: Division, setup: SiteSetup, run: SiteRun, formula: 
         for index, variable in enumerate(formula.inputs)
         if variable.levels
     }
-    label_index = len(formula.inputs)
+    label_index = formula.index_of(LABEL)
     if formula.label.levels:
         words[label_index] = indices.astype(np.int32)
     misfits = {}

@@ -10,7 +10,7 @@ from typing import Literal, NamedTuple
 
 import numpy as np
 
-from fedbus.agents.core.fits.formula import Rows
+from fedbus.agents.core.fits.formula import LABEL, Rows
 from fedbus.agents.core.fits.merging_additive import LevelMerge
 from fedbus.agents.core.fits.table_fit import TableFit
 from fedbus.data.wording import number_of
@@ -33,7 +33,7 @@ class SiteRows(NamedTuple):
         used: the rows that go into the gradient and the Hessian.
         described: the same rows, as their counts and moments describe them.
         incomplete: the rows that are left out because of a gap.
-        merged: the indices of the variables that the rules may have changed. The label follows the last input.
+        merged: the indices of the variables that the rules may have changed.
         merges: how the rare categories were merged, by input. None if the rules do not apply.
         shortage: why the site sends no sums, or None if it sends them.
     """
@@ -51,7 +51,7 @@ class SiteRows(NamedTuple):
 def are_offered(read: ReadRows, fit: TableFit) -> Mask:
     """Return for each row whether it would go into the sums, if the schema listed its class and no rule applied."""
     rows = read.rows
-    label_index = len(rows.formula.inputs)
+    label_index = rows.formula.index_of(LABEL)
     is_filled = ~np.isnan(rows.columns)
     if rows.formula.label.levels:
         is_filled[label_index] = read.words[label_index] >= 0
@@ -65,7 +65,7 @@ def have_rare_class(read: ReadRows, fit: TableFit, min_count: int) -> Mask:
     formula = read.rows.formula
     if not formula.label.levels:
         return np.zeros(len(read.rows), bool)
-    words = read.words[len(formula.inputs)]
+    words = read.words[formula.index_of(LABEL)]
     return np.asarray((words >= 0) & have_rare_word(words, are_offered(read, fit), min_count))
 
 
@@ -93,7 +93,7 @@ def guarded_rows(read: ReadRows, fit: TableFit, min_count: int) -> SiteRows:
         if not np.array_equal(described.columns[index], training.columns[index], equal_nan=True):
             changed.add(index)
     if (is_offered & has_rare_class).any():
-        changed.add(len(formula.inputs))
+        changed.add(formula.index_of(LABEL))
     return SiteRows(
         used=training,
         described=described,

@@ -13,7 +13,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.fits.description import LONGEST_NAME
-from fedbus.agents.core.fits.formula import MISSING, Variable
+from fedbus.agents.core.fits.families import family_of
+from fedbus.agents.core.fits.formula import LABEL, MISSING, Variable
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.row_support import fewest_rows
 from fedbus.agents.core.schemas.fits import Remark, RemarkKind
@@ -45,13 +46,16 @@ def small_cells(read: ReadRows, is_offered: Mask, min_count: int) -> list[SmallC
     cells: list[SmallCell] = []
     is_counted = is_offered & ~np.isnan(read.rows.labels)
     if formula.label.levels:
-        has_rare_class = is_offered & have_rare_word(read.words[len(formula.inputs)], is_offered, min_count)
+        has_rare_class = is_offered & have_rare_word(read.words[formula.index_of(LABEL)], is_offered, min_count)
         cells += _of_classes(read, is_counted, has_rare_class)
         # The other counts must be the same whether or not the schema lists a rare class.
         is_counted |= has_rare_class
-    if formula.event and (events := int(read.rows.events[is_counted].sum())) < min_count:
-        cells.append(_cell("few_events", formula.event, number_of(events, "events")))
-    parameters = 0 if formula.event else 1
+    family = family_of(formula)
+    if role := family.role_of_events:
+        events = int(np.count_nonzero(read.rows.outcome(role)[is_counted]))
+        if events < min_count:
+            cells.append(_cell("few_events", formula.outcomes[role], number_of(events, "events")))
+    parameters = 1 if family.has_intercept else 0
     for index, variable in enumerate(formula.inputs):
         values = read.rows.columns[index][is_counted]
         if variable.levels:

@@ -17,6 +17,7 @@ from pathlib import Path
 
 import numpy as np
 
+from fedbus.agents.core.fits.families import family_of
 from fedbus.agents.core.fits.formula import formula_of
 from fedbus.agents.core.fits.interface import UNIT
 from fedbus.agents.core.fits.local import fitted_alone
@@ -33,7 +34,6 @@ from fedbus.agents.core.schemas.events import SiteEvaluation, TaskAssigned, User
 from fedbus.agents.core.schemas.real_users import Problem, UserSums
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.task_spec import TaskSpec
-from fedbus.agents.runtime.fit_examples import score_sums
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.bus.schemas.values import Ref
 from fedbus.tools.sites.budget import RowBudget
@@ -228,5 +228,6 @@ class NoisyParticipant(Participant):
 
     def _exact_score(self, model: TableModel) -> Score:
         assert isinstance(self.run.manifest, FitManifest)
-        rows = self.learner.rows.held_out
-        return self._score(UserSums(parts=(score_sums(self.run.manifest, rows, model.predictors(rows)),)))
+        sums = family_of(model.formula).score_sums(self.run.manifest, model, self.learner.rows.held_out)
+        assert sums is not None, "the families that allow noise can score any rows"
+        return self._score(UserSums(parts=(sums,)))

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from fedbus.agents.core.fits.families import family_named
 from fedbus.agents.core.fits.formula import formula_of
 from fedbus.agents.core.fits.noisy.fit import NoisyFit, noisy_fit_of
 from fedbus.agents.core.fits.noisy.forecast import cost_in_words
@@ -26,8 +27,7 @@ def admitted_fit(setup: SiteSetup, run: SiteRun) -> NoisyFit:
     """Return the run's fit. Raise SiteProblemError if its noise is too weak for the site. This reads no data."""
     fit = noisy_fit_of(run.started.config)
     table = run.dataset.table
-    # A table with an ``event`` column has survival times, for which there is no fit with noise.
-    if fit is None or table is None or table.event:
+    if fit is None or table is None or family_named(table.family).against_noise:
         message = "noise protects only a linear or additive model of classes or of a quantity, with --row-epsilon"
         raise SiteProblemError("needs_noise", message, hint="ask the coordinator for such a run")
     budget = setup.budget

@@ -154,7 +154,7 @@ def test_sites_that_differ_in_their_outcomes_do_not_teach_the_model_to_tell_them
         random = np.random.default_rng(seed)
         values = random.normal(size=(count, 20))
         formula = Formula(inputs=tuple(Variable(name=f"x{index}") for index in range(20)), label=Variable(name="cost"))
-        return Rows.of_encoded(formula, values, values[:, :4].sum(axis=1) / 2 + random.normal(size=count) / 2)
+        return Rows.of_encoded(formula, values, label=values[:, :4].sum(axis=1) / 2 + random.normal(size=count) / 2)
 
     rows, test = with_noise(0, 800), with_noise(1, 2000)
     parts = [rows[chosen] for chosen in np.split(np.argsort(rows.labels), [40, 240, 560, 720])]

@@ -9,7 +9,7 @@ import pytest
 
 from benchmarks.fits.coverage import LABELS, SITES, Case, drawn_rows, measure, truth_of
 from fedbus.agents.core.fits.algebra import positive_part
-from fedbus.agents.core.fits.families import log_probabilities
+from fedbus.agents.core.fits.families.logistic import log_probabilities
 from fedbus.agents.core.fits.formula import Rows
 from fedbus.agents.core.fits.interface import FitFailedError, Solved
 from fedbus.agents.core.fits.model import read_model

@@ -9,7 +9,8 @@ import numpy as np
 import pytest
 
 from fedbus.agents.core.fits import algebra, basis, survival
-from fedbus.agents.core.fits.calibration import calibration_of, calibration_of_risks, pooled_calibration
+from fedbus.agents.core.fits.calibration import pooled_calibration
+from fedbus.agents.core.fits.families import family_of
 from fedbus.agents.core.fits.formula import Formula, Rows, Variable
 from fedbus.agents.core.fits.interface import UNIT, FitFailedError, SumsTooLargeError, as_integers
 from fedbus.agents.core.fits.local import derivatives_at, without_held_out
@@ -29,14 +30,14 @@ def rows_of(seed: int, family: str = "classes", count: int = 400, effect=lambda 
     risk = effect(values[:, 0]) - 0.5 * values[:, 1]
     inputs = tuple(Variable(name=name) for name in "abc")
     if family == "classes":
-        return Rows.of_encoded(Formula(inputs=inputs, label=ILL), values, risk + random.logistic(size=count) > 0)
+        return Rows.of_encoded(Formula(inputs=inputs, label=ILL), values, label=risk + random.logistic(size=count) > 0)
     if family == "quantity":
         formula = Formula(inputs=inputs, label=Variable(name="cost"))
-        return Rows.of_encoded(formula, values, risk + random.normal(size=count))
+        return Rows.of_encoded(formula, values, label=risk + random.normal(size=count))
     times = np.ceil(random.exponential(20 * np.exp(-risk)))
     followed = random.integers(1, 80, count)
     formula = Formula(inputs=inputs, label=Variable(name="days", centre=15, spread=15), event=DIED)
-    return Rows.of_encoded(formula, values, np.minimum(times, followed), times <= followed)
+    return Rows.of_encoded(formula, values, label=np.minimum(times, followed), event=times <= followed)
 
 
 def solve(name: str, parts: list, is_away=lambda number: False):
@@ -75,7 +76,7 @@ def test_the_same_sums_give_the_same_bits_on_every_machine_and_in_every_version(
     values = (np.random.PCG64(1).random_raw((900, 8)) % 61) / 10 - 3
     formula = Formula(inputs=tuple(Variable(name=f"x{index}") for index in range(7)), label=ILL)
     contributor = fit_named(name).contributor_of(
-        Rows.of_encoded(formula, values, values[:, 0] / 2 + values[:, 7] > 1.025)
+        Rows.of_encoded(formula, values, label=values[:, 0] / 2 + values[:, 7] > 1.025)
     )
     exact_answer = contributor.sums_at
     contributor.sums_at = lambda model: np.floor(exact_answer(model) * 4096 + 0.4871) / 4096
@@ -181,7 +182,7 @@ def test_the_scored_model_is_that_of_a_fit_without_the_held_out_rows(family):
 
 def test_the_concordance_counts_each_comparable_pair():
     rows = rows_of(0, "survival", 80)
-    risks, times, events = rows.columns[0].round(), rows.labels, rows.events
+    risks, times, events = rows.columns[0].round(), rows.labels, rows.outcome("event")
     points = [
         (1 + np.sign(risks[first] - risks[second])) / 2
         for first, second in permutations(range(80), 2)
@@ -196,14 +197,8 @@ def test_a_true_model_is_calibrated_and_an_exaggerated_one_is_not(family):
     model = solve("linear", [training])[0]
 
     def largest_miss(factor: float) -> float:
-        groups = []
-        for rows in sites:
-            predictors = factor * model.predictors(rows)
-            if family == "survival":
-                risks = survival.predicted_risks(predictors[0], training, factor * model.predictors(training)[0])
-                groups += calibration_of_risks(rows, risks, 10)
-            else:
-                groups += calibration_of(rows, predictors)
+        scaled = model.with_vector(factor * model.vector)
+        groups = [group for rows in sites for group in family_of(model.formula).calibration(scaled, rows, training, 10)]
         pooled = pooled_calibration(groups)
         assert [group.rows for group in pooled] == [800] * 10
         return max(abs(group.predicted - group.observed) for group in pooled)

@@ -1,0 +1,31 @@
+"""The families of regression. Each is one object with all that depends on the kind of the outcome.
+
+``family.py`` has the interface, and ``least_squares.py`` is the shortest example. A new family needs such a file, a
+case in ``family_named``, and its name and columns in ``data/tables/schema.py``.
+"""
+
+from __future__ import annotations
+
+from fedbus.agents.core.fits.families.cox import COX
+from fedbus.agents.core.fits.families.family import Family
+from fedbus.agents.core.fits.families.least_squares import LEAST_SQUARES
+from fedbus.agents.core.fits.families.logistic import LOGISTIC
+from fedbus.agents.core.fits.formula import Formula
+from fedbus.data.tables.schema import FamilyName
+
+
+def family_named(name: FamilyName) -> Family:
+    """Return the family that a schema or a result names."""
+    # Unlike a dict, a match lets mypy find a missing name.
+    match name:
+        case "classes":
+            return LOGISTIC
+        case "quantity":
+            return LEAST_SQUARES
+        case "survival":
+            return COX
+
+
+def family_of(formula: Formula) -> Family:
+    """Return a formula's family."""
+    return family_named(formula.family)

@@ -1,0 +1,79 @@
+"""Model the time until an event by Cox's regression. ``fits/survival.py`` has its arithmetic."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+
+from fedbus.agents.core.fits import survival
+from fedbus.agents.core.fits.calibration import calibration_groups
+from fedbus.agents.core.fits.description import Description
+from fedbus.agents.core.fits.families.family import WALD_TESTS, ExportedOutput, Family, FamilyRefusal, Titles
+from fedbus.agents.core.fits.formula import LABEL, Formula, Rows
+from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.fits.model import TableModel
+from fedbus.agents.core.schemas.fits import CONCORDANCE, CalibrationGroup
+from fedbus.agents.core.schemas.real_users import ScoreSums
+from fedbus.artifacts.fit_manifest import FitManifest
+from fedbus.artifacts.task_type_names import SURVIVAL
+from fedbus.data.tables.schema import EVENT, TableSchema
+from fedbus.data.wording import number_of, quoted
+
+
+class _Cox(Family):
+    derivatives = staticmethod(survival.cox_derivatives)
+
+    def predictions(self, model: TableModel, rows: Rows) -> Floats:
+        return model.predictors(rows).ravel()
+
+    def score_sums(self, manifest: FitManifest, model: TableModel, rows: Rows) -> ScoreSums | None:
+        share = survival.concordance(rows, self.predictions(model, rows))
+        return None if share is None else ScoreSums(examples=len(rows), means={CONCORDANCE: share})
+
+    def calibration(self, model: TableModel, rows: Rows, training: Rows, min_count: int) -> Iterator[CalibrationGroup]:
+        risks = survival.predicted_risks(self.predictions(model, rows), training, self.predictions(model, training))
+        return calibration_groups(risks, lambda group: survival.observed_risk(rows[group]), min_count)
+
+    def titles(self, formula: Formula) -> Titles:
+        event = formula.outcomes[EVENT].name
+        predicts = f"risk of {event} until {formula.label.name} = {survival.horizon_of(formula):g}"
+        return Titles("Cox regression", f"models the time until {quoted(event)} is 1 or yes", predicts)
+
+    def method(self, description: Description) -> str:
+        model = "Proportional hazards on all complete rows, stratified by site, with Efron's ties."
+        return f"{model} {WALD_TESTS} The rows have {number_of(description.total_of(EVENT), 'events')}."
+
+    def outcome_in_words(self, description: Description) -> str:
+        formula = description.formula
+        events = number_of(description.total_of(EVENT), "events")
+        rows = number_of(description.totals.rows, "rows")
+        return f"{formula.label.name} until {formula.outcomes[EVENT].name} = yes ({events} in {rows})"
+
+    def label_in_words(self, schema: TableSchema, listed: Callable[[Sequence[str]], str]) -> str:
+        return f"the time until the event {schema.event!r}"
+
+
+COX = _Cox(
+    outcomes={LABEL: lambda times: times < 0, EVENT: None},
+    role_of_events=EVENT,
+    against_curves=FamilyRefusal(
+        "the additive model predicts classes and quantities, and the schema has survival times",
+        hint="use `sources.model=linear`, which is Cox's model",
+    ),
+    against_noise=FamilyRefusal(
+        "noise cannot protect survival times, because each row changes the sums of all earlier ones",
+        hint="predict whether the event has happened within a fixed time, or choose sites without --epsilon",
+    ),
+    task_type=SURVIVAL,
+    criterion=f"max:{CONCORDANCE}",
+    name="Cox regression",
+    scale="the log-hazard",
+    ratio="hazard ratio",
+    predicts_probability=True,
+    output=ExportedOutput(
+        "log_hazard",
+        meaning="the logarithm of the hazard ratio, float32 [n]. It compares with a row of the same site that has the "
+        "reference of each column in $coefficients, or else its mean",
+        printing='print(f"row {number}: hazard ratio {numpy.exp(output):.4g}")',
+    ),
+    is_stratified=True,
+)

@@ -1,0 +1,65 @@
+"""Model a standardised quantity by least squares. The deviance is the sum of the squared residuals."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+import numpy as np
+
+from fedbus.agents.core.fits.basis import Basis
+from fedbus.agents.core.fits.derivatives import Derivatives
+from fedbus.agents.core.fits.description import Description
+from fedbus.agents.core.fits.families.family import ExportedOutput, Family, Titles
+from fedbus.agents.core.fits.formula import LABEL, Formula, Rows
+from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.fits.model import TableModel
+from fedbus.agents.core.fits.row_support import Support
+from fedbus.artifacts.graph_names import QUANTITY
+from fedbus.artifacts.task_type_names import REGRESSION
+from fedbus.data.tables.schema import TableSchema
+from fedbus.data.wording import quoted
+
+
+class _LeastSquares(Family):
+    def derivatives(self, rows: Rows, basis: Basis, coefficients: Floats, support: Support) -> Derivatives:
+        total = Derivatives.zeros(len(coefficients))
+        for block, design in basis.blocks(rows):
+            residuals = rows.formula.label.standardised(block.labels) - coefficients @ design
+            # Each row has the weight 1, whatever the coefficients are. Predictors of 0 report that no row is extreme.
+            support.add(np.ones((1, len(block))), np.zeros((1, len(block))))
+            total += Derivatives(float(residuals @ residuals), design @ residuals, design @ design.T)
+        return total
+
+    def predictions(self, model: TableModel, rows: Rows) -> Floats:
+        label = rows.formula.label
+        return label.centre + label.spread * model.predictors(rows).ravel()
+
+    def titles(self, formula: Formula) -> Titles:
+        return Titles("Linear regression", f"models the quantity {quoted(formula.label.name)}", formula.label.name)
+
+    def method(self, description: Description) -> str:
+        return "Ordinary least squares on all complete rows. Intervals and p-values use Student's t distribution."
+
+    def label_in_words(self, schema: TableSchema, listed: Callable[[Sequence[str]], str]) -> str:
+        return "a quantity"
+
+    def exported(self, coefficients: Floats, formula: Formula) -> Floats:
+        in_own_unit = coefficients * formula.label.spread
+        in_own_unit[0] += formula.label.centre  # Row 0 is the intercept.
+        return in_own_unit
+
+
+LEAST_SQUARES = _LeastSquares(
+    outcomes={LABEL: None},
+    role_of_events=None,
+    against_curves=None,
+    against_noise=None,
+    task_type=REGRESSION,
+    criterion="accuracy",  # For a quantity, this is R².
+    name="least squares",
+    scale="the label",
+    ratio="",
+    predicts_probability=False,
+    output=ExportedOutput(QUANTITY, "the label in its own unit, float32 [n]", 'print(f"row {number}: {output:.6g}")'),
+    is_least_squares=True,
+)

@@ -1,0 +1,136 @@
+"""Model classes by logistic regression, which is multinomial for more than two."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from decimal import Decimal
+from itertools import combinations_with_replacement
+
+import numpy as np
+
+from fedbus.agents.core.fits.basis import Basis
+from fedbus.agents.core.fits.calibration import calibration_groups, mean_of
+from fedbus.agents.core.fits.derivatives import Derivatives
+from fedbus.agents.core.fits.description import Description
+from fedbus.agents.core.fits.families.family import WALD_TESTS, ExportedOutput, Family, Titles
+from fedbus.agents.core.fits.formula import LABEL, Formula, Rows
+from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.fits.model import TableModel
+from fedbus.agents.core.fits.row_support import Support
+from fedbus.agents.core.schemas.fits import CalibrationGroup
+from fedbus.artifacts.graph_names import LOGITS
+from fedbus.data.tables.schema import ClassLabel, TableSchema
+from fedbus.data.wording import number_of, quoted
+
+
+def _logits_of(predictors: Floats) -> Floats:
+    """Return the logits [classes, n] from the linear predictors [classes - 1, n].
+
+    The first class is the reference. It has no predictor, and its logits are 0.
+    """
+    return np.vstack([np.zeros(predictors.shape[1]), predictors])
+
+
+def log_probabilities(predictors: Floats) -> Floats:
+    """Return the logarithm of each class's probability [classes, n]."""
+    logits = _logits_of(predictors)
+    logits -= logits.max(axis=0)
+    return np.asarray(logits - np.log(np.exp(logits).sum(axis=0)))
+
+
+def _weighted_squares(design: Floats, weights: Floats) -> Floats:
+    """Return ``design @ diag(weights) @ design.T``."""
+    # numpy computes only one triangle if it multiplies a matrix by its own transpose.
+    weighted = design * np.sqrt(weights)
+    return weighted @ weighted.T
+
+
+class _Logistic(Family):
+    def derivatives(self, rows: Rows, basis: Basis, coefficients: Floats, support: Support) -> Derivatives:
+        outputs = rows.formula.outputs
+        total = Derivatives.zeros(len(coefficients))
+        # This view writes into the Hessian. ``by_classes[a, :, b]`` is its block for the outputs a and b.
+        by_classes = total.hessian.reshape(outputs, basis.width, outputs, basis.width)
+        for block, design in basis.blocks(rows):
+            predictors = coefficients.reshape(outputs, -1) @ design
+            logs = log_probabilities(predictors)
+            is_label = np.arange(outputs + 1)[:, None] == block.labels
+            probabilities = np.exp(logs[1:])
+            variances = probabilities * (1 - probabilities)
+            support.add(variances, predictors)
+            total.deviance -= 2 * float((logs * is_label).sum())
+            total.gradient += ((is_label[1:] - probabilities) @ design.T).ravel()
+            # A row's weight is p(1 - p) in the block of one class, and -p q in that of two classes with p and q.
+            for first, second in combinations_with_replacement(range(outputs), 2):
+                if first == second:
+                    by_classes[first, :, first] += _weighted_squares(design, variances[first])
+                else:
+                    weights = probabilities[first] * probabilities[second]
+                    by_classes[first, :, second] -= _weighted_squares(design, weights)
+                    by_classes[second, :, first] = by_classes[first, :, second]
+        return total
+
+    def first_intercepts(self, description: Description) -> list[float]:
+        """Return the log-odds of each class against the first. Half a row more keeps those of an empty class finite."""
+        counts = description.label.counts
+        # Unlike that of a float, the logarithm of a decimal has the same digits on every machine.
+        return [float(Decimal((count + 0.5) / (counts[0] + 0.5)).ln()) for count in counts[1:]]
+
+    def predictions(self, model: TableModel, rows: Rows) -> Floats:
+        return _logits_of(model.predictors(rows))
+
+    def calibration(self, model: TableModel, rows: Rows, training: Rows, min_count: int) -> Iterator[CalibrationGroup]:
+        probabilities = np.exp(log_probabilities(model.predictors(rows)))
+        # With two classes, the plot of class 0 would only mirror that of class 1.
+        classes = [1] if len(probabilities) == 2 else range(len(probabilities))
+        for index in classes:
+            yield from calibration_groups(probabilities[index], mean_of(rows.labels == index), min_count, index)
+
+    def titles(self, formula: Formula) -> Titles:
+        name = quoted(formula.label.name)
+        reference = quoted(formula.label.levels[0])
+        predicts = f"probability of {formula.label.name}"
+        if formula.outputs == 1:
+            modelled = quoted(formula.label.levels[-1])
+            return Titles("Logistic regression", f"models {name} = {modelled} against {reference}", predicts)
+        return Titles("Multinomial logistic regression", f"compares each class of {name} with {reference}", predicts)
+
+    def method(self, description: Description) -> str:
+        reference = f"The reference class is {quoted(description.formula.label.levels[0])}."
+        return f"Maximum likelihood on all complete rows, without a penalty. {reference} {WALD_TESTS}"
+
+    def outcome_in_words(self, description: Description) -> str:
+        label = description.formula.label
+        if len(label.levels) != 2:
+            return label.name
+        reference, modelled = map(quoted, label.levels)
+        rows = number_of(description.totals.rows, "rows")
+        return f"{label.name} = {modelled} against {reference} ({description.label.counts[1]:,.0f} of {rows})"
+
+    def label_in_words(self, schema: TableSchema, listed: Callable[[Sequence[str]], str]) -> str:
+        assert isinstance(schema.label, ClassLabel)
+        return listed(schema.label.classes)
+
+    def exported(self, coefficients: Floats, formula: Formula) -> Floats:
+        # The reference class has the logit 0.
+        return np.insert(coefficients, 0, 0.0, axis=1)
+
+
+_PRINTING = """odds = numpy.exp(output - output.max())
+classes = json.loads(session.get_modelmeta().custom_metadata_map["$spec_key"])["classes"]
+probabilities = (odds / odds.sum()).astype(float).round(4).tolist()
+print(f"row {number}:", dict(zip(classes, probabilities)))"""
+
+LOGISTIC = _Logistic(
+    outcomes={LABEL: None},
+    role_of_events=None,
+    against_curves=None,
+    against_noise=None,
+    task_type="vectors",
+    criterion="auc",
+    name="logistic regression",
+    scale="the log-odds",
+    ratio="odds ratio",
+    predicts_probability=True,
+    output=ExportedOutput(LOGITS, "the logit of each class, float32 [n, classes]", _PRINTING),
+)
