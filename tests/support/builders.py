@@ -14,6 +14,7 @@ from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.learning.encodings import encode_update, update_norm
 from fedbus.agents.core.learning.limits import LARGEST_VALUE
 from fedbus.agents.core.rounds.aggregation import RoundAggregation, RunAggregation
+from fedbus.agents.core.rounds.server_update import AggregatedModel
 from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
     ModelPublished,
@@ -133,9 +134,10 @@ def publish(one: RoundAggregation, objects: dict[str, bytes]) -> ModelPublished:
     made = one.made(objects[plan.base_model.sha256], before)
     if made is None:
         return one.published(plan.base_model, plan.server_state)
+    assert isinstance(made, AggregatedModel)
     refs = []
     for values in (made.model, made.server_state):
-        data = values.tobytes() if values is not None else b""
+        data = bytes(values) if values is not None else b""
         objects[ref_of(data).sha256] = data
         refs.append(ref_of(data))
     return one.published(refs[0], refs[1] if made.server_state is not None else None)
@@ -152,7 +154,7 @@ def rounds_of(started: RunStarted, events: Sequence[Stored]) -> dict[int, RoundA
 def model_digest(one: RoundAggregation, parent: bytes) -> str:
     """Return the SHA-256 of the model from the updates that were added, with a strategy that keeps no state."""
     made = one.made(parent, None)
-    return ref_of(parent if made is None else made.model.tobytes()).sha256
+    return ref_of(parent if made is None else bytes(made.model)).sha256
 
 
 @dataclass
