@@ -6,7 +6,7 @@ import { App } from './dashboard/app';
 import { SiteReport } from './dashboard/fit/site_report';
 import { Model, type ReportParts } from './dashboard/model';
 import { hrefOf, parseRoute, runsOf } from './dashboard/route';
-import { hasSweep, openSweptRun, ServedSweep } from './dashboard/served_sweep';
+import { hasSweep, ServedSweep } from './dashboard/served_sweep';
 import { readRecording } from './runs/recording_file';
 import { fromBase64 } from './schemas/bytes';
 import { parseJson } from './schemas/checks';
@@ -57,7 +57,7 @@ async function showEmbeddedRuns(): Promise<void> {
     model.sweep.begin();
     if (location.hash === '') history.replaceState(null, '', hrefOf({ view: 'sweep' }));
     // After a reload, load the runs in the URL again. If a file is missing, the view reports it.
-    await Promise.allSettled(runsOf(parseRoute(location.hash)).map((run) => openSweptRun(model, run)));
+    await Promise.allSettled(runsOf(parseRoute(location.hash)).map((run) => model.openSweptRun(run)));
   } else if (location.hash === '' && names.length > 0) {
     const route =
       names.length === 1 ? ({ view: 'run', run: names[0]! } as const) : ({ view: 'compare', runs: names } as const);

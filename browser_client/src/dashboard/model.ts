@@ -29,7 +29,7 @@ import { moveFocus } from './focus';
 import { GatewayState, type WantedLists } from './gateway_state';
 import { OwnData } from './own/examples';
 import { hrefOf, parseRoute, type Route, runOf, runsOf } from './route';
-import type { ServedSweep } from './served_sweep';
+import { fetchSweptRun, type ServedSweep } from './served_sweep';
 
 export type { GatewayLink } from './gateway_state';
 
@@ -197,6 +197,12 @@ export class Model extends GatewayState {
     this.opened.set(name, { playback, feed: null, object, ...parts });
     this.#process();
     return name;
+  }
+
+  /** Load a run of the served sweep, unless it is open. */
+  async openSweptRun(run: string): Promise<void> {
+    if (this.opened.get(run)?.playback.entries.length) return;
+    this.add(await fetchSweptRun(run));
   }
 
   /** Names of the runs that a comparison can add: those of the gateway, or without one, those of opened files. */

@@ -3,10 +3,9 @@
  * server has no gateway, and offers only the files in the sweep's folder.
  */
 import { sleep } from '../objects/requests';
-import { readRecording } from '../runs/recording_file';
+import { readRecording, type RecordedRun } from '../runs/recording_file';
 import { CheckError, parseJson } from '../schemas/checks';
 import { SweepState } from '../schemas/generated/results';
-import type { Model } from './model';
 
 /** Milliseconds between requests. `fedbus sweep` writes the state as often. */
 const REFRESH_MS = 1_000;
@@ -83,9 +82,8 @@ export class ServedSweep {
   }
 }
 
-/** Load the recording of a run, unless it is open. A run has the name of its file. */
-export async function openSweptRun(model: Model, run: string): Promise<void> {
-  if (model.opened.get(run)?.playback.entries.length) return;
+/** Fetch the recording of a run, which has the name of its file. */
+export async function fetchSweptRun(run: string): Promise<RecordedRun> {
   let response: Response;
   try {
     response = await fetch(`runs/${encodeURIComponent(run)}.jsonl.gz`);
@@ -93,5 +91,5 @@ export async function openSweptRun(model: Model, run: string): Promise<void> {
     throw new CheckError('fedbus sweep has ended, so this page cannot load the run');
   }
   if (!response.ok) throw new CheckError(`${run} has no recording`);
-  model.add(await readRecording(await response.blob()));
+  return readRecording(await response.blob());
 }

@@ -3,7 +3,8 @@ import { WorkerCalls } from './calls';
 import { readyWorkers } from './downloaded';
 import { engineSettings } from './env';
 import type { FedbusError } from './errors';
-import type { Gateway, RunLine } from './gateway';
+import type { Gateway } from './gateway';
+import type { RunLine } from './run_line';
 import type { ConvertRequest } from './worker/local_model';
 import type { Labelled, RunSource } from './worker/messages';
 

@@ -3,54 +3,22 @@
  * visitor or their device, so they need no consent.
  *
  * A "run with visitors" learns from examples that the people on a website have labelled. A run "at sites" is trained
- * only by invited institutions. Each response is validated by a `Check`, such as the `record`s below.
+ * only by invited institutions. Each response is validated by a `Check`.
  */
 import { gatewayBase } from '../gateway/address';
 import { type GatewayError, isOpen, Me, readResponse } from '../gateway/responses';
 import { authorizedFetch } from '../objects/requests';
 import { receive } from '../objects/stalls';
-import {
-  anything,
-  type Check,
-  type Checked,
-  flag,
-  list,
-  named,
-  optional,
-  record,
-  text,
-  withDefault,
-} from '../schemas/checks';
+import { anything, type Check, list } from '../schemas/checks';
 import { PROTOCOL_VERSION } from '../schemas/generated/constants';
 import { ClientInfo, Receipt, SharedModel } from '../schemas/generated/gateway';
-import { Ref, SignedStatement } from '../schemas/generated/protocol';
+import type { Ref } from '../schemas/generated/protocol';
 import { isFullAddress, reachableUrl } from './address';
 import { FedbusError } from './errors';
 import { type Agreement, agreementFor, type OwnKind } from './offer';
 import { onlyOf } from './only_run';
+import { ManifestFiles, RunLine } from './run_line';
 import type { RunSource } from './worker/messages';
-
-/** The fields of a run in the gateway's list that a client needs. */
-const RunLine = record({
-  run: text(),
-  status: text(),
-  // If a run masks its updates, separate parties called helpers unmask their sum. This maps each helper's name to its
-  // signed statement of the run's privacy settings (the terms), or to null until it has signed.
-  helpers: optional(named(optional(SignedStatement))),
-  // This refers to the manifest of the run's model.
-  artifacts: optional(Ref),
-  is_at_sites: optional(flag),
-  has_visitors: optional(flag),
-  // This is true if an update is the sum of its examples' features for each class, instead of a change of the weights.
-  has_class_sums: optional(flag),
-  started_at: withDefault(text(), ''),
-});
-export type RunLine = Checked<typeof RunLine>;
-/**
- * The part of a model's manifest that gives the size of the download. `files` has each file under its role, and
- * `engines` lists the roles that each training runtime needs.
- */
-const ManifestFiles = record({ files: named(optional(Ref)), engines: withDefault(named(list(text())), {}) });
 
 /** What a page finds out about a gateway before it trains. It includes only the runs that the token may see. */
 export interface Survey {
@@ -97,7 +65,7 @@ export class Gateway {
   }
 
   /** Return the files in a model's manifest, and which of them each engine needs. */
-  files(artifacts: Ref): Promise<Checked<typeof ManifestFiles>> {
+  files(artifacts: Ref): Promise<ManifestFiles> {
     return this.#get(`objects/${artifacts.sha256}`, ManifestFiles);
   }
 

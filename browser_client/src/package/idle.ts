@@ -1,7 +1,8 @@
 /** The state of a `Client` that has not started. `<fedbus-client>` also reports it before it has created a client. */
-import type { ClientState } from './run_client';
+import type { StateWith } from './api';
+import type { FedbusError } from './errors';
 
-export const IDLE: ClientState = Object.freeze({
+export const IDLE: StateWith<FedbusError> = Object.freeze({
   phase: 'idle',
   run: null,
   round: null,

@@ -8,9 +8,10 @@ import { type Offer as TermsStatus, offerOf as termsStatusOf, readStatement } fr
 import { NO_DEMANDS, type Policy, type Terms, whyRefused, whyTooWeak } from '../privacy/policy';
 import { explain } from '../privacy/wording';
 import { STEP } from '../schemas/generated/constants';
+import type { Ref } from '../schemas/generated/protocol';
 import type { Offer } from './api';
 import { FedbusError } from './errors';
-import type { Gateway, RunLine } from './gateway';
+import type { ManifestFiles, RunLine } from './run_line';
 
 /**
  * This warning is needed because anybody can read the token in a page, and fetch the run's models and events with it.
@@ -18,6 +19,12 @@ import type { Gateway, RunLine } from './gateway';
 const OTHER_VISITORS =
   'Other visitors can download the model, and read when your device trained. Unless the run is protected, they also see on how many examples.';
 const MEGABYTE = 1e6;
+
+/** The gateway from which the page would download models. */
+interface ModelHost {
+  readonly url: string;
+  files(artifacts: Ref): Promise<ManifestFiles>;
+}
 
 /** What the visitor agrees to. */
 export interface Agreement {
@@ -45,7 +52,7 @@ export interface OwnKind {
  * consent. The worker verifies those of each task, and refuses any that are weaker than the agreement.
  */
 export async function agreementFor(
-  gateway: Gateway,
+  gateway: ModelHost,
   open: readonly RunLine[],
   own: OwnKind | null,
 ): Promise<Agreement | null> {
@@ -84,7 +91,7 @@ export async function agreementFor(
 }
 
 /** Return a sentence about the downloads. Throws FedbusError if the package has no engine for the only run. */
-async function describeDownloads(gateway: Gateway, open: readonly RunLine[]): Promise<string> {
+async function describeDownloads(gateway: ModelHost, open: readonly RunLine[]): Promise<string> {
   const sizes = open.map(async ({ artifacts, run }) => {
     // `artifacts` refers to the model's manifest, which lists the files by role, and the roles that each engine needs.
     // The package's engines need the set `STEP`, which old artifacts lack, and the trained weights (`trainable`).

@@ -10,7 +10,6 @@ import { DhkemX25519HkdfSha256 } from '@hpke/dhkem-x25519';
 import { bytesOf, fromBase64Url, toBase64Url } from '../schemas/bytes';
 import { LARGEST_REPORTED_LOSS } from '../schemas/generated/constants';
 import type { Task, UpdateMetrics } from '../schemas/generated/protocol';
-import { canEncodeSums, encodedSize, encodeSums } from '../training/encoding';
 import { addMask, type Integers, toIntegers } from './masks';
 import { type Helper, RefusalError } from './policy';
 
@@ -48,15 +47,12 @@ export async function maskUpdate(
   return mask(words, metrics.platform ?? null, task, helpers);
 }
 
-/**
- * Mask class sums, the sums of the examples' features for each class, which some runs take in place of a trained
- * update. They are not clipped, and their report is zeros. Throws RefusalError for an invalid seal key.
- */
-export function maskSums(sums: Float64Array, task: SealedTask, helpers: readonly Helper[]): Promise<MaskedUpload> {
-  const bytes = new Uint8Array(encodedSize('masked', sums.length));
-  // Sums that are too large or not finite are sent as zeros. A failed task would be public, so an operator could find
-  // out who has certain examples by choosing a model that overflows only on those.
-  if (canEncodeSums(sums)) bytes.set(encodeSums(sums));
+/** Mask encoded class sums in place. They are not clipped. Throws RefusalError for an invalid seal key. */
+export function maskSums(
+  bytes: Uint8Array<ArrayBuffer>,
+  task: SealedTask,
+  helpers: readonly Helper[],
+): Promise<MaskedUpload> {
   return mask(new Uint32Array(bytes.buffer), 'browser', task, helpers);
 }
 

@@ -9,46 +9,9 @@
  * other, outside helpers protect users from the operator.
  */
 import { epsilonOf } from '../privacy/epsilon';
-import { CheckError, parseJson } from '../schemas/checks';
 import { LARGEST_USEFUL_EPSILON, OWN_HELPER } from '../schemas/generated/constants';
 import { PRIVACY_NOTES as NOTES } from '../schemas/generated/events';
-import { Statement } from '../schemas/generated/protocol';
-import type { DataOf } from './entry';
 import type { RunView } from './run_view';
-
-export interface Protection {
-  /** The public key of each helper, by name. It is null until the helper has joined. */
-  readonly helpers: Map<string, string | null>;
-  /** The fewest users whose sum the helpers unmask. */
-  readonly min_users: number;
-  /** The statement of the first helper that has joined. The gateway has checked that all have the run's terms. */
-  terms: Statement | null;
-  /** Whether the run continues another one. */
-  readonly isFork: boolean;
-}
-
-/** Note the helpers and limits of a run that has started. */
-export function beginPrivacy(view: RunView, { config, forked_from }: DataOf<'fedbus.run.started'>): void {
-  view.protection = config.protection && {
-    helpers: new Map(config.protection.helpers.map((name) => [name, null])),
-    min_users: config.protection.min_users,
-    terms: null,
-    isFork: forked_from !== null,
-  };
-}
-
-/** Note the key and the statement of a helper that the run waits for. */
-export function joinHelper({ protection }: RunView, { helper, signed }: DataOf<'fedbus.helper.joined'>): void {
-  // Only null means that the helper is awaited. An unknown one gives undefined, and one that has joined has a key.
-  if (protection?.helpers.get(helper) !== null) return;
-  protection.helpers.set(helper, signed.key);
-  try {
-    protection.terms ??= parseJson(signed.statement, Statement, 'statement');
-  } catch (error) {
-    // Without a statement that it can read, the page shows no noise and no ε.
-    if (!(error instanceof CheckError)) throw error;
-  }
-}
 
 /**
  * Return the ε spent up to the latest model. It is null in a plain run, without noise, and before a helper has joined.

@@ -9,22 +9,7 @@ import { type FitAnswer, OBSTACLES, PROBLEMS, type UserEvaluated, type UserJoine
 import { isMoreBetter, valueIn } from './criterion';
 import { isCounted } from './round_view';
 import { currentRound, roundsDone, type RunView } from './run_view';
-
-export interface RealUser {
-  readonly user: string;
-  /** The site's latest `user.joined`, or null before the first. A site can join again, as after repairing its data. */
-  joined: UserJoined | null;
-  /** The number of training examples in the latest `user.joined` that reported no problem. */
-  announced: number | null;
-  /**
-   * The codes of all warnings about the site's data. They stay after a repair, since earlier rounds used the old data.
-   */
-  readonly doubts: Set<string>;
-  /** Set if the site has left the run. */
-  withdrawn?: true;
-  /** The site's scores by round. Round 0 is the base model. */
-  readonly evaluations: Map<number, UserEvaluated>;
-}
+import type { RealUser } from './site_joins';
 
 const problemTexts = new Map<string, string>(Object.entries(PROBLEMS));
 const obstacleTexts = new Map<string, string>(Object.entries(OBSTACLES));

@@ -15,11 +15,10 @@ import { DEFAULT_CRITERION } from '../schemas/generated/results';
 import { BEFORE_START, contentsOf, hasUserPredictions, type RunContents } from './contents';
 import { RunCost } from './cost';
 import type { DataOf, KnownEvent, RoundEvent } from './entry';
-import { beginPrivacy, joinHelper, type Protection } from './privacy';
-import type { RealUser } from './real_users';
+import { joinHelper, newProtection, type Protection } from './protection';
 import { baseAgreement, foldRound, foldRoundProgress, newRoundView, type RoundView } from './round_view';
 import { type Delivery, RoundRouter } from './router';
-import { joinUser, newRealUser } from './site_joins';
+import { joinUser, newRealUser, type RealUser } from './site_joins';
 import { VisitorsView } from './visitors';
 
 export interface RunClient {
@@ -190,7 +189,7 @@ function apply(view: RunView, event: KnownEvent, sequence: number, time: string)
       break;
     case 'fedbus.helper.joined':
       // One of the parties that unmask sums has signed the run's privacy settings.
-      joinHelper(view, event.data);
+      joinHelper(view.protection, event.data);
       break;
     case 'fedbus.run.finished':
       Object.assign(view, { status: event.data.status, reason: event.data.reason, finished_at: time });
@@ -249,7 +248,7 @@ function applyStart(view: RunView, started: DataOf<'fedbus.run.started'>, time: 
   view.has = contentsOf(started);
   if (view.has.places) view.visitors = new VisitorsView(started, view.has);
   for (const user of config.sites) view.real_users.set(user, newRealUser(user));
-  beginPrivacy(view, started);
+  view.protection = newProtection(started);
 }
 
 /** Apply live progress, unless its task is already done. Throws CheckError if it is malformed. */

@@ -3,8 +3,23 @@
  * rows", that a site sends when it joins a run (`user.joined`). Pages show the doubts above a run's figures. The code
  * calls a site a "real user", as opposed to a simulated one.
  */
-import { DOUBTS, type UserJoined } from '../schemas/generated/events';
-import type { RealUser } from './real_users';
+import { DOUBTS, type UserEvaluated, type UserJoined } from '../schemas/generated/events';
+
+export interface RealUser {
+  readonly user: string;
+  /** The site's latest `user.joined`, or null before the first. A site can join again, as after repairing its data. */
+  joined: UserJoined | null;
+  /** The number of training examples in the latest `user.joined` that reported no problem. */
+  announced: number | null;
+  /**
+   * The codes of all warnings about the site's data. They stay after a repair, since earlier rounds used the old data.
+   */
+  readonly doubts: Set<string>;
+  /** Set if the site has left the run. */
+  withdrawn?: true;
+  /** The site's scores by round. Round 0 is the base model. */
+  readonly evaluations: Map<number, UserEvaluated>;
+}
 
 const WITHDRAWN = 'it was withdrawn; its updates and scores are deleted, but whatever they added to the models remains';
 

@@ -3,7 +3,7 @@
  *
  * An update is usually the change of the trained parameters, as `float32`, `float16`, `int8` or sparse `topk`. If the
  * model is solved from sums over the examples, the update contains those `sums` as fixed-point int64. `masked` updates
- * are written in privacy/, and only their size is computed here. All formats are little-endian and have no header.
+ * get their masks in privacy/. All formats are little-endian and have no header.
  */
 import { bytesOf } from '../schemas/bytes';
 import { roundToEven } from './rounding';
@@ -49,7 +49,7 @@ function checkFinite(values: Float32Array): void {
   throw new EncodingError('training diverged: the update has NaN or infinite values. Lower the learning rate');
 }
 
-export const canEncodeSums = (sums: Float64Array): boolean => sums.every((sum) => Math.abs(sum) < SUM_LIMIT);
+const canEncodeSums = (sums: Float64Array): boolean => sums.every((sum) => Math.abs(sum) < SUM_LIMIT);
 
 /** Encode sums as 64-bit integers. Throws EncodingError if one is too large or not a number. */
 export function encodeSums(sums: Float64Array): Uint8Array<ArrayBuffer> {
@@ -58,6 +58,15 @@ export function encodeSums(sums: Float64Array): Uint8Array<ArrayBuffer> {
   }
   const integers = BigInt64Array.from(sums, (sum) => BigInt(roundToEven(sum * SUM_SCALE)));
   return new Uint8Array(integers.buffer);
+}
+
+/** Encode sums for a masked upload, with a report of zeros. */
+export function encodeSumsForMasks(sums: Float64Array): Uint8Array<ArrayBuffer> {
+  const bytes = new Uint8Array(encodedSize('masked', sums.length));
+  // Sums that are too large or not finite are sent as zeros. A failed task would be public, so an operator could find
+  // out who has certain examples by choosing a model that overflows only on those.
+  if (canEncodeSums(sums)) bytes.set(encodeSums(sums));
+  return bytes;
 }
 
 /** Return the size in bytes of an update with `count` values. It is NaN for an unknown encoding. */

@@ -7,11 +7,17 @@
 import type { Manifest } from '../schemas/generated/manifest';
 import { sizeOf } from './manifest';
 import { forwardBatch } from './memory';
-import type { Speed } from './speed';
 import type { Thinning } from './vit/encoder';
 
 /** The contents of an engine's files, by their role in the manifest. */
 export type EngineFiles = ReadonlyMap<string, Uint8Array<ArrayBuffer>>;
+
+/** The result of a measurement in GFLOP/s: billions of float32 operations a second. */
+export interface Speed {
+  readonly speed: number;
+  /** The speed of the CPU for comparison, if the engine runs on another device. */
+  readonly cpuSpeed: number | null;
+}
 
 /** One trainable copy of the model. Each call must end before the next one begins. */
 export interface Engine {

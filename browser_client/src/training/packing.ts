@@ -5,7 +5,7 @@
 import { CHUNK_MS, within } from '../objects/stalls';
 import type { Terms } from '../privacy/policy';
 import type { Task, TaskProtection, TaskSpec, UpdateMetrics } from '../schemas/generated/protocol';
-import { encodeSums, encodeUpdate, withState } from './encoding';
+import { encodeSums, encodeSumsForMasks, encodeUpdate, withState } from './encoding';
 import { withoutExampleData } from './own_examples';
 import type { TaskResult } from './task';
 
@@ -46,7 +46,7 @@ async function masked(task: Task, spec: TaskSpec, protection: TaskProtection): P
   const { maskSums, maskUpdate } = await within(CHUNK_MS, import('../privacy/masked_upload'));
   // A masked upload never reports predictions or losses openly, so `isOwn` makes no difference.
   const pack: Packing['pack'] = (result) => {
-    if (result.sums) return maskSums(result.sums, task, terms.helpers);
+    if (result.sums) return maskSums(encodeSumsForMasks(result.sums), task, terms.helpers);
     return maskUpdate(result, protection.clip_norm, task, terms.helpers);
   };
   return { terms, pack };

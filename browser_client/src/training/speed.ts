@@ -2,7 +2,7 @@
  * Measures how fast onnxruntime-web is on this device, with matrix products, which take most of the time in training.
  */
 import { fromBase64 } from '../schemas/bytes';
-import { EngineError } from './engine';
+import { EngineError, type Speed } from './engine';
 
 /** The members of onnxruntime-web that are used. Each of its versions declares its own types. */
 export interface Runtime {
@@ -13,13 +13,6 @@ export interface Runtime {
 interface Session {
   run(feeds: object): Promise<Readonly<Record<string, { readonly data: unknown }>>>;
   release(): Promise<void>;
-}
-
-/** The result of a measurement in GFLOP/s: billions of float32 operations a second. */
-export interface Speed {
-  readonly speed: number;
-  /** The speed of the CPU for comparison, if the engine runs on another device. */
-  readonly cpuSpeed: number | null;
 }
 
 /** The ONNX model `y = x·w·w·w·w` in base64, as tests/vectors/make_vectors.py writes it. */

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
-import { type SourceFile, uploadBodies } from '../../src/dashboard/data/upload';
+import type { SourceFile } from '../../src/dashboard/data/chosen_files';
+import { uploadBodies } from '../../src/dashboard/data/upload';
 
 const MAX = 1_048_576;
 

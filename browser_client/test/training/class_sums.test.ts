@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { maskSums } from '../../src/privacy/masked_upload';
 import type { Task } from '../../src/schemas/generated/protocol';
 import { sumClasses } from '../../src/training/class_sums';
-import { encodeSums } from '../../src/training/encoding';
+import { encodeSums, encodeSumsForMasks } from '../../src/training/encoding';
 import type { Engine } from '../../src/training/engine';
 import type { TaskType } from '../../src/training/kind';
 import type { TaskInputs, TaskResult } from '../../src/training/task';
@@ -28,7 +28,9 @@ function run(sums: number, task: Partial<Task> = {}): Promise<TaskResult> {
   return sumClasses(given as TaskInputs, taskType as TaskType, engine as Engine, () => undefined);
 }
 
-const withoutMasks = async (sums: Float64Array): Promise<number[]> => [...(await maskSums(sums, {} as Task, [])).bytes];
+const withoutMasks = async (sums: Float64Array): Promise<number[]> => [
+  ...(await maskSums(encodeSumsForMasks(sums), {} as Task, [])).bytes,
+];
 
 test.each(updates)('an update of $sums sums has the same bytes as in Python', async (update) => {
   const { sums, metrics } = await run(update.sums);

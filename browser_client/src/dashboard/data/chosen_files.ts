@@ -1,5 +1,10 @@
 /** Lists the files that a person has dropped or chosen for an upload, also those inside folders. */
-import type { SourceFile } from './upload';
+
+/** A file to upload, with its path below the chosen folder. */
+export interface SourceFile {
+  readonly path: string;
+  readonly file: Blob;
+}
 
 export interface ChosenFiles {
   /** Name of the file or folder. */

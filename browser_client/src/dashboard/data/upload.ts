@@ -6,7 +6,7 @@ import { type GatewayApi, GatewayError } from '../../gateway/api';
 import { withRetries } from '../../objects/requests';
 import { type Checked, integer, list, literal, optional, record, text } from '../../schemas/checks';
 import { PreparationReport, UploadEntry } from '../../schemas/generated/uploads';
-import type { ChosenFiles } from './chosen_files';
+import type { ChosenFiles, SourceFile } from './chosen_files';
 
 /** Options to read the data, by name. Lists are names of columns. */
 export type Options = UploadEntry['options'];
@@ -31,12 +31,6 @@ export const dataList = record({
   entries: list(dataState),
 });
 export type DataList = Checked<typeof dataList>;
-
-/** A file to upload, with its path below the chosen folder. */
-export interface SourceFile {
-  readonly path: string;
-  readonly file: Blob;
-}
 
 /** Maximum bytes of a request. By default, nginx refuses more than 1,048,576. */
 const MAX_REQUEST = 1_000_000;

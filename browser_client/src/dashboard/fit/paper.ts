@@ -5,7 +5,8 @@
  */
 import { estimatesFromAllRows } from '../../runs/contents';
 import type { Playback } from '../../runs/playback';
-import { problemOf, type RealUser } from '../../runs/real_users';
+import { problemOf } from '../../runs/real_users';
+import type { RealUser } from '../../runs/site_joins';
 import { MIN_COUNT, type ModelEvaluated, type UserEvaluated } from '../../schemas/generated/events';
 import type { Ref } from '../../schemas/generated/protocol';
 import { ON_RULES, type FitResult } from '../../schemas/generated/results';

@@ -14,7 +14,6 @@ import { asSentence, capital, quantity } from '../format';
 import { Banner, Bar, Card, Chip, ExternalText } from '../parts/elements';
 import { Heading } from '../parts/heading';
 import { Table } from '../parts/tables';
-import { openSweptRun } from '../served_sweep';
 
 /** Maximum number of rows, because a browser draws more of them slowly. The tables in the folder have all. */
 const MAX_ROWS = 500;
@@ -176,7 +175,7 @@ function Seed({ run, rounds, isOver }: { run: SweepRun; rounds: number; isOver: 
   const name = recording.replace(/^.*\//, '').replace(/\.jsonl\.gz$/, '');
   const open = async (): Promise<void> => {
     try {
-      await openSweptRun(dashboard, name);
+      await dashboard.openSweptRun(name);
       dashboard.go({ view: 'run', run: name });
     } catch (error) {
       setProblem((error as Error).message);

@@ -7,7 +7,8 @@
  */
 import type { JSX } from 'preact';
 import { formatSeconds } from '../../runs/durations';
-import { epsilonSoFar, privacyNotes, type Protection } from '../../runs/privacy';
+import { epsilonSoFar, privacyNotes } from '../../runs/privacy';
+import type { Protection } from '../../runs/protection';
 import { awaitedHelpers, type RoundView } from '../../runs/round_view';
 import { currentRound, type RunView } from '../../runs/run_view';
 import { secondsBetween } from '../../runs/timing';

@@ -10,8 +10,8 @@ import { authorizedFetch } from '../../objects/requests';
 import { receive } from '../../objects/stalls';
 import type { About } from '../api';
 import { FedbusError } from '../errors';
-import type { RunLine } from '../gateway';
 import { onlyOf } from '../only_run';
+import type { RunLine } from '../run_line';
 import type { Ledger } from '../visitor/kept';
 
 const SILENCE_MS = 15_000;
