@@ -11,7 +11,6 @@ import nats
 import pytest
 
 from fedbus.agents.runtime.connection import FILE_NAME, read_connection
-from fedbus.bus.broker.cluster import store_of
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
@@ -102,7 +101,7 @@ async def test_a_login_that_is_printed_before_the_broker_restarts_is_valid_after
 
 
 async def test_the_broker_tells_its_operator_that_it_has_edited_an_old_store(shell: Shell) -> None:
-    store = store_of(shell.folder / ".fedbus", None)
+    store = shell.folder / ".fedbus" / "nats"
     async with embedded_server(store) as server, Bus.connect(server.settings, name="test") as bus:
         config = (await bus.connection.stream_info(EVENT_STREAM)).config
         await bus.connection.js.update_stream(replace(config, deny_delete=True))

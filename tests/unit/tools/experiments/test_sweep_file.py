@@ -15,6 +15,7 @@ import pytest
 import fedbus
 from fedbus.agents.core.strategies import adaptive
 from fedbus.agents.core.strategies.adaptive import FedAdam
+from fedbus.agents.core.strategies.registry import UnknownStrategyError
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
 from fedbus.tools.experiments import planned_run, strategy_source
 from fedbus.tools.experiments.sweep_file import MAX_RUNS, read_sweep_file, sweep_of
@@ -89,13 +90,17 @@ def test_rows_and_columns_divide_the_dimensions():
         ({"runs": [{"name": "a"}, {"name": "b", "seed": 3}]}, "b sets a seed"),
         ({"runs": [{"name": "a"}], "grid": {"run": [{"name": "b"}]}}, "rename"),
         ({"runs": {"name": "a"}}, "list of tables"),
-        ({"strategy": "fedavgg"}, "no strategy"),
         ({"sources": {"data": "nowhere"}}, "nowhere does not exist"),
     ],
 )
 def test_a_wrong_file_is_refused_before_anything_runs(content: dict[str, Any], problem: str):
     with pytest.raises(RunFileError, match=problem):
         planned(**content)
+
+
+def test_an_unknown_strategy_is_refused_before_anything_runs():
+    with pytest.raises(UnknownStrategyError, match="no strategy"):
+        planned(strategy="fedavgg")
 
 
 def test_settings_that_the_model_excludes_are_refused_before_anything_runs(tmp_path: Path):
