@@ -12,7 +12,7 @@ import pytest
 from PIL import Image
 
 from fedbus.agents.gateway.routes.site_wheel import pack_site_wheel
-from fedbus.tools.sites.released_data import ANSWERED
+from fedbus.tools.sites.released_data import RELEASED
 from tests.commands.conftest import Running, Shell
 from tests.commands.federation import Federation
 from tests.conftest import BuiltOnce
@@ -109,7 +109,7 @@ async def with_own_code_and_helper(site: SmallSite, shell: Shell) -> None:
 
     # A site that has held back small changes so far does not go on without that.
     await site.federation.sites["lyon"].stop()
-    assert (shell.folder / "lyon" / ANSWERED).exists()
+    assert (shell.folder / "lyon" / RELEASED).exists()
     as_lyon = (site.federation.url, "--token", site.federation.tokens["lyon"], "-o", "lyon")
     assert "fedbus-site[tables]" in await site.run("site", "join", *as_lyon, "--data", "bern.csv", *code, code=1)
 
