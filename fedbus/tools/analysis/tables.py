@@ -65,7 +65,7 @@ _NEEDED_BY = {
     # Models are scored on held-out examples. ``ModelFigures`` has a field for each score.
     "evaluations": (*ModelFigures.model_fields, "evaluation_seconds"),
     # Rounds spend a budget of differential privacy.
-    "budget": tuple(_BUDGET_COLUMNS),
+    "masks": tuple(_BUDGET_COLUMNS),
 }
 """For each flag of ``view.has``, the columns that need it. A column that is listed twice needs both flags.
 
