@@ -57,14 +57,14 @@ class Operator:
             feed = b"".join(b"id: %d\ndata: %s\n\n" % (sequence, event.to_json()) for sequence, event in events)
             return streamed(feed + b"event: caught-up\ndata: 0\n\n")
         if request.method == "GET":
-            return streamed(self.run.store.contents[kind])
+            return streamed(self.run.memory.contents[kind])
         if kind != "sums":
             self.run.add((HelperJoined if kind == "statements" else SealsChecked).model_validate_json(request.content))
             return streamed(b"published\n")
         self.sums.append(request.content)
         if self.loses_sums:
             raise httpx.ReadError("lost")
-        total = self.run.store.add(request.content, DEFAULT_TYPE)
+        total = self.run.memory.add(request.content, DEFAULT_TYPE)
         self.run.add(MasksSummed.model_validate({**request.url.params, "helper": "north", "sum": total}))
         return streamed(b"published\n")
 

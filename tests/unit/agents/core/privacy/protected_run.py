@@ -39,9 +39,9 @@ def delta_of(user):
 
 class ProtectedRun(Driver):
     def __init__(self, run_config, *, joins=True):
-        self.store = MemoryObjects()
-        super().__init__(self.store)
-        self.store.add(BASE.tobytes(), DEFAULT_TYPE)
+        self.memory = MemoryObjects()
+        super().__init__(self.memory)
+        self.memory.add(BASE.tobytes(), DEFAULT_TYPE)
         self.started, self.stream = run_started(run_config), Stream()
         self.dispatcher, self.aggregator = RunState(self.started), RunAggregation(self.started)
         self.users = self.dispatcher.users = tuple(f"user-{index}" for index in range(run_config.users))
@@ -93,7 +93,7 @@ class ProtectedRun(Driver):
             pass
 
     def spec_of(self, task):
-        return TaskSpec.model_validate_json(self.store.read(task.spec))
+        return TaskSpec.model_validate_json(self.memory.read(task.spec))
 
     def trained(self, task, delta=None):
         """Return the event with the masked update of a task."""
@@ -106,7 +106,7 @@ class ProtectedRun(Driver):
             round=task.round,
             user=task.user,
             base_model=spec.base_model.sha256,
-            update=self.store.add(upload.data, DEFAULT_TYPE),
+            update=self.memory.add(upload.data, DEFAULT_TYPE),
             encoding=spec.encoding,
             metrics=upload.metrics,
             seals=upload.seals,
@@ -121,7 +121,7 @@ class ProtectedRun(Driver):
 
     def action_of(self, helper):
         while isinstance(action := helper.decide(), ReadSpec):
-            helper.read_spec(action.spec, self.store.read(action.spec))
+            helper.read_spec(action.spec, self.memory.read(action.spec))
         return action
 
     def answer(self, names=HELPERS):
@@ -136,7 +136,7 @@ class ProtectedRun(Driver):
             self.add(action)
         elif isinstance(action, NewSum):
             self.journals[name].append(action.record)
-            self.add(action.record.event(self.statements[name], self.store.add(action.sum, DEFAULT_TYPE)))
+            self.add(action.record.event(self.statements[name], self.memory.add(action.sum, DEFAULT_TYPE)))
         return action is not None
 
     def play(self, number):
@@ -144,4 +144,4 @@ class ProtectedRun(Driver):
         self.answer()
 
     def model(self, published):
-        return np.frombuffer(self.store.read(published.model), "<f4")
+        return np.frombuffer(self.memory.read(published.model), "<f4")

@@ -52,7 +52,7 @@ def test_masks_cancel_in_the_sum_and_hide_each_update():
     assert np.array_equal(run.model(published), mean_of(run.users))
     assert (published.privacy.epsilon, published.privacy.unclipped) == (None, 1)
     for update in run.events(UpdateSubmitted):
-        assert np.abs(np.frombuffer(run.store.read(update.update), "<i8")).min() > 2**34
+        assert np.abs(np.frombuffer(run.memory.read(update.update), "<i8")).min() > 2**34
         assert update.metrics == blank_metrics("native")
 
 
@@ -109,7 +109,7 @@ def test_one_update_under_several_names_gets_no_sum():
 def test_random_bytes_of_one_client_fail_the_round():
     run = ProtectedRun(protected_config())
     first, *others = map(run.trained, run.tasks(1))
-    garbage = run.store.add(np.random.default_rng(0).bytes(first.update.size), DEFAULT_TYPE)
+    garbage = run.memory.add(np.random.default_rng(0).bytes(first.update.size), DEFAULT_TYPE)
     run.submit([first.model_copy(update={"update": garbage}), *others])
     run.answer()
     assert [failed.code for failed in run.events(RoundFailed)] == ["unusable_sum"]
@@ -193,10 +193,10 @@ def test_a_helper_refuses_a_smaller_norm_than_the_clients_saw():
     quieter = spec.model_copy(update={"protection": spec.protection.model_copy(update={"clip_norm": 0.1})})
     content, (plan,) = quieter.model_dump_json().encode(), run.events(RoundPlanned)
     updates = [run.trained(task) for task in run.tasks(1)]
-    other_plan = plan.model_copy(update={"spec": run.store.add(content, DEFAULT_TYPE)})
+    other_plan = plan.model_copy(update={"spec": run.memory.add(content, DEFAULT_TYPE)})
     assert isinstance(forged_round(run, updates, plans=[other_plan]), Refusal)
     assert isinstance(forged_round(run, updates), NewSum)
-    run.store.contents[plan.spec.sha256] = content
+    run.memory.contents[plan.spec.sha256] = content
     assert isinstance(forged_round(run, updates), Refusal)
 
 
@@ -204,7 +204,7 @@ def test_a_helper_refuses_a_user_beyond_the_promised_participations():
     run = ProtectedRun(protected_config(max_participations=1))
     run.play(1)
     spec = run.spec_of(run.tasks(1)[0]).model_copy(update={"round": 2})
-    ref = run.store.add(spec.model_dump_json().encode(), DEFAULT_TYPE)
+    ref = run.memory.add(spec.model_dump_json().encode(), DEFAULT_TYPE)
     updates = [run.trained(task.model_copy(update={"round": 2, "spec": ref})) for task in run.tasks(1)]
     plan = run.events(RoundPlanned)[0].model_copy(update={"round": 2, "spec": ref})
     assert isinstance(forged_round(run, updates, 2, plans=[plan]), Refusal)
