@@ -29,7 +29,7 @@ async def test_the_chosen_model_of_a_run_that_has_ended_begins_another(bus: Bus,
     assert "--round best" in newest.warning
     assert not best.warning
     changes = {"rounds": 5, "training": {"learning_rate": 0.01}}
-    new = (await successor_of(bus, before, 1, changes)).file
+    new = (await successor_of(bus, before, 1, changes)).prepared
     after = await begin_run(bus, f"{unique_run}-2", new.config, new.sources)
     assert after.base_model != before.base_model
     assert (after.dataset, after.artifacts) == (before.dataset, before.artifacts)
@@ -43,7 +43,7 @@ async def test_new_data_are_given_out_for_the_model_and_their_labels_taken_as_th
 ) -> None:
     before = await started(bus, unique_run)
     changes: dict[str, Any] = {"users": 3, "images_per_user": 4, "sources": {"data": DEFAULT_USERS_DATA}}
-    new = (await successor_of(bus, before, 2, changes)).file
+    new = (await successor_of(bus, before, 2, changes)).prepared
     after = await begin_run(bus, f"{unique_run}-2", new.config, new.sources)
     dataset = RunDataset.model_validate_json(await bus.objects.get(after.dataset))
     assert (len(dataset.users), after.users) == (3, 3)
@@ -59,9 +59,9 @@ async def test_new_data_are_given_out_for_the_model_and_their_labels_taken_as_th
 
 async def test_settings_that_only_made_sense_beside_the_old_ones_are_dropped(bus: Bus, unique_run: str) -> None:
     before = await started(bus, unique_run)
-    steps = (await successor_of(bus, before, None, {"training": {"select": "all"}})).file.config.steps
+    steps = (await successor_of(bus, before, None, {"training": {"select": "all"}})).prepared.config.steps
     assert (steps.select, steps.augmentations) == ("all", 0)
-    strategy = (await successor_of(bus, before, None, {"strategy": "fedadam"})).file.config
+    strategy = (await successor_of(bus, before, None, {"strategy": "fedadam"})).prepared.config
     assert strategy.strategy_settings["tau"] == 0.001
     with pytest.raises(SettingsConflictError):
         await successor_of(bus, before, None, {"training": {"batch_size": 5}})

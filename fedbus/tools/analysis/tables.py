@@ -64,7 +64,7 @@ _NEEDED_BY = {
     "shared_model": ("went_back_to",),
     # Models are scored on held-out examples. ``ModelFigures`` has a field for each score.
     "evaluations": (*ModelFigures.model_fields, "evaluation_seconds"),
-    # Rounds spend a budget of differential privacy.
+    # Only the helpers of a masked run account for a privacy budget.
     "masks": tuple(_BUDGET_COLUMNS),
 }
 """For each flag of ``view.has``, the columns that need it. A column that is listed twice needs both flags.
