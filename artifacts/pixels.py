@@ -19,9 +19,23 @@ def pixel_table(mean: Sequence[float], std: Sequence[float]) -> NDArray[np.float
     return np.stack([((values - m) / s) for m, s in channels]).astype(np.float32)
 
 
+def _centred(pixels: NDArray[np.uint8]) -> NDArray[np.float32]:
+    """Scale pixels to the range from -1 to 1, which is the default normalisation."""
+    values = pixels.astype(np.float32)
+    values -= 127.5
+    values /= 127.5
+    return values
+
+
+_CENTRED_TABLE = _centred(np.arange(256, dtype=np.uint8)).tobytes()
+
+
 def to_pixel_values(images: NDArray[np.uint8], table: NDArray[np.float32]) -> NDArray[np.float32]:
     """Convert uint8 images [n, H, W, C] to contiguous float32 [n, C, H, W] with a table from `pixel_table`."""
     planes = np.ascontiguousarray(images.transpose(0, 3, 1, 2))
+    if table.tobytes() == _CENTRED_TABLE * len(table):
+        # Computing is faster than a lookup, and gives the same bits for this table.
+        return _centred(planes)
     if len(table) == 1:
         grey: NDArray[np.float32] = table[0].take(planes, mode="clip")
         return grey

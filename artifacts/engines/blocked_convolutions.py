@@ -122,11 +122,13 @@ class _Blocking:
             yield Node(f"{DOMAIN}.ReorderInput", (images,), (_blocked(images),), {})
         # The kernels read weights in the order [output blocks, input blocks, window, input, output].
         shape = self._graph.shapes[weight]
-        outputs, channels, height, width = shape
+        _, channels, height, width = shape
+        window = height * width
         block = self._block
         name = f"{node.output[0]}.weight"
-        yield self._reshape(weight, (outputs // block, block, channels // block, block, height * width), f"{name}.cut")
-        yield Node("Transpose", (f"{name}.cut",), (f"{name}.ordered",), {"perm": [0, 2, 4, 3, 1]})
+        # onnxruntime transposes quickly only if a single axis moves.
+        yield from self._transpose(weight, (-1, block, channels * window), [0, 2, 1], f"{name}.by_input")
+        yield from self._transpose(f"{name}.by_input", (-1, block, window, block), [0, 2, 1, 3], f"{name}.ordered")
         yield self._reshape(f"{name}.ordered", shape, name)
         yield from self._on_blocks(replace(node, input=(images, name, *bias)))
 
@@ -138,6 +140,10 @@ class _Blocking:
         yield Node(f"{DOMAIN}.{node.kind}", (_blocked(images), *others), (_blocked(result),), node.attributes)
         channels = self._graph.shapes[result][1]
         yield Node(f"{DOMAIN}.ReorderOutput", (_blocked(result),), (result,), {"channels": channels})
+
+    def _transpose(self, name: str, shape: tuple[int, ...], order: list[int], result: str) -> Iterator[Node]:
+        yield self._reshape(name, shape, f"{result}.cut")
+        yield Node("Transpose", (f"{result}.cut",), (result,), {"perm": order})
 
     def _reshape(self, name: str, shape: tuple[int, ...], result: str) -> Node:
         self._constants[f"{result}.shape"] = np.array(shape, np.int64)

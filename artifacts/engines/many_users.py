@@ -143,7 +143,7 @@ class ManyUsersEngine:
             alike[size, int(self._steps[users[position]])].append(position)
         for (size, _), positions in alike.items():
             chosen = np.array([users[position] for position in positions])
-            batches = np.stack([_padded(features[position], size) for position in positions])
+            batches = np.array([_padded(features[position], size) for position in positions])
             targets = self._padded_targets([labels[position] for position in positions], size)
             losses[positions] = self._advance(chosen, batches, targets)
             self._steps[chosen] += 1

@@ -485,7 +485,8 @@ class RunState:
         """Return the weight of a user's update, its number of labelled examples. For a real user, return the limit."""
         if user in self._real:
             return self.started.config.max_own_examples
-        return sum(label is not None for label in self.labelled[user].labels)
+        labels = self.labelled[user].labels
+        return len(labels) - labels.count(None)
 
     def _task(self, user: str, planned: RoundPlanned, epochs: int | None) -> TaskAssigned:
         """Return a user's task. Only a simulated user's task has stored examples (``shard``) and labels."""

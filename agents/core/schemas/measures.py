@@ -70,6 +70,9 @@ class Measure:
             return None
         if self.key.startswith(_NAMED):
             return model.returned(self.name)
+        if self is LOSS:
+            # Each comparison of two rounds reads the loss, and listing all measures is slow.
+            return model.declared(self.key)
         return model.measures().get(self)
 
     def text(self, value: float | None, missing: str = "") -> str:

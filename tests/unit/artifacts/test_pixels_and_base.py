@@ -34,6 +34,13 @@ def test_pixel_values_are_those_of_the_hugging_face_processor() -> None:
     np.testing.assert_allclose(found, expected, atol=1e-6)
 
 
+@pytest.mark.parametrize("mean", [[0.5], [0.4], [0.5, 0.5, 0.5], [0.5, 0.5, 0.4]])
+def test_each_pixel_gets_the_bits_of_its_entry_in_the_table(mean: list[float]) -> None:
+    table = pixel_table(mean, [0.5] * len(mean))
+    images = np.arange(256, dtype=np.uint8).repeat(len(mean)).reshape(1, 16, 16, -1)
+    assert to_pixel_values(images, table).tobytes() == table.tobytes()
+
+
 def test_the_pixel_table_is_rounded_once_from_float64() -> None:
     table = pixel_table([0.485], [0.229])
     assert table.shape == (1, 256)
