@@ -26,9 +26,9 @@ TABLES = [
 RECORD = """
 import fedbus
 from pathlib import Path
-from fedbus.tools.sites.common_schema import merged_schema
-from fedbus.tools.sites.learner import SiteSetup
-from fedbus.tools.sites.summaries import summary_of
+from fedbus.agents.tools.sites.common_schema import merged_schema
+from fedbus.agents.tools.sites.learner import SiteSetup
+from fedbus.agents.tools.sites.summaries import summary_of
 
 sites = {file.stem: file for file in Path().glob("*.csv")}
 summaries = {name: summary_of(SiteSetup(file)) for name, file in sites.items()}
