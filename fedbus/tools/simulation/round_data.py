@@ -65,9 +65,9 @@ class RoundInputs:
     predicts: bool = True
     summing: RunConfig | None = None
 
-    @property
+    @cached_property
     def base(self) -> Vector:
-        """The trainable parameters in ``model``. A fit has none."""
+        """The trainable parameters in ``model``; a fit has none. Users who train together need the very same array."""
         return np.frombuffer(self.model, "<f4")
 
     @cached_property
