@@ -1,4 +1,17 @@
 """Datasets of images, vectors or text: store them, prepare them from files, and partition them across users.
 
-`preparing/` converts a source into examples. It uses the readers in `formats/`, and `tables/` and `images/`.
+Start with `dataset.py`, the stored form. The other files follow the way from a source to a run:
+
+- Preparing: `preparing/` converts a source into examples. It uses the readers in `formats/`, and `tables/` and
+  `images/`. `examples.py` holds the result, `splits.py` holds out a part of it, and `checks/` looks for faults.
+- Classes and tokens: `class_names.py`, `class_descriptions.py` and `tokens.py`.
+- Simulated users: `partition.py` divides a dataset among them, and `user_dataset.py` encodes their shards.
+- Sites: `sites/` reads and summarises data that the server never gets.
+
+The subpackages share these terms:
+
+- The *user* of an example is its owner, as in the option `--user`. "The users' examples" are those for training.
+- A list of `parts` has the training examples first, and then any held-out ones.
+- A *note* is a sentence about a guess or about skipped data. Functions pass it to the callback `note`.
+- A *question* (`QuestionError`) is raised where a guess would be unsafe. It names the option that settles the matter.
 """

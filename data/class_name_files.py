@@ -1,6 +1,6 @@
 """Read the names of a model's classes from a file that a person has written.
 
-The position of a name in the file is the id of its class. `make_unique` adds this id to names that occur twice.
+The position of a name in the file is the id of its class.
 """
 
 from __future__ import annotations

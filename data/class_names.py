@@ -78,7 +78,6 @@ def check_name_lengths(names: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def _validate_lengths(names: tuple[str, ...]) -> tuple[str, ...]:
-    """Check the lengths for pydantic, which expects a ValueError from a validator."""
     try:
         return check_name_lengths(names)
     except ClassNamesError as error:
@@ -160,7 +159,7 @@ def as_classes(labels: Sequence[str], classes: Sequence[str]) -> list[str]:
 def unknown_classes_error(
     source: str, unknown: Sequence[str], classes: Sequence[str], how: str = ""
 ) -> PreparationError:
-    """Return the error for held-out examples whose classes do not occur in the training data of any user (client).
+    """Return the error for held-out examples whose classes do not occur in the training data of any user.
 
     `how` is appended to the hint, to say how these examples can be left out.
     """

@@ -2,8 +2,7 @@
 
 Examples are images (uint8), vectors (float32) or windows of tokens (int32). The files are named
 `images-00000.safetensors` and so on, or `vectors-…` or `tokens-…`. Each has one tensor of at most 64 MiB, which is
-named `images`, `vectors` or `tokens`. `manifest.json` lists all examples in the order of the files. The list is named
-`images` for all forms of examples.
+named `images`, `vectors` or `tokens`.
 """
 
 from __future__ import annotations
@@ -87,11 +86,7 @@ class ExampleFormat(NamedTuple):
 
 
 class ExampleEntry(Frozen):
-    """One example of any form: its unique id, the file or row that it came from, and its class if known.
-
-    `user` is its owner, such as the author of a text, if known. The partition `by-user` keeps an owner's examples
-    together.
-    """
+    """One example: its unique id, the file or row that it came from, and its class and its owner (`user`) if known."""
 
     id: Annotated[str, Field(min_length=1, max_length=MAX_ID)]
     source: Annotated[str, Field(max_length=MAX_SOURCE)]
@@ -118,12 +113,12 @@ class DatasetPart(Frozen):
 class DatasetManifest(Frozen):
     """Content of a dataset folder. `classes` may be empty if no example has a label.
 
-    The form of the examples is given by exactly one field: `image`, `values` (length of a vector) or `tokens` (length
-    of a window or of a text).
+    The entries are in the order of the files. The form of the examples is given by exactly one field: `image`, `values`
+    (length of a vector) or `tokens` (length of a window or of a text).
 
-    Windows are for language models. The label of a window is the token that follows it, and the classes are all tokens
-    of the tokenizer, in the order of their ids. With `vocabulary`, the examples are separate texts to classify instead.
-    `vocabulary` is the number of different token ids. Shorter texts are padded at their end.
+    The classes of windows are all tokens of the tokenizer, in the order of their ids. With `vocabulary`, the examples
+    are separate texts to classify instead. `vocabulary` is the number of different token ids. Shorter texts are padded
+    at their end.
 
     `table` is the schema of the table from which vectors were made. `grey_range` is set if images had more than 8 bits
     per pixel. `findings` are those of the check of all datasets that were prepared together, worst first.
@@ -167,7 +162,7 @@ class DatasetManifest(Frozen):
 
     @property
     def quantity(self) -> QuantityLabel | None:
-        """The label if it is a number to estimate (regression). The classes are then the values it was rounded to."""
+        """The label if it is a quantity. The classes are then its levels."""
         return self.table.label if self.table is not None and isinstance(self.table.label, QuantityLabel) else None
 
     @model_validator(mode="after")

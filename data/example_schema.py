@@ -1,8 +1,4 @@
-"""The schema of photos or texts, with which several sites turn their files into the same kind of examples.
-
-Sites are institutions that train together without sharing their data. A window is a fixed number of consecutive tokens
-of a running text, from which a language model predicts the next token.
-"""
+"""The schema of photos or texts, with which several sites turn their files into the same kind of examples."""
 
 from __future__ import annotations
 

@@ -1,8 +1,4 @@
-"""Hold labelled examples in memory, and finish them as a dataset: scale them, settle their classes, and write them.
-
-`parts` are the sets into which a source was split: first the training examples, and then any held-out ones.
-A `Scaling` lists the `mean`, the `deviation` and the name (`columns`) of each value in a vector.
-"""
+"""Hold labelled examples in memory, and finish them as a dataset: scale them, settle their classes, and write them."""
 
 from __future__ import annotations
 
@@ -156,7 +152,7 @@ def with_classes(parts: Sequence[Examples], classes: Sequence[str] | None = None
             f"these labels are not classes: {listed(unknown)}; the classes are {listed(class_names)}",
             hint=f"correct or remove them{if_garbled}",
         )
-    # Tokens without `vocabulary` are windows for a language model. Their classes are the tokenizer's tokens, in order.
+    # Tokens without `vocabulary` are windows.
     if any(part.form.name == "tokens" and not part.vocabulary and part.classes != tuple(class_names) for part in parts):
         raise PreparationError("the model uses another tokenizer", hint="pass the model's tokenizer: --tokenizer FILE")
     if len(class_names) > MAX_CLASSES:

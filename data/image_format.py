@@ -75,7 +75,7 @@ class Resizing:
     """How to give an image the model's size: resize it, then crop the centre. Image processors of Hugging Face do this.
 
     Attributes:
-        resample: number of Pillow's resampling filter. 2 is bilinear.
+        resample: number of Pillow's resampling filter. 2 is bilinear, and 3 is bicubic.
         shortest_edge: resize the shorter side to this length, and keep the aspect ratio.
         whole: resize the image to this height and width, which changes the aspect ratio. If both are `None`, this is
             the model's size, so nothing is cropped.
@@ -83,8 +83,8 @@ class Resizing:
             the edge to the cropped centre, as in torchvision. "edge" is the longer side, as in PaddlePaddle.
     """
 
-    # Without `shortest_edge` and `whole`, the image is resized straight to the model's size. `rounded` exists because
-    # libraries round differently, and a model should get exactly the pixels of its own library.
+    # `rounded` exists because libraries round differently, and a model should get exactly the pixels of its own
+    # library.
     resample: int = 2
     shortest_edge: int | None = None
     whole: Annotated[tuple[int, int] | None, Field(exclude_if=is_none)] = None

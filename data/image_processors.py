@@ -2,11 +2,6 @@
 
 This imitates the processor classes of transformers, so that fedbus can prepare images without that library. Each
 special case below, and each default, copies the behaviour of the class that it names.
-
-A `Resizing` describes the step before the centre is cropped. It takes Pillow's filter (`resample`: 2 is bilinear, 3 is
-bicubic), and either the new length of the shorter side, or `whole`, the new height and width. Without both, the image
-is resized straight to the final size. `rounded` names the length that is rounded to the nearest pixel instead of down.
-That is the longer side of the resized image ("edge"), or the offset of the crop ("crop").
 """
 
 from __future__ import annotations

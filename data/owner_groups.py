@@ -1,8 +1,4 @@
-"""Choose groups of owners whose examples have about the class mix of the whole dataset.
-
-An owner is a person or thing whose examples must stay together: a user whom the data name, or else a single example.
-`splits.py` holds out one group of owners for evaluation, and cross-validation uses several groups as its folds.
-"""
+"""Choose groups of owners whose examples have about the class mix of the whole dataset."""
 
 from __future__ import annotations
 
@@ -15,7 +11,7 @@ import numpy as np
 TINY_CLASS_SIZE = 2
 """Classes with up to this many examples are tiny. A split need not keep any of their examples for training."""
 _MAX_DRAWS = 20
-"""Most random choices of users that are tried. The first one that has all classes and the right size is taken."""
+"""Most random choices of owners that are tried. The first one that has all classes and the right size is taken."""
 _SIZE_TOLERANCE = 0.2
 """Largest relative difference between the wanted and the actual number of held-out examples that counts as right."""
 
@@ -26,7 +22,7 @@ Counts = Counter[str | None]
 
 
 def owners_of(users: Iterable[str | None]) -> list[Owner]:
-    """Return the owner of each example. An example without a user counts as a user of its own."""
+    """Return the owner of each example. An example without a user is its own owner."""
     return [user or index for index, user in enumerate(users)]
 
 

@@ -1,8 +1,7 @@
-"""Partition a dataset across users. The result is a list of example indices for each user.
+"""Partition a dataset across users.
 
-The same arguments always give the same partition. A user is a participant of a run. An owner is a person or group that
-the dataset names for an example, such as the author of a text. `labels` are the class indices of all examples, int64
-[n], with -1 for an example without a label. `sizes` has the number of examples of each user.
+The same arguments always give the same partition. `labels` are the class indices of all examples, int64 [n], with -1
+for an example without a label. `sizes` has the number of examples of each user.
 
 Schemes from the literature follow their published definitions, so that results can be compared with their tables.
 """
@@ -179,7 +178,7 @@ def dirichlet_split(labels: NDArray[np.int64], users: int, per_user: int, *, alp
 
 def _move_into_bounds(partition: Partition) -> None:
     """Move examples from the largest users to the smallest, until each has 1 to `MAX_EXAMPLES_PER_USER`."""
-    # Both heaps hold (size, user), with negated sizes in `largest`, because heapq keeps the smallest entry at index 0.
+    # Both heaps hold (size, user), with negated sizes in `largest`.
     largest = [(-len(owned), user) for user, owned in enumerate(partition)]
     smallest = [(len(owned), user) for user, owned in enumerate(partition)]
     heapify(largest)
@@ -415,7 +414,6 @@ def _equal_parts(size: int, count: int) -> list[int]:
 
 
 def _check_alpha(alpha: float) -> None:
-    """Raise PartitionError if the concentration of a Dirichlet distribution is out of range."""
     if not 0 < alpha < float("inf"):
         raise PartitionError(f"alpha must be greater than 0, not {alpha}")
 

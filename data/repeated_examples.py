@@ -1,8 +1,7 @@
 """Remove repeated examples from a dataset, for the option `--distinct`.
 
-A *part* is the examples for training, or the held-out ones. Copies are also found across the parts, because a held-out
-
-copy of a training example makes a model look better than it is. `note` receives a sentence for the person who prepares.
+Copies are also found across the parts, because a held-out copy of a training example makes a model look better than it
+is.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ from fedbus.data.wording import Note, number_of
 
 
 def distinct_indices(keys: Sequence[Iterable[Hashable]], seed: int, note: Note) -> list[list[int]]:
-    """Remove repeated examples, for `--distinct`. Return the indices that each part keeps.
+    """Return the indices that each part keeps if repeated examples are removed.
 
     `keys` has a key for each example of each part, which is equal for copies. A random copy remains, so that the parts
     keep their shares. Raises PreparationError if a part becomes empty.

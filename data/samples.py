@@ -1,8 +1,4 @@
-"""Sample datasets from installed files: Fashion-MNIST as vectors or PNG files, and Python's docstrings as text.
-
-A user is a simulated participant of federated training, so the examples "for users" are the training data. `USERS` and
-`HELD_OUT` are the folders of the training and evaluation images that come with fedbus.
-"""
+"""Sample datasets from installed files: Fashion-MNIST as vectors or PNG files, and Python's docstrings as text."""
 
 from __future__ import annotations
 

@@ -2,12 +2,6 @@
 
 A model that has trained on a person recognises other examples of this person. An evaluation on these examples does not
 show how the model does for new persons.
-
-A *user* is the person to whom an example belongs. An `Owner` is the name of a user (a string), or the index of an
-example that has no user (an integer). The two *parts* are the examples for training and the held-out ones.
-`Counts` has an owner's number of examples in each class. Classes of up to `TINY_CLASS_SIZE` examples are left to
-chance. An `Origin` links examples to their table: `contents` has its parsed columns by name, and `rows` each example's
-row.
 """
 
 from __future__ import annotations
@@ -48,6 +42,8 @@ Split = Literal["by-user", "within-users"]
 @dataclass(frozen=True)
 class Splitter:
     """Splits examples into those for training and held-out ones. The same arguments give the same parts.
+
+    Classes of up to `TINY_CLASS_SIZE` examples are left to chance.
 
     Attributes:
         share: fraction of the examples to hold out, or None to hold out nothing.
@@ -145,7 +141,7 @@ class Splitter:
         return set()
 
     def _describe(self, counts: Mapping[Owner, Counts], held: set[Owner], users: int) -> None:
-        """Report the held-out users to `note`, and the classes that they lack."""
+        """Report the held-out users and the classes that they lack."""
         names = sorted(owner for owner in held if isinstance(owner, str))
         totals = total_of(counts.values())
         held_counts = total_of(counts[owner] for owner in held)

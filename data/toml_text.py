@@ -14,7 +14,6 @@ def parse_toml(text: str) -> dict[str, Any]:
     """Return the content of a TOML text. Raise ValueError if it is invalid, or too deeply nested for Python's stack."""
     with suppress(RecursionError):
         content = tomllib.loads(text)
-        # Descend one level at a time, until no table or list is left.
         level: list[Any] = [content]
         for _ in range(MAX_TOML_DEPTH):
             values: list[Any] = []

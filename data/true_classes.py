@@ -1,7 +1,7 @@
 """Read the true classes of held-out photos from the names of their folders.
 
-With a labeller, folders may stand for anything, such as persons or places. Among ImageNet's thousand classes, "robin"
-or "library" can then match by chance. So the folders count as classes only if enough of them match.
+With a labeller, folders may stand for anything, such as persons or locations. Among ImageNet's thousand classes,
+"robin" or "library" can then match by chance. So the folders count as classes only if enough of them match.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from fedbus.data.class_names import FolderLookup
 from fedbus.data.dataset import DatasetManifest, ExampleEntry
 
 FEWEST_CLASSES = 2
-"""A single match can always be chance, and a constant answer would be right on all of its photos."""
+"""A single match can always be chance, and a constant prediction would be right on all of its photos."""
 MANY_CLASSES = 5
 FOLDERS_PER_CLASS = 10
 """``MANY_CLASSES`` matches count only if at least one folder in so many matches."""

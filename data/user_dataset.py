@@ -1,8 +1,4 @@
-"""Encode and decode one user's examples, or a held-out set, as the bytes of a safetensors object.
-
-A user is one participant of a run. The server stores each user's examples in this form, and the client that trains for
-the user downloads them. Events call such an object a shard.
-"""
+"""Encode and decode a shard, or a held-out set, as the bytes of a safetensors object."""
 
 from __future__ import annotations
 

@@ -14,7 +14,7 @@ _FEW_NOTES = 3
 """Largest number of notes of one kind that are not summarised."""
 _MARKDOWN = re.compile(r"([\\`*_\[\]<>|~$&])")
 Note = Callable[[str], object]
-"""Takes a sentence about what was guessed, merged, skipped or left out."""
+"""Receives a note."""
 Progress = Callable[[str, int, int | None], None]
 """Receives the name of the current step, the number of finished items, and their total if it is known."""
 

@@ -50,7 +50,6 @@ from fedbus import old_names
 from fedbus.bus.process.usage_reports import turn_off_usage_reports
 
 turn_off_usage_reports()
-# Let programs import modules by the names that they had in earlier versions.
 old_names.install()
 
 if TYPE_CHECKING:

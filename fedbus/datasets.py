@@ -1,11 +1,7 @@
 """Prepare data for runs: ``fedbus.prepare``.
 
 This is the Python form of ``fedbus data prepare``. Its arguments are generated from the same declarations as the
-command's options. It returns a ``Dataset``, which prints what was understood and can be passed as ``data=``.
-
-A *finding* is a warning of the data checks. Its ``options`` are the words of a command line that would follow its
-advice. An option's declaration has three names: ``name`` in Python, ``flag`` in the command, and ``field_name`` in
-``Preparation``.
+command's options.
 """
 
 from __future__ import annotations
@@ -97,7 +93,6 @@ class Dataset:
         return "\n".join(map(escaped, _lines(self.summary)))
 
     def _repr_html_(self) -> str:
-        """Return the printed lines as a table. Jupyter calls this to display a dataset."""
         first, *lines = _lines(self.summary)
         style = "text-align: left; white-space: pre-wrap; font-family: monospace"
         rows = "".join(
@@ -166,7 +161,6 @@ def prepare(
         for_new_model=True,
         **passed_on,
     )
-    # `with_tables` converts data in memory, such as data frames and arrays, into tables.
     prepared = prepare_data(with_tables(request, owners))
     users, evaluated = prepared.datasets
     for finding in users.manifest.findings:
@@ -196,10 +190,8 @@ def _lines(summary: DataSummary) -> Iterator[str]:
     yield f"{summary.name}: {summary.examples:,} examples for training, {summary.held_out:,} for evaluation"
     predicted = f"{summary.label}: " if summary.label else ""
     if summary.quantity is not None:
-        # The label is a number to estimate, so its range is shown instead of classes.
         yield _line("predicts", f"{predicted}{summary.quantity.low:g} to {summary.quantity.high:g}")
     elif summary.classes:
-        # `users` and `held_out` count the examples of a class in the two datasets.
         counts = [f"{found.name} ({found.users + found.held_out:,})" for found in summary.classes]
         yield _line("classes", predicted + some_of(counts, _SHOWN_NAMES))
     else:

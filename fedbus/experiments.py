@@ -1,10 +1,6 @@
 """Offer experiments to Python programs: ``fedbus.sweep``, ``fedbus.compare`` and ``fedbus.cross_validate``.
 
-Each plans many runs, simulates them, and returns an object with tables and a figure. The work is done in
-``fedbus/tools/experiments``, which the commands of the same names use too.
-
-A *user* is a simulated participant with examples of their own. A *recording* is the saved events of one run. What the
-public functions call a ``metric`` is parsed into *measures*, each of which reduces a run to one number.
+The work is done in ``fedbus/tools/experiments``. What the public functions call a ``metric`` is parsed into measures.
 """
 
 from __future__ import annotations
@@ -104,7 +100,6 @@ class Sweep(_Experiment):
         # `_showing` reads `_results`, so that is set twice.
         self._results = results
         self._results = self._showing(metric)
-        # An entry is one combination of settings, with a run for each seed. A dimension is a setting that varies.
         scores = [results.finished(entry) for entry in planned.entries]
         # The figure has a panel for each column of the sweep's table.
         self._plotted = of_sweep(
@@ -349,7 +344,6 @@ def compare(
     # A method can name a finished sweep. Its runs are then read from ``earlier_folders``, and not simulated again.
     progress = simulate_all(planned.runs, out, workers, watch, planned.earlier_folders, cluster)
     result = replace(planned, scores=progress.scores, detect=detect)
-    # A pair is the two runs of one seed, if both have a result.
     if not result.pairs:
         raise _without_result(result.why_no_pairs, progress.problems.values())
     return Comparison(result, progress.problems_by_name)
@@ -417,7 +411,7 @@ def simulate_all(
     Raises:
         RunFailedError: all of them failed.
     """
-    # Warn about the runs' privacy settings and data. The depth makes Python attribute the warning to the user's line.
+    # The depth makes Python attribute the warning to the user's line.
     warn_of(notices_of(runs), depth=2)
     log_doubts(findings_of(runs))
     progress = ExperimentProgress(runs)
@@ -445,7 +439,7 @@ def _shared(settings: Mapping[str, Any], data: Data, model: Artifacts) -> dict[s
 
 
 def _ignore(line: str) -> None:
-    """Discard a line of progress. This stands in for ``watch`` if the caller has passed none."""
+    """Discard a line of progress."""
 
 
 def _changes(method: Method) -> str | Mapping[str, Any]:

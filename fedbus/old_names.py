@@ -86,7 +86,7 @@ class _OldNameFinder(MetaPathFinder):
 
 
 def install() -> None:
-    """Let the import system find modules by their old names. Importing ``fedbus`` calls this."""
+    """Let the import system find modules by their old names."""
     sys.meta_path.insert(0, _OldNameFinder())
 
 

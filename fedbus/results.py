@@ -96,8 +96,8 @@ class Report(report.RunReport):
     def _repr_html_(self) -> str:
         """Return the tables that Jupyter displays, with a row for each round's model.
 
-        Visitors of a web page and sites, such as hospitals, keep their examples and score the models themselves. Their
-        runs show these scores pooled. Other runs show the scores on the server's held-out examples.
+        Visitors and sites score the models themselves. Their runs show these scores pooled. Other runs show the scores
+        on the server's held-out examples.
         """
         caption = self._caption()
         if self.fit and (estimates := effects_table(self.fit)).rows:
@@ -118,7 +118,7 @@ def public_event(stored: Stored) -> Event:
 
 
 def report_of(view: RunView, details: EvaluationDetails | None, events: Sequence[Stored] = ()) -> Report:
-    """Build the report of a run from ``view``, the state that its events add up to.
+    """Build the report of a run from its view.
 
     ``details`` belong to the run's newest evaluation. If ``events`` contain results of single users, the report also
     describes their accuracy.

@@ -1,11 +1,9 @@
 """Prepare a run from the arguments of a Python function such as ``fedbus.simulate``, and pass on the run's warnings.
 
-The arguments become the same ``RunRequest`` as the options of a command. What a command would print reaches the
-program through ``logging`` and ``warnings``.
+The arguments become the same ``RunRequest`` as the options of a command. What a command would print reaches the program
+through ``logging`` and ``warnings``.
 
-A request's ``Draft`` holds the settings that the caller has chosen, and ``fields.X.to(value)`` is a draft with one
-setting. Data are *raw* until ``fedbus.prepare`` has made a dataset of them. *Artifacts* are a model that has been built
-for training, which means exported as ONNX graphs.
+Data are *raw* until ``fedbus.prepare`` has made a dataset of them.
 """
 
 from __future__ import annotations
@@ -74,7 +72,7 @@ def prepared_run(
     Args:
         config: all settings at once, as a mapping, the path of a run file or a ``RunConfig``, or None.
         settings: the settings that were passed as keyword arguments.
-        find_sites: returns the request with the final names of its sites, the institutions that train on their data.
+        find_sites: returns the request with the final names of its sites.
 
     Raises:
         TypeError: ``config`` is combined with single settings, data or a model.
@@ -158,7 +156,7 @@ def warn_of(notices: Iterable[Notice], *, depth: int = 1) -> None:
 
 
 def log_doubts(lines: Iterable[str]) -> None:
-    """Log each line as a warning. The lines give reasons to doubt a run's scores."""
+    """Log each doubt as a warning."""
     for line in lines:
         _log(f"warning: {line}")
 
@@ -188,8 +186,8 @@ def _needs_build(model: Path, draft: Draft) -> bool:
         # These are the names of statistical models, such as "linear".
         return True
     if fields.VISITORS in draft:
-        # The visitors of a website bring their own examples, so there are no data to go by. An existing folder without
-        # artifacts is then a saved pretrained model.
+        # Visitors bring their own examples, so there are no data to go by. An existing folder without artifacts is then
+        # a saved pretrained model.
         has_raw_input = is_raw(model)
     else:
         # A pretrained model is built for the classes of raw data, or for those in the schema file of a run at sites.

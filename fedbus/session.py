@@ -1,7 +1,7 @@
 """Connect a Python program to a running fedbus.
 
 ``local`` and ``connect`` open a ``Fedbus``, which starts runs. Each ``Run`` follows its events in a background task
-until the connection's block ends, so that its ``view``, the state that follows from these events, is always current.
+until the connection's block ends, so that its ``view`` is always current.
 """
 
 from __future__ import annotations

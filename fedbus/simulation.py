@@ -1,8 +1,4 @@
-"""Simulate runs in this program, without a broker or clients.
-
-A user is a simulated participant with a share of the examples. A site is a participant with a file of its own, such as
-a hospital. A protected run uses secure aggregation, and can add noise for differential privacy.
-"""
+"""Simulate runs in this program, without a broker or clients."""
 
 from __future__ import annotations
 
@@ -104,7 +100,6 @@ class Simulation:
         # This table needs each user's predictions with the last model, or with personal models. No event contains them,
         # so they are computed now from the examples, which a simulation still has in memory.
         events = list(self._bus.log)
-        # ``alone`` would also train a model for each user, for comparison. ``run_to_end`` waits for the coroutine.
         results = run_to_end(measure_users(self._bus, events, alone=False, workers=1))
         return as_frame(results_table(results))
 

@@ -217,7 +217,7 @@ def _check_names(fault: Fault, config: RunConfig) -> None:
         if fault.user not in users:
             raise ValueError(f"{name}: the run has no user {fault.user!r}, but {users[0]} to {users[-1]}")
     if isinstance(fault, Restart | LostUpdate) and fault.round is not None:
-        # An agent can crash in round 0, in which the initial model is evaluated. Updates begin in round 1.
+        # An agent can crash in round 0, but updates begin in round 1.
         first = 0 if isinstance(fault, Restart) else 1
         if not first <= fault.round <= config.rounds:
             raise ValueError(f"{name}: the run has no round {fault.round}, but 1 to {config.rounds}")
@@ -239,7 +239,7 @@ def _why_no_effect(fault: Fault, events: Sequence[Stored], seconds: float) -> st
     round_number = fault.round if isinstance(fault, Restart | LostUpdate) else None
     where = "" if round_number is None else f" in round {round_number}"
     if isinstance(fault, Restart):
-        # `is_due` says whether an event triggers the crash. A crash after the run's last event would test nothing.
+        # A crash after the run's last event would test nothing.
         return "" if any(map(fault.is_due, events[:-1])) else f"{fault.after} did not occur{where}"
     tasks = (stored.event.data for stored in events if isinstance(stored.event.data, TaskAssigned))
     if not any(task.user == fault.user and round_number in (None, task.round) for task in tasks):

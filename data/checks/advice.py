@@ -15,9 +15,8 @@ MAX_NAMED = 12
 def finding(kind: str, evidence: str, advice: str, *options: str, doubtful: bool = True) -> Finding:
     """Return a finding whose advice ends with the options, quoted for a shell.
 
-    A finding warns of a likely fault in the data. `kind` names the check, `evidence` says what it saw, and `options`
-    are the command-line arguments that mend the fault. `doubtful` is true if the fault makes a run's scores
-    untrustworthy, as a leaked label does, and false if it only weakens the model.
+    `kind` names the check, `evidence` says what it saw, and `options` are the command-line arguments that mend the
+    fault.
     """
     advice = f"{advice} {shell_line(options)}".rstrip()
     return Finding(kind=kind, evidence=one_line(evidence), advice=one_line(advice), options=options, doubtful=doubtful)

@@ -1,12 +1,6 @@
 """Run all data checks on prepared examples, the most serious first.
 
-`fedbus data prepare` calls this before it writes a dataset, and a site (such as a hospital) calls it when a run starts.
-A `Finding` is a warning with evidence, advice, and the command-line arguments (`options`) that follow the advice. One
-fault can trigger several rules, so this module also decides which finding replaces which.
-
-In this order, the rules find: segmentation masks among photos, unsuitable labels, uninformative inputs, inputs that
-leak the label, held-out examples that resemble training examples, and codes such as -9 for missing numbers. They share
-a `Survey`, which holds the examples and their statistics.
+One fault can trigger several rules, so this module also decides which finding replaces which.
 """
 
 from __future__ import annotations
@@ -86,7 +80,6 @@ def check_site_table(parts: Sequence[Examples], contents: Contents, note: Note) 
 
 def _can_be_checked(parts: Sequence[Examples]) -> bool:
     form = parts[0].form
-    # Among examples of tokens, only texts to classify state a vocabulary. The others train a language model.
     is_running_text = form.name == "tokens" and not form.vocabulary
     return not is_running_text and sum(map(len, parts)) >= MIN_PAIRS
 
@@ -121,7 +114,6 @@ def _check_split(survey: Survey, persons: Column | None, *, are_files: bool) -> 
     if not len(survey.held_out_sample):
         return []
     named_persons: list[Finding] = []
-    # ``survey.schema`` is set if the inputs are the columns of a table.
     if persons is None and (are_files or survey.schema):
         named_persons += find_named_persons(survey)
 
@@ -186,7 +178,7 @@ def _note_strongest(survey: Survey, note: Note, remedy: str) -> None:
     tell whether an input is measured after the outcome.
     """
     ranked = sorted(survey.inputs, key=lambda column: -column.explained)
-    # The positions of an array have no names by which the owner could judge them or leave them out.
+    # The positions of an array have no names by which anybody could judge them or leave them out.
     if len(ranked) < _MIN_INPUTS or any(column.is_in_array for column in ranked):
         return
     median = ranked[len(ranked) // 2].explained

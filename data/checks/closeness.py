@@ -1,13 +1,7 @@
 """Find held-out examples that are so close in time to training examples that these give their label away.
 
 After a random split of a series, a model can interpolate, which no forecast can. The checks pair each held-out example
-with the training example that follows it, its *neighbour*. Such pairs *explain* a share of the label: 1 if their labels
-always agree, and 0 if they agree only by chance. `Column.explained` is that share for pairs with similar values in the
-column. An input's *distance* is how much it differs between neighbours, where 1 is as much as within unrelated pairs.
-
-A `Survey` numbers the training and the held-out examples as one sequence. An *order* is an array of these indices, and
-*pairs* are such indices [n, 2]. `survey.shuffled` is a random order, and `survey.sample` is its beginning.
-`adjacent(order)` pairs each example with the next one, so `adjacent(survey.sample)` gives unrelated pairs.
+with the training example that follows it, its *neighbour*.
 """
 
 from __future__ import annotations
@@ -59,7 +53,7 @@ already holds out whole stretches of time."""
 
 
 def find_neighbours(survey: Survey, persons: Column | None) -> Iterator[Finding]:
-    """Yield at most one finding, which is a warning with advice. `persons` is the column that names persons, if any."""
+    """Yield at most one finding. `persons` is the column that names persons, if any."""
     if survey.options.latest:
         # `--latest` holds out the last examples already.
         return
@@ -98,7 +92,6 @@ def _neighbours_in_time(survey: Survey, times: list[Column], persons: Column | N
                     f"held-out examples lie between training examples in {time.name}, and the nearest in time explains "
                     f"{explained:.0%} of {survey.label}, which no forecast can use"
                 )
-                # The arguments after the advice are options to pass. `new_split` adds `--held-out` if that is needed.
                 return finding("time", evidence, "hold out the latest with", "--latest", time.name, *survey.new_split)
     return None
 
@@ -121,10 +114,8 @@ def _orders_in_time(survey: Survey, time: Column, series: Column | None) -> Iter
 
 def _pairs_in_time(survey: Survey, time: Column, order: Indices) -> Indices:
     """Return the pairs of neighbours in this order, among the examples that have a time."""
-    # A missing value is stored as infinity.
     pairs = _pairs_across_split(survey, order[np.isfinite(time.values[order])])
     if not survey.is_quantity:
-        # The labels are classes, so drop pairs with equal times.
         # Examples that were collected on one day may share a class without forming a series.
         pairs = pairs[np.diff(time.values[pairs]).ravel() != 0]
     return pairs
@@ -159,7 +150,6 @@ def _neighbours_in_file(survey: Survey, times: list[Column], file_order: Indices
         return None
     # Many files are sorted by their label, which harms nothing. So the pairs to compare with have similar labels too.
     control_pairs = adjacent(survey.by_label(survey.sample))
-    # `distances` has one value for each input, and the typical one is their median.
     are_alike = explained > _MUCH and typical_distance(survey.distances(pairs, control_pairs)) < _ALIKE
     if not (are_alike or _inputs_tell_time(survey, pairs, control_pairs)):
         return None
@@ -209,7 +199,7 @@ def _orders_examples(column: Column, file_order: Indices) -> bool:
     falling = np.count_nonzero(values[1:] < values[:-1])
     # The file may be sorted in either direction.
     steps_back = min(rising, falling)
-    largest = column.tally.values[-1]  # The tally lists the distinct values in ascending order.
+    largest = column.tally.values[-1]
     if largest in _CYCLE_ENDS:
         return bool(steps_back == 0)
     return bool(steps_back <= _MAX_STEPS_BACK * max(rising, falling))

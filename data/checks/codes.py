@@ -1,8 +1,4 @@
-"""Find codes for missing values among numbers, such as -9, 999, or a blood pressure of 0.
-
-The check warns of such numbers, and advises `--gap-code`, with which `fedbus data prepare` treats them as empty cells
-(gaps). It looks at the smallest and the largest values of each column, and `_End` judges whether they are codes.
-"""
+"""Find codes for missing values among numbers, such as -9, 999, or a blood pressure of 0."""
 
 from __future__ import annotations
 
@@ -68,7 +64,7 @@ class _Code(NamedTuple):
 
 
 def find_codes(survey: Survey) -> Iterator[Finding]:
-    """Yield at most one warning, on the codes in all numeric inputs and in a numeric label (a quantity).
+    """Yield at most one finding, on the codes in all numeric inputs and in a quantity.
 
     Evidence: a frequent value lies far outside the other values of its column. A value that is clearly a code in one
     column needs less evidence in the others.
@@ -77,8 +73,7 @@ def find_codes(survey: Survey) -> Iterator[Finding]:
     """
     columns = _numeric_inputs(survey)
     if survey.is_quantity and survey.origin:
-        # Only examples from a table have an `origin`. Their numeric label can contain codes too, so it is wrapped like
-        # an input: with its name, its parsed cells, its values, and no reason for being left out.
+        # A quantity can contain codes too, so it is wrapped like an input.
         columns.append(Column(survey, survey.label, survey.origin.contents[survey.label], survey.labels, left_out=""))
     clear_codes, codes = _frequent_codes(columns)
     if not codes:
@@ -94,7 +89,7 @@ def find_codes(survey: Survey) -> Iterator[Finding]:
 
 
 def find_codes_by_column(survey: Survey) -> Iterator[Finding]:
-    """Yield a warning for each column of a site's table with codes that its schema does not declare.
+    """Yield a finding for each column of a site's table with codes that its schema does not declare.
 
     Besides the frequent codes of `find_codes`, it reports those of `far_codes`, even in a single row.
     """
@@ -169,7 +164,6 @@ def _evidence(codes: Sequence[_Code], clear_codes: Sequence[_Code]) -> str:
     candidates = [code for code in codes if code.column in clear_columns]
     example = max(candidates, key=lambda code: code.share)
     column = example.column
-    # A column's `values` has infinity for an empty cell.
     gaps = [np.inf, *(code.value for code in clear_codes)]
     rest = column.values[~np.isin(column.values, gaps)]
     evidence = (
@@ -209,7 +203,6 @@ def _text(code: float) -> str:
 
 def _codes_in(column: Column, confirmed: set[float]) -> Iterator[_Code]:
     """Yield the codes among a column's smallest values, then among its largest. `confirmed` are codes elsewhere."""
-    # The tally has the distinct values of a random sample of the rows in ascending order, with their counts.
     values, counts = column.tally
     for is_low in (True, False):
         # Try the outermost three values together, then two, then one. Two others must remain, to measure their step.
@@ -252,7 +245,6 @@ class _End:
     is_confirmed: bool
 
     def __post_init__(self) -> None:
-        # The distance lies between the innermost suspect and the nearest other value.
         self.distance = abs(self.rest[0] - self.suspects[-1])
         self.rest_range = abs(self.rest[-1] - self.rest[0])
         self.share = self.rows / (self.rows + self.rest_counts.sum())

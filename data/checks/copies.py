@@ -1,6 +1,6 @@
 """Find held-out examples that are exact copies of training examples, which a model can score on from memory.
 
-A *probe* is a held-out example that is looked up, and its *twin* is the training example that may equal it.
+A probe's *twin* is the training example that may equal it.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _MIN_COPIES = 4
 _MIN_SAME_LABEL = 0.7
 """Share of the equal examples that must have equal labels. It allows for some copies whose label was changed."""
 _MANY_INPUTS = 15
-"""With fewer inputs, filling missing cells (gaps) can make different rows equal, so rows with gaps do not count."""
+"""With fewer inputs, filling gaps can make different rows equal, so rows with gaps do not count."""
 _MAX_CHANCE = 0.01
 """A row counts as copied if chance alone would put fewer than this many equal rows into the training data."""
 
@@ -39,18 +39,16 @@ def find_copies(survey: Survey) -> Iterator[Finding]:
     Limits: it misses copies with any edit, and copies in tables with few possible rows. It treats columns as
     independent, so it can be wrong where they follow from each other.
     """
-    # The survey numbers the training examples first, and then the held-out ones. Probes and twins are such indices.
     probes = survey.held_out_sample[:_PROBES]
     twins = _possible_twins(survey, probes)
     is_equal = (survey.examples(probes) == survey.examples(twins)).reshape(len(probes), -1).all(axis=1)
-    # `inputs` are the columns that the model gets. There are none unless the data are a table.
+    # Only a table has `inputs`.
     if 0 < len(survey.inputs) < _MANY_INPUTS:
-        # In `column.values`, infinity marks a gap. In the examples, a gap among numbers was filled with a value that
-        # other rows can have too. A gap among words was not.
+        # In the examples, a gap among numbers was filled with a value that other rows can have too. A gap among words
+        # was not.
         gaps = [np.isinf(column.values[probes]) for column in survey.inputs if column.content.kind != "words"]
         is_equal &= ~np.any(gaps, axis=0)
     is_copy = is_equal & (survey.labels[probes] == survey.labels[twins])
-    # All three limits must be met: enough copies in number, as a share of the probes, and among the equal inputs.
     # Inputs that are equal by chance would often have different labels.
     if is_copy.sum() < max(_MIN_COPIES, _MIN_SHARE * len(probes), _MIN_SAME_LABEL * is_equal.sum()):
         return
@@ -62,7 +60,6 @@ def find_copies(survey: Survey) -> Iterator[Finding]:
 
 def _possible_twins(survey: Survey, probes: Indices) -> Indices:
     """Return for each probe a training example that may equal it. A random projection serves as a fast hash."""
-    # `parts[0]` has the training examples. A sketch is a fixed selection of an example's values.
     sketches = sketch_of(survey.parts[0].values)
     weights = np.random.default_rng(0).random(sketches.shape[1], np.float32)
     training_keys = np.einsum("ij,j->i", sketches, weights)
@@ -79,7 +76,6 @@ def _exceed_chance(survey: Survey, probes: Indices, is_copy: Mask) -> bool:
     log_likelihood = np.zeros(len(probes))
     for column in survey.inputs:
         if column.distinct:
-            # The column is not empty. Its `tally` has the distinct values in ascending order, and their counts.
             values, counts = column.tally
             indices = np.searchsorted(values, column.values[probes]).clip(max=len(counts) - 1)
             log_likelihood += np.log(counts[indices] / counts.sum())

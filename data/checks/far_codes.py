@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 _USUAL_CODE = re.compile(r"-?(9{2,}[6-9]?|9[78]|8{2,}|7{2,})(\.9+)?")
 """Numbers that questionnaires use as codes, such as 97, 98, 99, 777, 888 and -999.9."""
 _DIGIT_CODES = (7, 8, 9)
-"""The codes of a column whose answers have one digit."""
+"""The codes of a column whose values have one digit."""
 _NEGATIVE_CODES = (-1, -7, -8, -9)
 _FAR_FACTOR = 2
 """A usual code is more than twice as large as any other value, so an age of 99 is not one."""
@@ -22,7 +22,7 @@ _MANY_ROWS = 30
 _SHORT_SCALE = 2
 _LONG_SCALE = 5
 _ROWS_BEYOND_LONG_SCALE = 3
-"""One 9 stands out among answers up to 2. Numbers up to 5 may be counts with a long tail, so they need three."""
+"""One 9 stands out among values up to 2. Numbers up to 5 may be counts with a long tail, so they need three."""
 
 
 def is_usual_code(value: float) -> bool:

@@ -61,7 +61,7 @@ def find_edited_copies(survey: Survey) -> Iterator[Finding]:
 
 
 class _TrainingImages:
-    """The training images, searchable by their sketches. A sketch has an image's values at up to 64 fixed positions."""
+    """The training images, searchable by their sketches."""
 
     def __init__(self, images: _Images) -> None:
         self._images = images

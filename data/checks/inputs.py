@@ -1,11 +1,7 @@
 """Find tables whose useful content does not reach the model, so that it has little to learn from.
 
 The preparation leaves out free text, ids and mostly empty columns, and turns a date into one number. These checks
-notice when that was the wrong guess, and yield a finding, which is a warning with advice. A column *explains* a share
-of the label: 1 if it decides the label alone, and 0 if it is unrelated.
-
-A `Survey` has the prepared examples and all columns of their table. Its `inputs` are the columns that the model gets.
-For any other column, `left_out` is the reason, as the text that users see. The code compares these texts.
+notice when that was the wrong guess. They compare the reasons in `Column.left_out`, which are texts that users see.
 """
 
 from __future__ import annotations
@@ -116,8 +112,7 @@ def _pairs_of_sentences(survey: Survey, texts: Sequence[Column]) -> Finding | No
     Evidence: the column of texts was guessed, and another column has sentences too.
     Limits: it misses a short second text, and is wrong if the second one is only a remark.
     """
-    # Only texts to classify have a vocabulary. `survey.origin` links them to their table, and `subject` names their
-    # column. Without `--text`, fedbus has guessed that column.
+    # Without `--text`, fedbus has guessed the column of the texts.
     training = survey.parts[0]
     is_text_guessed = training.vocabulary and not survey.options.text
     if not (texts and survey.origin and is_text_guessed):
@@ -127,7 +122,6 @@ def _pairs_of_sentences(survey: Survey, texts: Sequence[Column]) -> Finding | No
         "pairs of sentences"
     )
     advice = f"join them as in {OTHER_DATA}, or choose one, as with"
-    # The arguments are the finding's kind, the evidence, the advice, and the options with which the advice ends.
     return finding("pairs", evidence, advice, "--text", texts[0].name, "--label", survey.label)
 
 
@@ -174,10 +168,9 @@ def _daily_rhythm(survey: Survey, measured: _Measured) -> Finding | None:
     Limits: it misses weekly and yearly rhythms, and does not look at Unix times.
     """
     for column in survey.inputs:
-        # `tally.values` are the distinct dates in a sample, in days. Skip a column that spans too few days.
         if column.content.kind != "date" or not column.distinct or np.ptp(column.tally.values) <= _MIN_DAYS:
             continue
-        # Dates are counted in days, with infinity for a missing one. The copy of the column computes its own share.
+        # Dates are counted in days. The copy of the column computes its own share.
         fraction_of_day = np.nan_to_num(column.values, posinf=0) % 1
         hour = replace(column, values=np.rint(fraction_of_day * 24))
         if hour.explained > max(_STRONG_HOUR, _LEAD * measured.best):
@@ -213,7 +206,6 @@ def _better_column(
 
 def _could_be_input(column: Column, persons: Column | None) -> bool:
     """Return whether a left-out column has enough filled rows, and has categories or measured numbers."""
-    # `neighbours.all` are the pairs of rows with adjacent values, from whose labels `explained` is estimated.
     if column is persons or column.is_time or len(column.neighbours.all) < _MIN_NEIGHBOURS:
         return False
     if column.distinct <= _MAX_CATEGORIES:
@@ -235,6 +227,5 @@ def _has_phrases(column: Column) -> bool:
     """Return whether a column has texts that are too short to count as sentences, such as headlines."""
     if column.left_out != UNIQUE_WORDS:
         return False
-    # `cells.values` are the column's distinct texts.
     cells = column.content.cells.values[:_PHRASE_CELLS] if column.content.cells else ()
     return sum(str(cell).count(" ") for cell in cells) >= _PHRASE_BLANKS * len(cells)

@@ -1,9 +1,4 @@
-"""Find inputs that give the label away together, although each may say little alone. `leaks.py` reports them.
-
-The checks read the examples through a `Survey`. Its `labels` has each example's class index, or its number if the label
-is a quantity (regression). A column's `values` has each example's number or the index of its word, with infinity for an
-empty cell. `survey.sample` has the indices of some random examples, to which the slower checks are limited.
-"""
+"""Find inputs that give the label away together, although each may say little alone."""
 
 from __future__ import annotations
 
@@ -128,7 +123,6 @@ def _flags_by_class(survey: Survey, inputs: Sequence[Column], totals: Indices) -
     for column in inputs:
         if not column.has_usual_value:
             continue
-        # The tally lists the distinct values in the sample, with their counts.
         values, counts = column.tally
         is_set = column.values != values[counts.argmax()]
         marked = np.bincount(survey.labels[is_set], minlength=len(totals))
@@ -153,7 +147,6 @@ def _factors_of_classes(survey: Survey, inputs: Sequence[Column]) -> Leak | None
     Limits: one mistyped cell hides a column. Small classes are not judged, since they can be constant by chance.
     """
     _, first_of_class = np.unique(survey.labels, return_index=True)
-    # The sample needs on average `MIN_PAIRS` examples of each class.
     if len(first_of_class) > len(survey.sample) / MIN_PAIRS:
         return None
     # Compare each sampled example with the first example of its class.

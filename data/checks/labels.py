@@ -1,9 +1,4 @@
-"""Find labels that are not what a model takes them for, which is one class or one exact quantity for each example.
-
-A quantity is a number to estimate by regression. Each rule returns a `Finding`, a warning with evidence and advice, or
-None. The rules read a `Survey`, which describes the prepared examples. Its `label` is the name of the label column, and
-`classes` has that column's distinct values.
-"""
+"""Find labels that are not what a model takes them for, which is one class or one exact quantity for each example."""
 
 from __future__ import annotations
 
@@ -38,7 +33,6 @@ _COMBINED_ONE_IN = 5
 
 def find_wrong_labels(survey: Survey) -> Iterator[Finding]:
     """Yield the finding of the first rule that applies, if any does."""
-    # `survival_finding` warns if the label seems to be a censored time until an event, or that event.
     rules = [_single_class, survival_finding, _amounts_as_classes]
     if not survey.is_quantity:
         rules += [_scores_as_classes, _several_labels, _one_column_for_each_class]
@@ -57,7 +51,7 @@ def _single_class(survey: Survey) -> Finding | None:
     if len(survey.classes) != 1 or not survey.classes[0]:
         return None
     advice = "add examples of other classes"
-    # `origin` is the table that the examples came from, if any. Only then is there another column to choose.
+    # Only a table has another column to choose.
     if survey.origin:
         advice += ", or choose another --label"
     return finding("labels", f"all examples have the label {quoted(survey.classes[0])}", advice)
@@ -67,7 +61,6 @@ def _amounts_as_classes(survey: Survey) -> Finding | None:
     """Find a table whose label was guessed to have classes, although its numbers look like amounts, such as ages."""
     if not survey.has_amounts:
         return None
-    # `finding` takes the name of the check, the evidence, the advice, and any command-line arguments that end it.
     return finding("labels", _near_misses(survey), "if they are amounts, add", "--predict", "quantity")
 
 
@@ -78,11 +71,10 @@ def _scores_as_classes(survey: Survey) -> Finding | None:
     Limits: it misses short scales, and is wrong about codes with a point, such as the diagnosis 250.1.
     """
     classes = survey.classes
-    # `schema` is set only if a table's columns are the model's inputs. `_amounts_as_classes` covers that case.
+    # `_amounts_as_classes` covers the tables with a schema.
     if survey.schema or len(classes) <= FEW_CLASSES or not all(map(is_value, classes)):
         return None
     has_fractions = any("." in name for name in classes)
-    # `survey.labels` has each example's index in `classes`, so this passes the size of each class.
     if not (has_fractions or are_amounts(classes, np.bincount(survey.labels))):
         return None
     advice = f"if they are scores, divide them into a few classes, as in {OTHER_DATA}"
@@ -158,11 +150,9 @@ def _one_column_for_each_class(survey: Survey) -> Finding | None:
     if survey.schema:
         # In a wide table, `survey.columns` has only some of the inputs, so add the rest.
         candidates.update(column.name for column in survey.schema.columns)
-    # `contents` has the parsed columns by name, in the table's order.
     names = [name for name in survey.origin.contents if name in candidates]
     if label not in names:
         return None
-    # These are the adjacent columns around the label of which each row marks exactly one.
     columns = class_columns(survey.origin.contents, names, label)
     # If `--without` excludes one of the columns, the remaining ones no longer determine the label.
     if len(columns) <= 2 or not set(columns).isdisjoint(survey.options.without):

@@ -1,15 +1,7 @@
-"""Find leaks: inputs that give the label away, and are probably unknown at the time of a prediction.
+"""Find leaks by judging each input alone. `joint_leaks.py` judges several together.
 
-`Column.explained` is the share of the label that an input *explains*. It is 1 if examples with equal or adjacent values
-of the input always have the same label, and 0 if their labels agree only by chance. The label is a class or a
-*quantity*, the target of a regression. `ranked` always lists the inputs by this share, the strongest first.
-
-The rules here judge each input alone, and those in `joint_leaks.py` judge several together. No rule can know when an
-input was measured, so each can be wrong about an *honest* input, one that is known in time, if the task is easy.
-
-A `Survey` describes the examples, with a `Column` for each of the model's `inputs`, and the name of the `label`. A
-`Leak` contains the suspected columns, and the evidence as a clause. It becomes a *finding*: a warning with advice,
-which ends with the options to pass. A finding names at most `MAX_NAMED` columns.
+No rule can know when an input was measured, so each can be wrong about an honest input if the task is easy. `ranked`
+always lists the inputs by the share that they explain, the strongest first.
 """
 
 from __future__ import annotations

@@ -2,10 +2,6 @@
 
 The *flatness* of an image is the share of its pixel values that equal the one above. It is near 1 for a mask, and much
 lower for a photo, which has noise.
-
-The `Survey` gives access to the dataset. Its `sample` has random indices of examples, and `examples` returns their
-pixels [n, height, width, channels]. `labels` has each example's class, and `entries[i].source` the path of its file.
-The type `Mask` is an array of booleans, and not a segmentation mask. A `Finding` is a warning with evidence and advice.
 """
 
 from __future__ import annotations
@@ -60,7 +56,7 @@ def find_masks(survey: Survey) -> Iterator[Finding]:
     Limits: it misses rare masks, noisy ones, and images that a table lists. It is wrong if each class has both drawings
     and photos.
     """
-    # `origin` is set if a table lists the images. Patterns of file names cannot leave those out.
+    # Patterns of file names cannot leave out the images that a table lists.
     if not survey.has_images or survey.origin:
         return
     probes = survey.sample[:_PROBES]

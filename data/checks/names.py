@@ -1,11 +1,6 @@
 """Warn if ids or file names, such as S10_3.png, show that one person (S10) has both training and held-out examples.
 
-A model can recognise such a person, so its score says little about new ones. `persons.py` finds persons who have a
-column of their own. This check looks at the random examples in `survey.sample`. It advises `--user-pattern`, which
-declares each person a *user*, so that the split keeps all of a person's examples on one side.
-
-A `Survey` numbers the examples of its `parts`, training and held out, in one sequence. `sample` has indices into it,
-and `entries` has each example's user and `source`, which is its file or row.
+`persons.py` says why that matters, and finds persons who have a column of their own.
 """
 
 from __future__ import annotations
@@ -71,14 +66,12 @@ def find_named_persons(survey: Survey) -> Iterator[Finding]:
                     "training example, and such examples are alike"
                 )
                 advice = "if it names persons or things, hold out whole ones with"
-                # `new_split` adds `--held-out` with a share, unless the command already has that.
                 yield finding("persons", evidence, advice, *options, "--user-pattern", pattern, *survey.new_split)
                 return
 
 
 def _kinds_of_names(survey: Survey) -> Iterator[_Names]:
     """Yield the file names of images, or each column of a table that is no input because it looks like an id."""
-    # An origin links examples to the rows of their table. Images from folders have none.
     if survey.origin is None and survey.has_images:
         yield _Names("file name", [survey.entries[index].source.rpartition("/")[2] for index in survey.sample])
     origins = [part.origin for part in survey.parts if part.origin]
@@ -88,7 +81,6 @@ def _kinds_of_names(survey: Survey) -> Iterator[_Names]:
         if column.reason not in (ID, UNIQUE_WORDS):
             continue
         if all(column.name in origin.contents.table.columns for origin in origins):
-            # `origin.rows` has the row of each of a part's examples in its table.
             cells_by_part = [origin.contents.table.columns[column.name][origin.rows] for origin in origins]
             cells = np.concatenate(cells_by_part)
             yield _Names(column.name, list(map(str, cells[survey.sample])), ("--user", column.name))
@@ -112,7 +104,7 @@ def _are_persons(survey: Survey, groups: Indices) -> bool:
     counts = np.bincount(groups)
     if len(counts) < MIN_GROUPS or counts.max() > MAX_GROUP_SHARE * len(groups):
         return False
-    # The groups may merely be the classes. A numeric label (a quantity) has none.
+    # The groups may merely be the classes.
     if not survey.is_quantity and len(counts) < _GROUPS_PER_CLASS * len(survey.classes):
         return False
     # They may also be the folders within train/ and test/, if the model has no classes of those names.
@@ -125,11 +117,9 @@ def _are_persons(survey: Survey, groups: Indices) -> bool:
     pairs = survey.sample[neighbours[in_one_group]]
     if len(pairs) < MIN_PAIRS:
         return False
-    # `explained` is 1 if the labels within all pairs agree, and about 0 if they agree only by chance. It must exceed
-    # the threshold `TELLING` by more than chance could.
     if survey.explained(pairs) > TELLING + chance_margin(len(pairs)):
         return True
-    # Otherwise compare the inputs. The sample is shuffled, so its neighbours are random pairs.
+    # The sample is shuffled, so its neighbours are random pairs.
     random_pairs = adjacent(survey.sample)
     relative_distances = survey.distances(pairs, random_pairs)
     return bool(np.median(relative_distances) < _ALIKE)

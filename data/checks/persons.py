@@ -1,17 +1,9 @@
 """Find persons who have examples in both the training data and the held-out data.
 
-A model can recognise such a person, so its score says little about new ones. A "person" is anything with several
-examples, such as a patient, a lesion or a machine.
+A model can recognise such a person, so its score says little about new ones.
 
-A *user* is a person whom the data declare, for example by `--user`. `person_column` looks for undeclared ones.
-
-To judge a column, the `Survey` sorts a sample of the examples by it, and pairs each with the next. The pairs in
-`column.neighbours.equal` have the same value, and those in `unequal` have adjacent values. In a column of persons, the
-equal pairs resemble each other more than the unequal ones, by one of two measures:
-
-- The share of the label that pairs *explain* is 1 if their two labels always agree, and 0 if they agree only by chance.
-- The *distance* of a numeric input is how much it differs within the equal pairs, relative to the unequal ones. The
-  typical distance is the median over the inputs.
+In a column of persons, pairs with equal values resemble each other more than pairs with adjacent values: they explain
+more of the label, or their inputs have smaller distances.
 """
 
 from __future__ import annotations
@@ -92,15 +84,13 @@ def find_shared_users(survey: Survey) -> Iterator[Finding]:
     Evidence: the same names of users occur in both sources.
     Limits: the overlap is intended if the model is meant for these same users.
     """
-    # `new_split` has the options that would merge separate sources and divide them anew. It is empty if fedbus has
-    # divided the data itself.
+    # `new_split` is empty if fedbus has divided the data itself.
     if not survey.new_split:
         return
     trained, evaluated = ({entry.user for entry in part.entries} - {None} for part in survey.parts)
     common = len(trained & evaluated)
     if len(trained) >= MIN_USERS and common > MIN_SHARED * len(evaluated):
         evidence = f"{common:,} of {len(evaluated):,} held-out users have training examples too"
-        # The warning's advice is completed by the command-line options that follow it.
         yield finding("users", evidence, "if the model is for new users, hold out whole ones with", *survey.new_split)
 
 
@@ -113,10 +103,9 @@ def find_shared_persons(survey: Survey, column: Column) -> Iterator[Finding]:
     # Both options hold out some examples of known persons on purpose: a share of each user's, or the newest ones.
     if survey.options.split == "within-users" or survey.options.latest:
         return
-    # `values` has each example's number, or the index of its word.
     held_out = column.values[survey.is_held_out]
     training = column.values[~survey.is_held_out]
-    # A missing cell has the value infinity, and names no person.
+    # A gap names no person.
     share = np.mean(np.isin(held_out, training) & np.isfinite(held_out))
     if share < MIN_SHARED:
         return
@@ -140,7 +129,6 @@ def person_column(survey: Survey) -> Column | None:
         """Prefer a telling name, then a larger share of the label, then words over numbers, then groups of one size."""
         # Rounding lets the later criteria decide between columns that explain about as much.
         explained = round(survey.explained(column.neighbours.equal), 1)
-        # `tally` has the distinct values in the sample, and the size of each one's group of examples.
         counts = column.tally.counts
         evenness = -counts.std() / counts.mean()
         return _has_usual_name(column.name), explained, column.content.kind == "words", evenness
@@ -160,10 +148,8 @@ def _names_persons(survey: Survey, column: Column) -> bool:
         return False
     explained = survey.explained(column.neighbours.equal)
     has_ids = is_id(column.name, column.content) or may_be_id(column.name, column.content)
-    # A column of ids counts if it helps to predict the label, or if its whole name is "id".
     if has_ids and (explained >= TELLING or words_of(column.name) == "id"):
         return True
-    # There is one distance for each other numeric input, in ascending order.
     distances = survey.distances(column.neighbours.equal, column.neighbours.unequal, without=[column])
     if _groups_share_label(survey, column, explained, distances):
         return True
@@ -180,7 +166,7 @@ def _has_recurring_names(survey: Survey, column: Column) -> bool:
     is_mostly_empty = 2 * counts.sum() < len(survey.sample)
     if is_mostly_empty:
         return False
-    # Unlike `tally`, `content` covers all rows. `filled` is the number of cells that are not empty.
+    # Unlike `tally`, `content` covers all rows.
     return column.content.distinct <= _MAX_DISTINCT_SHARE * column.content.filled
 
 

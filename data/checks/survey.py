@@ -1,10 +1,4 @@
-"""Give the data checks one view of prepared examples, whether they came from tables, arrays, texts or images.
-
-Most checks choose pairs of examples, such as neighbours in time, and ask how alike they are. `Survey.explained`
-compares their labels, and `Survey.distances` their inputs. This needs no model, and works for classes and quantities
-alike. A quantity is a numeric label, such as a price. Pairs are arrays [n, 2] of the examples' indices. The *source* is
-the file or folder that the examples were read from, and a *gap* is a missing cell in it.
-"""
+"""Give the data checks one view of prepared examples, whether they came from tables, arrays, texts or images."""
 
 from __future__ import annotations
 
@@ -121,7 +115,7 @@ class Column:
     """A column of the source, or one position of an array.
 
     Attributes:
-        content: the parsed column for all rows of the table. Its `kind` is "number", "date", "yes-no" or "words".
+        content: the parsed column for all rows of the table.
         values: each example's numeric value, or the index of its word, with infinity for a gap.
         left_out: why the model does not get this column, or an empty text for an input.
     """
@@ -198,10 +192,8 @@ class Survey:
     """The training examples followed by the held-out ones, indexed as one sequence.
 
     Attributes:
-        parts: the training examples, and then the held-out ones if there are any. Each part has the model's inputs
-            in `values`, and their names in `columns`.
-        origin: the table that the training examples were read from, if any. Its `rows` has each example's row.
-            `contents.table` is the raw table, and `contents[name]` a parsed column.
+        parts: the training examples, and then the held-out ones if there are any.
+        origin: the table that the training examples were read from, if any.
         schema: the encoding of that table's columns, if these are the model's inputs.
         entries: the source, label and user of each example.
         is_held_out: whether each example is held out.
@@ -398,7 +390,6 @@ class Survey:
             else:
                 numbers.append(_Location(column.name))
         locations = {location.name: location for location in numbers}
-        # A series is a group of inputs with numbered names, such as pixels.
         series = {name for group in series_of(locations).values() for name in group}
         names = list(locations)
         if series or len(names) > _MAX_COLUMNS:
@@ -441,7 +432,6 @@ class Survey:
 
 def _word_indices(cells: Cells, earlier_words: Sequence[Any]) -> Numbers:
     """Return the index of each row's word. A word that an earlier table has too keeps its index from there."""
-    # `cells.values` are the distinct words. `spread` turns one number for each word into one for each row.
     if not earlier_words:
         return cells.spread(np.arange(len(cells.values), dtype=float))
     indices, _ = numbered([*earlier_words, *cells.values])
@@ -456,7 +446,6 @@ def _is_worth_reading(table: Table, name: str) -> bool:
     if not words_of(name).endswith("id"):
         return True
     cells = table.cells(name)
-    # An id recurs if there are fewer distinct ones than filled rows. Only a column of text has these counts (`Cells`).
     return not isinstance(cells, Cells) or len(cells.values) != cells.filled
 
 

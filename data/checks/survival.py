@@ -2,9 +2,6 @@
 
 Such a table has a time, and a column that says whether the event happened then or the observation merely ended
 (censoring). Either of the two may have been chosen as the label.
-
-`survey.label` is the name of the label's column, and `survey.classes` lists its distinct values, even if they are
-numbers. `survey.inputs` are the columns that the model gets, and `survey.columns` also includes those left out.
 """
 
 from __future__ import annotations
@@ -32,8 +29,8 @@ _MAX_EVENT_VALUES = 3
 
 
 def survival_finding(survey: Survey) -> Finding | None:
-    """Return a warning if the label seems to be a survival time or its event."""
-    # Only examples from a table have an origin. If their schema names an event, they are already read as survival data.
+    """Return a finding if the label seems to be a survival time or its event."""
+    # If the schema names an event, the examples are already read as survival data.
     origin = survey.origin
     if origin is None or not origin.label or (survey.schema and survey.schema.event):
         return None

@@ -87,8 +87,7 @@ def unpack(archive: Path, folder: Path, *, progress: Progress = lambda step, don
     Raises ArchiveError if the archive is damaged, encrypted or exceeds a limit, or if a file would be outside `folder`.
     """
     try:
-        # A child process unpacks, so that a hostile archive cannot crash or stall this one. Only headers are kept in
-        # memory, so the child's memory limit need not grow with the size of the file.
+        # Only headers are kept in memory, so the child's memory limit need not grow with the size of the file.
         return read_in_child(partial(_unpack, folder=folder), archive, growth=0, progress=progress)
     except OSError as error:
         raise ArchiveError(

@@ -1,9 +1,6 @@
 """Read the named arrays of files of numpy, MATLAB, HDF5, PyTorch and pickle, within limits and without running code.
 
-The reading happens in a child process with limited memory, which a damaged or hostile file may crash. There, the
-format's function in `_READERS` loads the file as nested dictionaries, lists and arrays. A `_Collector` flattens these
-into arrays with names such as "train/x", and counts their bytes, because a small file can unpack to more than fits into
-memory.
+The bytes of the arrays are counted, because a small file can unpack to more than fits into memory.
 """
 
 from __future__ import annotations
@@ -101,8 +98,8 @@ def read_arrays(path: Path) -> Arrays:
     """
     format_ = array_format(path) or "NPZ"
     try:
-        # `growth` is the child's memory as a multiple of the file's size. It is doubled, because a reader may hold the
-        # packed and the unpacked form of the arrays at the same time.
+        # `growth` is doubled, because a reader may hold the packed and the unpacked form of the arrays at the same
+        # time.
         return read_in_child(_read, path, growth=2 * MAX_RATIO, packages=_PACKAGES.get(format_, ()))
     except ImportError as error:
         # The child process starts faster without this module, which reads the metadata of packages.
@@ -155,7 +152,6 @@ class _Collector:
 
     def __init__(self, path: Path) -> None:
         self.arrays: Arrays = {}
-        # A file may unpack to `MAX_RATIO` times its size, but always to `HARMLESS_BYTES`, and never beyond `MAX_BYTES`.
         self.limit = min(MAX_BYTES, max(HARMLESS_BYTES, MAX_RATIO * path.stat().st_size))
         self._path = path
         self._bytes = 0
@@ -209,7 +205,6 @@ class _Collector:
         # A small file can refer to one large value many times, so every use counts.
         self._spend(_OVERHEAD_BYTES)
         if isinstance(value, PickledArray):
-            # The safe unpickler returns this placeholder instead of an array of numpy.
             value = value.restore()
         if isinstance(value, np.ndarray) and value.dtype == object:
             # Python objects can be of any size, so they are counted one by one, like the items of a list.
@@ -233,7 +228,6 @@ class _Collector:
         # What remains is an array, a tensor, a sparse matrix or a dataset of HDF5. Count it before it is expanded.
         self._spend(math.prod(value.shape) * value.dtype.itemsize)
         array = np.asarray(dense(value))
-        # The kinds S, U and O are bytes, texts and Python objects.
         if array.dtype.kind in "SUO":
             check_shape(self._path, "an array of texts", array.shape)
         if array.dtype.kind in "SO":

@@ -224,7 +224,7 @@ class _ReaderProcess:
                     return
 
     def _why_ended(self, process: subprocess.Popen[bytes], memory: int, seconds: float) -> str:
-        """Return a clause that says why the child has ended without an answer."""
+        """Return a clause that says why the child has ended without a reply."""
         if self._exceeded == "idle":
             return f"its reader made no progress for {IDLE_S:.0f} s"
         if self._exceeded == "memory":

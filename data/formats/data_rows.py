@@ -1,11 +1,4 @@
-"""Build a table from parsed columns, without empty rows, repeated headers and totals.
-
-A reader first finds the header with `find_layout`, and then parses the rows below it. The `TableLayout` has the
-header's cells, the names of the columns, and in `first` the index of the first parsed row, counted from 0.
-
-A `Table` is immutable: `at` returns it with fewer rows, and `noting` with further notes for the user. Its columns of
-text have the dtype `object`.
-"""
+"""Build a table from parsed columns, without empty rows, repeated headers and totals."""
 
 from __future__ import annotations
 
@@ -31,7 +24,7 @@ _LAST_ROWS = 3
 def tidy_table(source: str, columns: Sequence[NDArray[Any]], layout: TableLayout, *, commas: bool = False) -> Table:
     """Return a table of the columns below a header, in which empty cells are "", None or NaN.
 
-    `source` is the path of the file, for messages. `commas` is true if commas separate its cells.
+    `commas` is true if commas separate the file's cells.
 
     Raises TableError if no row is left.
     """
@@ -47,7 +40,6 @@ def tidy_table(source: str, columns: Sequence[NDArray[Any]], layout: TableLayout
         notes.append(f"skipped {number_of(len(repeated), 'repeated headers')}")
     if not kept.any():
         raise incomplete_table_error(source, "rows below its header")
-    # `numbers` are the rows' numbers in the file, and `numbered` means that the columns have no header.
     table = Table(
         source,
         dict(zip(layout.names, columns, strict=True)),

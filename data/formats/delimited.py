@@ -1,11 +1,9 @@
 """Read tables from texts in which commas, semicolons, tabs, bars or blanks separate the cells.
 
-`dialects.py` finds the separator, and `layout.py` the header. `delimited_cells.py` then parses the rows. Python's csv
-module reads them again only if a quote spans lines, or to find the row of a mistake.
+`delimited_cells.py` parses the rows. Python's csv module reads them again only if a quote spans lines, or to find the
+row of a mistake.
 
-A `Dialect` is the separator, and whether quotes enclose cells. The separator `BLANKS` stands for any run of whitespace.
-`rows_in` returns a `csv.reader` for a dialect, and `LINE` matches one line with its line break. Callers first pass the
-text through `without_comments`, which removes the comment lines above the table.
+Callers first pass the text through `without_comments`.
 """
 
 from __future__ import annotations
@@ -49,8 +47,7 @@ def read_delimited(source: str, text: str, *, typed: bool = False) -> Table:
 
     Cells are strings. With `typed`, a long table's columns of plain numbers are float64, which settles `Table.decimal`.
 
-    `source` is the path of the file, for messages. Raises TableError if the text has no rows, a row with more cells
-    than the others, or a quote that is not closed.
+    Raises TableError if the text has no rows, a row with more cells than the others, or a quote that is not closed.
     """
     separator_line = SEPARATOR_LINE.match(text)
     if separator_line:

@@ -1,7 +1,7 @@
 """Find out which character separates the cells of a text: a comma, a semicolon, a tab, a bar or blanks.
 
-Each separator is tried on the first rows. The right one gives most rows the same width, which is their number of cells.
-A "value" is a cell that looks like a number or a date. The limits in this module are judgements, not measurements.
+Each separator is tried on the first rows. The right one gives most rows the same width. The limits in this module are
+judgements, not measurements.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""Read tables from JSON: records, columns, rows, JSON Lines, and the datasets of the benchmark LEAF.
-
-In all functions, `source` is the path of the file, for messages, and `numbers` are the numbers of the rows in the file.
-Without `numbers`, the rows count from 1. A record is a JSON object with the cells of one row.
-"""
+"""Read tables from JSON: records, columns, rows, JSON Lines, and the datasets of the benchmark LEAF."""
 
 from __future__ import annotations
 
@@ -34,16 +30,13 @@ def read_json(source: str, text: str) -> Table:
         return _records(source, list(lines.values()), list(lines))
     match content:
         case {"users": [*users], "user_data": {}}:
-            # LEAF lists its users, and has the inputs and labels of each. The pattern {} matches any object.
             return _leaf(source, users, content["user_data"])
         case {"columns": [*names], "data": [*rows]}:
             # This is pandas' layout "split". Its header is no row of the file, so the rows count from 1 again.
             return replace(_rows(source, [names, *rows]), numbers=())
         case [[*_], *_]:
-            # This is a list of rows, such as [["age", "label"], [30, "a"]].
             return _rows(source, content)
         case [{}, *_]:
-            # This is a list of records, such as [{"age": 30, "label": "a"}].
             return _records(source, content)
         case {} if content:
             # Any other object may have columns, such as {"age": [30], "label": ["a"]}, or wrap a list of records.
@@ -95,7 +88,6 @@ def _flat(record: Mapping[str, Any], above: str = "") -> dict[str, Any]:
 
 def _rows(source: str, rows: Sequence[Any]) -> Table:
     """Return a table of lists of cells, of which the first may be the header."""
-    # The layout contains the names of the columns, found or made up, and as `first` the index of the first data row.
     layout = layout_of_cells(rows)
     width = len(layout.names) if layout else 0
     if layout is None or any(len(row) != width for row in rows[layout.first :]):

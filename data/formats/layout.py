@@ -1,9 +1,6 @@
 """Find the header of a table, the titles above it and a row of units below it.
 
-A reader passes its top rows to `find_layout`. It then parses the rows from `TableLayout.first` on.
-
-A "value" is a cell that looks like a number or a date. A "gap" is an empty cell, or a mark such as NA. Indices of rows
-count from 0, and the row numbers in notes from 1.
+Indices of rows count from 0, and the row numbers in notes from 1.
 """
 
 from __future__ import annotations
@@ -244,7 +241,6 @@ def unique_names(header: Sequence[str]) -> tuple[tuple[str, ...], frozenset[str]
         while unique in is_invented:
             copy += 1
             unique = f"{stem} ({copy})"
-        # `is_index` recognises names that pandas has invented, such as "Unnamed: 0".
         is_invented[unique] = not name or is_index(name)
     return tuple(is_invented), frozenset(name for name in is_invented if is_invented[name])
 

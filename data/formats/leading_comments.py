@@ -1,8 +1,4 @@
-"""Remove the comment lines above a table in a text file, such as a CSV file.
-
-A `Dialect` is the separator of the cells, and whether quotes enclose them. The separator `BLANKS` stands for any run of
-whitespace. `rows_in` returns a `csv.reader` for a dialect, and `LINE` matches one line with its line break.
-"""
+"""Remove the comment lines above a table in a text file, such as a CSV file."""
 
 from __future__ import annotations
 
@@ -50,7 +46,7 @@ def without_comments(text: str) -> tuple[str, tuple[str, ...]]:
     kept = ""
     while lines and dialect.separator != BLANKS and re.match(r"[#%|]\S", lines[-1]) and has_row_width(lines[-1]):
         kept = lines.pop() + kept
-    # The second case is a header in a comment. A first row with a number or date (`is_value`) is not a header itself.
+    # The second case is a header in a comment. A first row with a value is not a header itself.
     lacks_header = bool(rows) and any(map(is_value, rows[0]))
     if lines and not kept and lacks_header:
         header = lines[-1].lstrip("#% ") if dialect.separator == BLANKS else lines[-1]

@@ -31,7 +31,7 @@ def is_libsvm(text: str) -> bool:
 def read_libsvm(source: str, text: str) -> Table:
     """Return the columns `label`, `feature 1`, `feature 2` and so on. Features that a row omits are 0.
 
-    `source` is the file's name for messages. Raise TableError for a malformed row, or if the dense table is too large.
+    Raise TableError for a malformed row, or if the dense table is too large.
     """
     labels_by_line = {}
     rows = []

@@ -21,7 +21,7 @@ _WORD_END = r"(?:[ _-]?set)?(?=[^a-z]|data|[xy]?$)"
 """No letter may touch the word, as in "latest", except in names such as xtrain, testdata and trainset."""
 _PATTERNS = {part: re.compile(f"{_WORD_START}(?:{words}){_WORD_END}") for part, words in _WORDS.items()}
 _CAMEL_CASE_BREAK = re.compile(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=Train|Test)")
-"""The places between the words of names such as trainLabels and XTrain."""
+"""The positions between the words of names such as trainLabels and XTrain."""
 _FILLERS = {"data", "dataset", "image", "images", "img", "of", "percent"}
 
 

@@ -1,9 +1,8 @@
 """Split plays and transcripts into speeches, at the names that the regular expression `--user-pattern` finds.
 
-Each speaker becomes a user, that is, one participant of federated training. A name either has a line of its own, or
-begins the first line of its speech. The name is the pattern's first group, or else its whole match. A pattern such as
-`(.+):` also matches spoken lines like "Hear me:". So this module avoids such matches where the layout allows it, and
-passes a warning to the callback `note` where the pattern seems too wide.
+Each speaker becomes a user. A name either has a line of its own, or begins the first line of its speech. The name is
+the pattern's first group, or else its whole match. A pattern such as `(.+):` also matches spoken lines like "Hear me:".
+So this module avoids such matches where the layout allows it, and warns where the pattern seems too wide.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""Recognise the format of a table's file, which may be compressed, and pass it to the reader for this format.
-
-A `Table` has an array for each named column, and `numbers` has each row's number in the file. `noting` returns it with
-further notes for the user. `read_unpacked` decompresses a file, and `unpacked_name` drops an ending such as `.gz`.
-"""
+"""Recognise the format of a table's file, which may be compressed, and pass it to the reader for this format."""
 
 from __future__ import annotations
 
@@ -126,7 +122,7 @@ def verdict_on(path: Path) -> Verdict:
     text, _ = without_comments(text)
     if is_libsvm(text):
         return "table"
-    # `judge` looks for rows with equal numbers of cells. The dated lines of an exported chat could pass for such rows.
+    # The dated lines of an exported chat could pass for the rows of a table.
     return "text" if is_chat(text) else judge(text)
 
 
@@ -170,7 +166,6 @@ def text_format(path: Path, text: str) -> _TextFormat:
 
 
 def _table_of_text(path: Path, text: str, *, typed: bool) -> Table:
-    """Parse the decoded text of a file."""
     source = str(path)
     format_ = text_format(path, text)
     match format_:
@@ -186,7 +181,6 @@ def _table_of_text(path: Path, text: str, *, typed: bool) -> Table:
     elif format_ == "labelled":
         table = _read_labelled(source, text, LABELLED_LINE)
     else:
-        # A table without a header may have its column names in a file NAME.names beside it.
         table = with_names(read_delimited(source, text, typed=typed), unpacked_name(path))
     return table.noting(*notes)
 

@@ -1,7 +1,4 @@
-"""Read text files as one running text for each user, on which a language model can train.
-
-A user is the owner of some data in federated learning. Here it is a file, a person in a chat, or a speaker in a play.
-"""
+"""Read text files as one running text for each user, on which a language model can train."""
 
 from __future__ import annotations
 
@@ -67,7 +64,7 @@ def read_texts(
     users = []
     for file, text in contents.items():
         file_name = printable(file.relative_to(source).as_posix() if source.is_dir() else file.name)
-        # A speech is a pair of speaker and text. A file without speakers is one speech with an empty name.
+        # A file without speakers is one speech with an empty name.
         for name, speech in speeches.get(file, [("", text)]):
             texts.append(speech)
             users.append(name or file_name)

@@ -3,12 +3,8 @@
 Spreadsheets are those of Excel (.xlsx, .xlsm, .xlsb, .xls) and OpenDocument (.ods). The library `datasets` saves a
 dataset with `save_to_disk`, as a folder with Arrow files and a JSON file that describes their columns.
 
-Each format has a function `_load_…`, which runs in a child process with limits, since a damaged file can crash the
-library that parses it. "Features" are the column types that `datasets` declares, such as the names of class ids.
-
-A `Table` has an array for each column. Its `classes` give the names for columns of class ids, and `nameless` lists the
-columns without a real name, such as the index of pandas. `reading(path, TableError, …)` turns the further exceptions
-that it lists into a TableError.
+Each format has a function `_load_…`, which runs in a child process with limits. "Features" are the column types that
+`datasets` declares, such as the names of class ids.
 """
 
 from __future__ import annotations
@@ -94,13 +90,11 @@ def _load_spreadsheet(path: Path, sheet: str | None) -> Table:
 
 
 def _sheet_table(source: str, rows: list[list[Any]]) -> Table:
-    """Return the table in a sheet's cells. Its layout gives the names of the columns and the first row of data."""
     layout = layout_of_cells(rows)
     if layout is None:
         raise incomplete_table_error(source)
     columns = [object_column([row[index] for row in rows[layout.first :]]) for index in range(len(layout.names))]
     table = tidy_table(source, columns, layout)
-    # So far, the cells are Python objects. Give each column a numpy type if its cells allow one.
     return table.with_columns({name: as_column(cells.tolist()) for name, cells in table.columns.items()})
 
 

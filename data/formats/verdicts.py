@@ -2,7 +2,7 @@
 
 Either mistake would silently train the wrong model. So there is a third verdict, "unclear", on which the caller asks
 the person to choose. Lines of prose that each carry a class label are unclear too, since they may be texts to classify.
-A "value" is a cell that looks like a number or a date. The limits in this module are judgements, not measurements.
+The limits in this module are judgements, not measurements.
 """
 
 from __future__ import annotations
@@ -43,7 +43,6 @@ def judge(text: str) -> Verdict:
     The rows of a table have the same number of cells, except for the first one and a few mistakes. Commas and blanks
     are common in prose, so the cells between them must also look like columns.
     """
-    # The dialect has the most likely separator. The width is the most frequent number of cells in a row.
     dialect = find_dialect(text)
     rows = filled_rows(text, dialect)
     width, regular_count = usual_width(rows)
@@ -69,7 +68,6 @@ def _look_like_cells(rows: list[list[str]], dialect: Dialect) -> bool:
         if any(count > 1 for count in filled_cells):
             return True
     below_header = rows[1:]
-    # `has_columns` looks for three or more columns, mostly of numbers or of short words that recur.
     return share_of_values(below_header) > _VALUE_SHARE or has_columns(below_header)
 
 

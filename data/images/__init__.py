@@ -1,1 +1,7 @@
-"""Images: decode and resize them, write them into a dataset, and find duplicates."""
+"""Images: decode and resize them, write them into a dataset, and find duplicates.
+
+Start with `writing.py`, which turns a list of `ImageSource` into a dataset, with the help of `decoding.py`.
+
+Grey images with more than 8 bits per pixel, such as X-rays, are called *deep*. They are scaled to 8 bits by the
+`GreyRange` of their dataset.
+"""

@@ -1,7 +1,7 @@
 """Decode image files with Pillow, and resize them for a model.
 
-Grey images with more than 8 bits per pixel, such as X-rays, are called deep, and are scaled to 8 bits. To keep their
-brightness comparable, a caller merges the `read_levels` of all its images, and passes that range to `read_image`.
+To keep the brightness of deep images comparable, a caller merges the `read_levels` of all its images, and passes that
+range to `read_image`.
 """
 
 from __future__ import annotations
@@ -249,9 +249,7 @@ def placement(
 ) -> tuple[tuple[int, int], tuple[int, int]]:
     """Return the width and height to resize an image to, and the left and top of the part to crop.
 
-    `size` is the width and height of the image. `resizing` either scales its `shortest_edge` and keeps the aspect
-    ratio, or stretches it to the size `whole`. To match the library that a model was trained with, `resizing.rounded`
-    names the one length that is rounded to the nearest pixel instead of down.
+    `size` is the width and height of the image.
     """
     round_margin = round if resizing.rounded == "crop" else floor
     if resizing.shortest_edge is not None:

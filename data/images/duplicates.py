@@ -104,9 +104,8 @@ def find_duplicates(
 ) -> DuplicateReport:
     """Return groups of duplicates. Hashes of near duplicates differ in at most `distance` bits (0 to 32).
 
-    Each image is a duplicate of at least one other in its group, but not always of all others. The first image is the
-    one to keep: the largest image of the group in the first of the `folders` that has any of them. `progress` is called
-    with the number of files read so far.
+    Not all images of a group need be duplicates of each other. The image to keep is the largest image of the group in
+    the first of the `folders` that has any of them. `progress` is called with the number of files read so far.
 
     Raises PreparationError if a folder does not exist or the distance is out of range.
     """

@@ -52,8 +52,7 @@ def export_dataset(dataset: Dataset, directory: Path) -> tuple[Path, Path]:
 def import_sources(labels: Path | None, images: Path) -> list[ImageSource]:
     """Return the images of the two files in the order of the file with the images.
 
-    `fedbus.data.images.writing.prepare` writes them into a dataset folder, and lists those with a malformed data URL as
-    skipped.
+    An image with a malformed data URL fails only when it is opened.
 
     Raises ExchangeError if a file cannot be read, is not a JSON object of strings, or has a label for an image that the
     other file lacks.

@@ -2,9 +2,6 @@
 
 The pixels are written into several files, the *parts*, and a manifest lists them at the end. Until then, a provisional
 manifest called the *journal* lists the images so far, so that an interrupted preparation can be continued.
-
-Images with more than 8 bits per pixel, such as medical scans, are scaled to 8 bits. They share one *grey range*, the
-values that become black and white, so that equal values give equal pixels.
 """
 
 from __future__ import annotations
@@ -81,7 +78,7 @@ def prepare(
     again. An earlier dataset stays as it is until the new one is complete.
 
     Images that cannot be read are listed as skipped. `progress` is called with the number of sources handled so far. It
-    starts again at 1 if there are images with more than 8 bits per pixel, which are read twice to find their range.
+    starts again at 1 if there are deep images, which are read twice to find their range.
 
     Raises PreparationError if the folder has a dataset of another source in another format or with other classes. Also
     raises it if no image can be read.
@@ -178,7 +175,7 @@ def _can_continue(earlier: DatasetManifest, target: Target, sources: Mapping[str
     if earlier.grey_range is not None or not earlier.entries:
         return target.grey_range in (None, earlier.grey_range)
     # The earlier dataset has no grey range. Either its images have 8 bits, or each was scaled by its own range, which
-    # must not be mixed with a common one. Test the first image: `read_levels` returns None for 8 bits.
+    # must not be mixed with a common one.
     with suppress(ImageFileError):
         return read_levels(sources[earlier.entries[0].source].open()) is None
     return True
@@ -286,7 +283,7 @@ class _DatasetWriter:
             self.flush()
 
     def common_range(self) -> GreyRange:
-        """Return the grey range of all images with more than 8 bits per pixel.
+        """Return the grey range of all deep images.
 
         `read_image` calls this only when it meets such an image. Unless the range is known, all sources are read then.
         """
@@ -304,10 +301,7 @@ class _DatasetWriter:
         return self.grey_range
 
     def flush(self, *, last: bool = False) -> None:
-        """Write the pending images into a new file, and list them in the journal now and then, or if `last` is set.
-
-        An interrupted preparation continues from the journal, which is a manifest of the images so far.
-        """
+        """Write the pending images into a new file, and list them in the journal now and then, or if `last` is set."""
         if self.pending:
             self.directory.mkdir(parents=True, exist_ok=True)
             first = len(self.entries) - len(self.pending)

@@ -1,10 +1,12 @@
 """Convert the files passed to `fedbus data prepare`, called the source, into examples.
 
-This takes two steps. `sources.py` detects what the source contains, and reads it. `conversion.py` turns the content
-into examples. The other modules each handle one kind of source. They share these terms:
+This takes two steps. Start with `sources.py`, which detects what the source contains, and reads it. `conversion.py`
+turns the content into examples. Readers return their content by part.
 
-- A user is the owner of some examples, such as a patient or a clinic. Users train, and held-out examples evaluate.
-- A part is a division that the source already has, such as train or test. An undivided source has the part `WHOLE`.
-- A note is a sentence about a guess or about skipped data. Functions pass it to the callback `note`.
-- A question (`QuestionError`) is raised where a guess would be unsafe. It names the option that settles the matter.
+- The request: `options.py`, `earlier.py` for `--like`, and `parts.py` for a source's own parts.
+- Folders: `folders.py` chooses the reader, and `folder_layout.py` finds classes and users in the folders' names.
+- Tables: `table_use.py` decides what one is for. `table_rows.py` makes vectors of it, and `table_images.py` images.
+- Arrays and Python objects: `named_arrays.py` and `in_memory.py`.
+- Texts: `text_examples.py` for classifiers, and `text_windows.py` for language models.
+- Data that are refused: `boxes.py` and `unlearned.py`.
 """

@@ -66,9 +66,9 @@ def find_boxes(files: Iterable[Path]) -> dict[Path, str]:
 def check_boxes(folder: Path, boxes: Mapping[Path, str], images: Sequence[ImageSource], note: Note) -> None:
     """Refuse a folder whose images have boxes. Call this for images without classes, with the result of `find_boxes`.
 
-    Somebody may still want the images, to have a model (a labeller) label them. So the PreparationError advises to
-    prepare only the subfolder with the images. That is impossible if the files with boxes lie among the images. In that
-    case nothing is raised, and `note` receives the explanation as a warning.
+    Somebody may still want the images, to have a labeller label them. So the PreparationError advises to prepare only
+    the subfolder with the images. That is impossible if the files with boxes lie among the images. In that case nothing
+    is raised, and `note` receives the explanation as a warning.
     """
     if not boxes:
         return

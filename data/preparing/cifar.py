@@ -59,7 +59,6 @@ def read_cifar(source: Path, options: SourceOptions) -> dict[str, Table]:
             if column in columns and list_name in names:
                 classes[column] = names[list_name]
         label = "labels" if "labels" in columns else "fine_labels"
-        # `arranged` applies the options' choice of label, and drops the other label of CIFAR-100.
         parts[part] = arranged(Table(str(source), columns, classes=classes, label=label), options)
     return parts
 

@@ -1,8 +1,4 @@
-"""List the images below a folder, with the classes that their folders name, such as ``cat/`` and ``dog/``.
-
-`folder_layout.py` decides which folders are classes, users (the owners of images) or splits such as ``train``, which
-are called *parts*. No image is decoded here: an `ImageSource` has a function that opens its file later.
-"""
+"""List the images below a folder, with the classes that their folders name, such as ``cat/`` and ``dog/``."""
 
 from __future__ import annotations
 
@@ -74,14 +70,13 @@ def read_image_parts(
     # The folders of Pascal VOC look like classes, but separate the photos (JPEGImages) from their masks.
     is_voc = "JPEGImages" in labels and options.classes_from is None
     if not has_classes or is_voc:
-        # This does nothing without boxes. It only warns if their files lie among the images, and raises otherwise.
         check_boxes(folder, boxes, images, note)
     if not has_classes and not boxes:
         table = table_of((image.name for image in images), folder)
         if table:
             note(f"{table} names these images; to use its labels, prepare it: {_prepare_command(table, leave_out)}")
 
-    # An image's name is its relative path. `find_parts` maps each tuple of folder names to the part that it is in.
+    # An image's name is its relative path.
     folders = [tuple(image.name.split("/")[:-1]) for image in images]
     parts = find_parts(set(folders), classes_from=options.classes_from)
     grouped: dict[str, list[ImageSource]] = {}
@@ -161,7 +156,6 @@ def _prepare_command(labels: Path, out: Path | None) -> str:
     # Take the label that the command would find itself, or else the first candidate besides the images' file names.
     label = find_use(table, SourceOptions(), labels.parent, note=lambda sentence: None).label
     if not label:
-        # `Contents` parses the cells, here without any option on how numbers and dates are written.
         candidates = possible_labels(Contents(table, Notation()), columns)
         label = candidates[0] if candidates else None
     command = ["fedbus", "data", "prepare", str(labels)]

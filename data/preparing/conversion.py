@@ -1,11 +1,4 @@
-"""Convert the content of a source into examples: the second step of preparing data, after `sources.py` has read it.
-
-The result is a list of one or two `Examples`. The first has the examples on which the users train. The second, if one
-was requested, has the held-out examples for evaluation. Image files are converted by `fedbus.data.images` instead.
-
-The content is a `Table`, `Texts` (a mapping from each user to running text, for a language model), `LabelledTexts` to
-classify, or `Examples` with images that were stored as arrays. A user is a participant who owns some of the examples.
-"""
+"""Convert the content of a source into examples. Image files are converted by `fedbus.data.images` instead."""
 
 from __future__ import annotations
 
@@ -58,9 +51,7 @@ def examples_of(
             "one source has texts, the other a table or images", hint="hold out examples of the same kind"
         )
     contents = [content] if other is None else [content, other]
-    # `--split` chooses whether whole users are held out, and `--latest` holds out the newest examples.
     splitter = Splitter(share, seed, options.split, note, options.latest)
-    # The earlier dataset has no manifest if only its schema was given.
     earlier_classes = None
     if like is not None and like.manifest is not None:
         earlier_classes = like.manifest.classes
@@ -69,14 +60,12 @@ def examples_of(
     # All contents have the same type. The filters below only show this to the type checker.
     texts = [part for part in contents if isinstance(part, LabelledTexts)]
     if isinstance(content, Table):
-        # A schema says how columns are encoded as vectors. Datasets and `Examples` both store theirs as `table`.
         schema = None if like is None else like.table
         held_out = other if isinstance(other, Table) else None
         if schema is None:
-            # This infers a schema, and splits the rows. It returns no examples of `other`, which are added below.
+            # This returns no examples of `other`, which are added below.
             parts = vectors_of(content, options, splitter, classes=classes, values=values, other=held_out, note=note)
         else:
-            # Apply the earlier schema, and skip the rows of classes that it lacks.
             parts = _split(vectors_like(content, schema, options, skip_unknown=True, note=note), splitter)
         # A separate held-out table is encoded with the schema of the training rows. A class that this schema lacks is
         # an error, unless the schema is that of an earlier dataset.
@@ -84,7 +73,6 @@ def examples_of(
         if held_out is not None and users_schema is not None:
             parts.append(vectors_like(held_out, users_schema, options, skip_unknown=schema is not None, note=note))
     elif isinstance(content, Mapping):
-        # Running text is cut into windows of tokens, each labelled with the next token.
         parts = split_windows([text for text in contents if isinstance(text, Mapping)], options, splitter)
     elif texts and _is_language_model(model_classes, options):
         note("the classes of the texts are not used, because the model learns to continue texts")
@@ -105,7 +93,7 @@ def examples_of(
             # The users' examples then decide on the classes, and the held-out ones must have no others.
             others = [_in_classes(part, labels_in(first.entries), note=None) for part in others]
         parts += others
-    # Give all parts the same list of classes. A label outside of a model's `classes` is an error here.
+    # A label outside of a model's `classes` is an error here.
     return with_classes(parts, classes)
 
 
@@ -133,7 +121,7 @@ def _in_classes(examples: Examples, classes: Sequence[str], note: Note | None) -
     kept = [index for index, entry in enumerate(entries) if entry.label not in unknown]
     if unknown and note is not None:
         note(f"skipped {number_of(len(entries) - len(kept), 'examples')} of other classes: {some_of(unknown)}")
-    # `divided` returns one part for each list of indices. Unlike a plain selection, it keeps the list of skipped rows.
+    # Unlike a plain selection, `divided` keeps the list of skipped rows.
     (remaining,) = replace(examples, entries=entries).divided([kept])
     return remaining
 
@@ -141,8 +129,7 @@ def _in_classes(examples: Examples, classes: Sequence[str], note: Note | None) -
 def _split(examples: Examples, splitter: Splitter) -> list[Examples]:
     """Return the shuffled examples of the users, followed by the held-out ones if the splitter has a share."""
     entries = examples.entries
-    # The splitter takes classes into account. A numeric label (a quantity) is no class, so it is passed as None.
+    # The splitter takes classes into account, and a quantity is no class.
     is_quantity = examples.table is not None and isinstance(examples.table.label, QuantityLabel)
     labels = [None if is_quantity else entry.label for entry in entries]
-    # `origin` is the examples' table, in which the splitter finds the times for `--latest`.
     return examples.divided(splitter.indices([entry.user for entry in entries], labels, examples.origin))

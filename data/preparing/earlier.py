@@ -1,8 +1,4 @@
-"""Read the dataset that `fedbus data prepare --like` names, so that a new one gets its columns, classes and scaling.
-
-A prepared dataset is a folder with a manifest. If it was made from a table, it also has the file `schema.json`, which
-describes how columns become the model's inputs. People may edit that file, and pass it instead of the folder.
-"""
+"""Read the dataset that `fedbus data prepare --like` names, so that a new one gets its columns, classes and scaling."""
 
 from __future__ import annotations
 
@@ -42,7 +38,7 @@ def read_earlier(path: Path) -> EarlierDataset:
         return _read_schema_file(path)
     folder = path / USERS if (path / USERS / MANIFEST_NAME).is_file() else path
     manifest = read_manifest(folder / MANIFEST_NAME)
-    # `values` is the length of a row, so it is set only for tables. Early versions of fedbus stored no schema for them.
+    # Early versions of fedbus stored no schema for tables.
     if manifest.values is not None and manifest.table is None:
         raise PreparationError(f"{path} has no schema of a table", hint="prepare it again with this version of fedbus")
     return EarlierDataset(manifest, manifest.table, manifest.scaling)
@@ -56,7 +52,6 @@ def _read_schema_file(path: Path) -> EarlierDataset:
         reason = describe_error(error) if isinstance(error, ValidationError) else error
         hint = "correct it, or prepare the data again"
         raise PreparationError(f"{path} is not the schema of a table: {reason}", hint=hint) from error
-    # For survival times, `event` names the column that says whether each time ended in an event or was censored.
     if schema.event:
         raise PreparationError(
             f"{path} has survival times, and a prepared dataset has no events",

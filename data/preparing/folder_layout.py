@@ -1,16 +1,10 @@
 """Guess from the names and sizes of nested folders what they stand for: classes, users, or parts such as ``train``.
 
-A user is the owner of examples, such as a patient. Levels are counted from the top: the file coat/patient1/3.png has
-coat on level 1 and patient1 on level 2. The guess has two steps:
+Levels are counted from the top: the file coat/patient1/3.png has coat on level 1 and patient1 on level 2. The guess
+first drops the levels that can be neither classes nor users, and then chooses among the others.
 
-1. `_candidate_levels` drops the levels that can be neither classes nor users, such as ``images/`` or ``train/``.
-2. `_guess_levels` chooses among the others. If that is unsafe, it raises an error that asks for `--classes-from`.
-
-The functions speak of images, but the readers of folders with texts and with NPY files use them too.
-
-`part_name` finds the part that a name mentions, or `WHOLE` if it mentions none, and the name's other meaningful
-`words`. `group_by_part` sorts names by their parts. `Folders` is the path of one folder, and `counts` always has the
-number of images that each such folder contains directly.
+The rules for images also apply to texts and NPY files. `counts` always has the number of images that each folder
+contains directly.
 """
 
 from __future__ import annotations

@@ -1,10 +1,7 @@
 """Detect what kind of dataset a folder contains, and pass it to the reader of that kind.
 
-`read_folder` tries the kinds from the most specific to the most general. A reader returns the content by part, such as
-train and test, with `WHOLE` as the only part of an undivided dataset. An empty result means "not of my kind".
-
-`options` are those of `fedbus data prepare`. Their method `reject_except` raises an error if any but the listed options
-is set. Its second argument describes the data for that message. `note` reports a guess to the user.
+`read_folder` tries the kinds from the most specific to the most general. A reader's empty result means "not of my
+kind".
 """
 
 from __future__ import annotations
@@ -79,7 +76,7 @@ def read_folder(folder: Path, options: SourceOptions, *, leave_out: Path | None,
         if tables:
             return tables
 
-    # 3. Texts to classify, or else prose. `wants_windows` means that the options ask for a language model.
+    # 3. Texts to classify, or else prose.
     if not has_images and not options.wants_windows:
         classified = read_text_classes(folder, _without_descriptions(files()), options, note)
         if classified:
@@ -118,7 +115,6 @@ def _without_descriptions(files: Iterable[Path]) -> Iterator[Path]:
 
 def _read_published(folder: Path, files: Sequence[Path], options: SourceOptions) -> Mapping[str, Part]:
     """Return the parts of CIFAR, MNIST or a dataset like it, in the folder or below it, as torchvision stores them."""
-    # A "batch" is a file of CIFAR.
     published = filter(lambda path: is_mnist_images(path) or is_batch(path), files)
     parents = {path.parent for path in published}
     outermost = {parent for parent in parents if parents.isdisjoint(parent.parents)}
@@ -133,7 +129,6 @@ def _read_published(folder: Path, files: Sequence[Path], options: SourceOptions)
     (dataset,) = outermost
     if any(map(is_batch, dataset.iterdir())):
         return read_cifar(dataset, options)
-    # IDX is the format of MNIST, to which no option applies.
     options.reject_except((), "IDX files")
     return read_mnist_folder(dataset)
 
@@ -190,8 +185,6 @@ def _size(files: Iterable[Path]) -> int:
 
 def _table_parts(folder: Path, files: Sequence[Path], options: SourceOptions, note: Note) -> dict[str, Part]:
     """Stack the tables of each part that their paths mention, or else all tables."""
-    # `groups` has the paths by part, with those that name no part under `WHOLE`. It is empty unless there are
-    # tables both for training and for evaluation.
     groups = group_by_part(path.relative_to(folder).as_posix() for path in files)
     if not groups:
         return {WHOLE: read_tables(folder, files, options)}

@@ -2,12 +2,6 @@
 
 These are pairs (x, y), dictionaries of columns or of splits, data frames, and datasets of torch and Hugging Face. They
 are recognised by their attributes, so that none of these libraries has to be installed or imported.
-
-`with_tables` works in three steps:
-
-1. `_table` turns an object into a `Table`, whose `columns` are arrays.
-2. `_parts` makes one table for each *part*, which is a split that the object brings along, such as train or test.
-3. The parts are chosen or merged to give the training data and the held-out data.
 """
 
 from __future__ import annotations
@@ -49,8 +43,6 @@ def with_tables(request: Preparation, users: Any = None) -> Preparation:
 
     `request.held_out` is a share of the source, a separate source, or None to use the source's own part for evaluation.
     `users` names the owner of each example of the source. Raises TableError for objects of an unknown form.
-
-    A request is also a `SourceOptions`, and is passed on as the options for reading.
     """
     source: Any = request.source
     held_out: Any = request.held_out
@@ -58,7 +50,6 @@ def with_tables(request: Preparation, users: Any = None) -> Preparation:
     if not isinstance(source, Path):
         parts = _parts(source, request, ranges, users)
         # `merge_parts` and `choose_parts` are written for files, so they get `_NAME` as the path for their messages.
-        # They report their decisions as notes, which `noting` attaches to the table for the caller to show.
         notes: list[str] = []
         # If the request asks for its own split (a share, by user, or the latest rows), the existing parts are pooled.
         divides_anew = isinstance(held_out, float) or request.split or (request.latest and held_out is None)
@@ -109,10 +100,7 @@ def _parts(source: Any, options: SourceOptions, ranges: _PixelRanges, users: Any
 
 
 def _splits(source: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the entries by part, training first.
-
-    `part_name` divides a key into a part and the `rest`. A key such as "val" has no rest and counts, unlike "x_val".
-    """
+    """Return the entries by part, training first. A key such as "val" counts, unlike "x_val"."""
     splits = {}
     for key in (TRAIN, *source):
         parsed = part_name(key)
@@ -130,7 +118,6 @@ def _table(source: Any) -> Table:
     if _is_frame(source):
         return table_of_frame(source)
     is_hugging_face = hasattr(source, "with_transform") and hasattr(source, "features")
-    # Hugging Face's `features` declare the columns' types. `with_features` takes class names and pixels from them.
     features = source.features.to_dict() if is_hugging_face else {}
     # A dataset with a transform has the format "custom", and has to be read item by item.
     if features and source.format["type"] != "custom":

@@ -2,8 +2,6 @@
 
 In a folder of such tables, each file usually has the rows of one user, such as a clinic. The parts of a dataset, such
 as train and test, are stacked too if they are to be split again. `row_files.py` puts files side by side instead.
-
-Before stacking, each file's numbers and dates are parsed separately if the files write them differently.
 """
 
 from __future__ import annotations
@@ -53,7 +51,6 @@ def read_tables(folder: Path, files: Sequence[Path], options: SourceOptions, *, 
     user_column = FILE_COLUMN if FILE_COLUMN not in table.columns else f"{FILE_COLUMN} name"
     names = [name.rpartition(".")[0] or name for name in tables]
     if is_part:
-        # `rest` is the name without the word for its part: "anna" for train/anna.
         names = [part_name(name).rest or name for name in names]
     users = np.repeat(np.array(names, object), [len(table) for table in tables.values()])
     return replace(table.with_columns({**table.columns, user_column: users}), user=user_column).noting(
@@ -88,19 +85,14 @@ def join_tables(source: str, tables: Mapping[str, Table], options: SourceOptions
     return Table(
         source,
         {name: join_columns([table.columns[name] for table in tables.values()]) for name in common},
-        # Messages about a row name its file and its number there.
         numbers=np.concatenate([table.row_numbers for table in tables.values()]),
         files=file_of_row,
-        # `classes` has names for the class ids in a column. `label` and `user` each name a column.
         classes=first.classes if all(table.classes == first.classes for table in others) else {},
         label=first.label if first.label in common else None,
         user=first.user if all(table.user == first.user for table in others) else None,
-        # The first file decides which columns lack a name, whether the whole header is missing (`numbered`), and which
-        # columns are declared to be categories (`nominal`).
         nameless=first.nameless,
         numbered=first.numbered,
         nominal=first.nominal,
-        # Commas between the cells are evidence against decimal commas.
         commas=all(table.commas for table in tables.values()),
         notes=tuple(notes),
         doubts=tuple(
@@ -116,13 +108,12 @@ def _read_file(path: Path, options: SourceOptions) -> Table:
     table = read_table(path, encoding=options.encoding, sheet=options.sheet)
     if not array_format(path):
         return table
-    # This is the part that the file's name mentions, such as `TRAIN`, or `WHOLE` if it mentions none.
     part = part_name(path.name).part
     names = [_without_part(name, part) for name in table.columns]
     # Keep the old names if two of the shortened ones would be equal.
     if len(set(names)) == len(names):
         table = table.with_columns(dict(zip(names, table.columns.values(), strict=True)))
-    # Give each array one row for each example. Only training data must have labels.
+    # Only training data must have labels.
     return arranged(table, options, needs_label=part in (WHOLE, TRAIN))
 
 
@@ -135,8 +126,7 @@ def _without_part(name: str, part: str) -> str:
 def _in_one_notation(tables: Mapping[str, Table], decimal: Decimal | None, day_first: bool | None) -> dict[str, Table]:
     """Parse the numbers and dates of each table separately if their notations differ. Otherwise, change nothing.
 
-    A notation is the decimal sign, and the order of day and month. It can differ between clinics in several countries.
-    `find_notation` raises QuestionError, which asks the user for an option, if the cells allow several notations.
+    Notations can differ between clinics in several countries. Raises QuestionError if the cells allow several.
     """
     notations: dict[str, Notation] = {}
     for name, table in tables.items():

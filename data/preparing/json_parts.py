@@ -1,8 +1,7 @@
 """Read a JSON file that contains the parts of a dataset, such as ``{"train": [...], "test": [...]}``.
 
-A part is the data for training, validation or test. Its main entry is the one whose key names nothing but the part.
-Keys with further words may add rows to it, such as ``oos_train`` with out-of-scope examples. `part_name(key).words` are
-these further words, and `WHOLE` stands for keys that name no part.
+A part's main entry is the one whose key names nothing but the part. Keys with further words may add rows to it, such as
+``oos_train`` with out-of-scope examples.
 """
 
 from __future__ import annotations

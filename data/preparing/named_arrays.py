@@ -3,12 +3,6 @@
 The readers return such a file as a `Table` whose "columns" are its arrays, whatever their lengths and shapes. The names
 show what the arrays are: ``y_train`` has the labels of the training part, ``classes`` the class names, and ``subject``
 the user to whom each row belongs. The options `--label`, `--column` and `--without` override these guesses.
-
-`part_name` splits a name into its `part` and the `rest`, such as train and "y". The part is `WHOLE` if the name
-mentions none. Its `words` are the set of meaningful words in the rest.
-
-`options.column` has the inputs that `--column` chooses, whereas `options.column_names` has the names in all options.
-A table's `source` is its file. Its `label` and `user` name columns, and `classes` has the class names by column.
 """
 
 from __future__ import annotations
@@ -91,7 +85,6 @@ def arranged(table: Table, options: SourceOptions, *, needs_label: bool = True) 
     Raises TableError if the examples and the labels differ in number, or if an example has several labels. With
     `needs_label`, also raises it if there is only one array.
     """
-    # Spell the names as the options do, if they differ only in case or blanks.
     table = table.naming(options.column_names)
     columns = {name: _channels_last(array) for name, array in table.columns.items()}
     class_names = _pop_class_names(columns, options)

@@ -16,7 +16,6 @@ from fedbus.data.wording import quoted
 
 def with_users_of_cells(table: Table, column: str, pattern: str) -> Table:
     """Return the table with each cell of `column` replaced by the user that the pattern finds in it."""
-    # "--user" is the option that an error message names if the column cannot be read.
     users = _users_in([cell or "" for cell in table.texts(column, "--user")], pattern)
     return table.with_columns({**table.columns, column: object_column(users)})
 

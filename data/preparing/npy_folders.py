@@ -33,8 +33,6 @@ def read_npy_classes(folder: Path, files: Sequence[Path], options: SourceOptions
     """
     names = [path.relative_to(folder) for path in files]
     notes: list[str] = []
-    # Each subfolder, as a tuple of names, stands for a class and a user, either of which may be None. With nested
-    # folders such as anna/cat, the option `--classes-from` can say which level has the classes.
     roles = folder_roles(names, options.classes_from, notes.append)
     labels, users = zip(*(roles[name.parts[:-1]] for name in names), strict=True)
 
@@ -76,7 +74,6 @@ def _can_name_class(file: Path) -> bool:
 
 def _read_arrays(folder: Path, files: Sequence[Path]) -> list[NDArray[Any]]:
     """Return the only array of each file, which the reader calls "x"."""
-    # If a file is refused because it is pickled, `converting` makes the error advise converting the whole folder.
     with converting(folder):
         return [arrays.get("x", np.empty(0)) for arrays in read_npy_files(files)]
 

@@ -3,8 +3,7 @@
 Each field that is declared with `_option` is an option of ``fedbus data prepare`` and an argument of
 ``fedbus.prepare``. The dashboard can set those of `SourceOptions` for an upload, unless they name a file.
 
-Preparing converts a *source*, such as a table or a folder of images, into a dataset for training. A *user* is the owner
-of some examples, such as a patient. "A fraction" in the help texts is a value of ``--held-out`` such as 0.1.
+"A fraction" in the help texts is a value of ``--held-out`` such as 0.1.
 """
 
 # `_option` returns a field, and no shared default value.

@@ -1,8 +1,4 @@
-"""Decide how to use the parts, such as train and test, of a dataset that is published in parts.
-
-By default, `choose_parts` keeps the division: the users train on one part, and another one is held out for evaluation.
-With `--held-out`, `merge_parts` joins the parts instead, so that they can be split again.
-"""
+"""Decide how to use the parts, such as train and test, of a dataset that is published in parts."""
 
 from __future__ import annotations
 
@@ -27,8 +23,7 @@ from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note
 
 Part = list[ImageSource] | Table | Texts | LabelledTexts | Examples
-"""The content of one part. Its type shows the kind of data: a list has image files, `Texts` maps users to running texts
-for a language model, `LabelledTexts` are texts to classify, and `Examples` are decoded images, such as MNIST's."""
+"""The content of one part. `Examples` are decoded images, such as MNIST's."""
 
 
 def choose_parts(source: Path, parts: Mapping[str, Part], options: SourceOptions, note: Note) -> list[Part]:
@@ -114,7 +109,6 @@ def _describe_lack(training: Part, other: Part, options: SourceOptions) -> str:
         if classes and classes.isdisjoint(_classes_of(other)):
             return "folders for the classes"
     if isinstance(training, Table) and isinstance(other, Table):
-        # Give the columns one spelling, if their names differ only in case or blanks.
         training = training.naming(options.column_names)
         other = other.naming(training.columns)
         label = options.label or training.label or usual_label(training.columns) or ""

@@ -2,15 +2,14 @@
 
     train/X_train.txt          the examples, one in each row
     train/y_train.txt          the label of each row
-    train/subject_train.txt    the user of each row, who is the person that it belongs to
+    train/subject_train.txt    the user of each row
     test/...                   the same files for the test part
     features.txt               a list with the names of the columns
     activity_labels.txt        a list with the names of the classes
 
 Only examples and labels are required. The files may be tables, arrays or lines of text.
 
-A *part* is a split such as train or test, and files whose paths mention none belong to the part `WHOLE`. A *list* is a
-file with the names of columns or classes.
+A *list* is a file with the names of columns or classes.
 """
 
 from __future__ import annotations
@@ -59,8 +58,7 @@ class _NameList(NamedTuple):
 def read_row_files(folder: Path, files: Sequence[Path], options: SourceOptions) -> dict[str, Table]:
     """Return a table for each part of a folder in which one file has the labels of the rows of another one.
 
-    The rows may be lines of text. A third file may have their users. Lists such as ``features.txt`` and
-    ``activity_labels.txt`` name the columns and the classes. The result is empty for other folders.
+    The result is empty for other folders.
 
     Raises TableError if a file cannot be read, or if the files of a part differ in their number of rows.
     """
@@ -84,7 +82,6 @@ def read_row_files(folder: Path, files: Sequence[Path], options: SourceOptions) 
     for part in (main_part, *other_parts):
         if not files_by_part[part]:
             continue
-        # If a file has to be converted before it can be read, the error's advice covers all used files.
         with converting(folder, used):
             table = _read_joined(folder, files_by_part[part], lists, options)
         if table:
@@ -97,14 +94,12 @@ def read_row_files(folder: Path, files: Sequence[Path], options: SourceOptions) 
         if path not in used and has_table(path) and not _is_list(path):
             unused.append(name)
     if unused:
-        # `noting` adds a sentence that is shown to the person who prepares the data.
         tables[main_part] = tables[main_part].noting(f"further tables that are not used: {some_of(unused, 2)}")
     return tables
 
 
 def read_beside(file: Path, options: SourceOptions) -> dict[str, Table]:
     """Return a file such as X_train.txt with the labels of y_train.txt beside it. Other files give no table."""
-    # This divides a name like X_train into its `part`, "train", and the `rest`, "x".
     name = part_name(file.stem)
     has_examples = name.rest == "x" or _is_named_text(file)
     if not has_examples or not file.is_file():
@@ -140,11 +135,9 @@ def _belonging_together(files: Sequence[Path]) -> list[Path]:
     Only the topmost files count. The result is empty if several files could have the same role.
     """
     depth = min(len(path.parts) for path in files)
-    # `path.parts` are the components of a path, and not splits.
     topmost = [path for path in files if len(path.parts) == depth]
     files = [path for path in topmost if path.is_file()]
     labels = [path for path in files if is_label_name(path.stem)]
-    # Names such as subject_train or client_id mean the user of each row.
     users = [path for path in files if user_among([path.stem])]
     lists = set(filter(_is_list, files))
     assigned = {*labels, *users, *lists}
@@ -205,11 +198,9 @@ def _read_joined(folder: Path, files: Sequence[Path], lists: Sequence[Path], opt
         origins = ", ".join(f"{role} from {path.name}" for path, role in roles)
         notes = (f"read row by row: {origins}", *notes)
 
-    # A table's `label` and `user` are the names of two of its columns.
     table = replace(examples.with_columns(columns), source=str(folder), label=label, user=user, notes=notes)
     if label is not None and columns[label].ndim == 1:
         table = _with_class_names(table, label, lists)
-    # Files of arrays, such as .npy, need further tidying, which turns one-hot labels into class ids, for example.
     # `needs_label=False` allows a test part without labels.
     return arranged(table, options, needs_label=False) if array_format(files[0]) else table
 
@@ -243,7 +234,6 @@ def _could_label(table: Table, rows: int) -> bool:
     if len(table) != rows:
         return False
     last_column = list(table.columns)[-1]
-    # `texts` returns the cells as strings. It needs the option's name only for an error message.
     return rows >= 2 * len(set(table.texts(last_column, "--label")))
 
 

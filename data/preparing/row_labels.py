@@ -1,11 +1,4 @@
-"""Read the class and the user of each row of a table, and record them as entries of a dataset's manifest.
-
-A *user* is the owner of some rows, and a *gap* is a missing value.
-
-`table.texts` returns a column's cells as texts, and takes the option to name in its errors. `table.row` names a row.
-
-A file can declare its `user` column, and in `classes` the class names of some columns.
-"""
+"""Read the class and the user of each row of a table, and record them as entries of a dataset's manifest."""
 
 from __future__ import annotations
 
@@ -45,8 +38,7 @@ def labels_of(
         return [None] * len(table)
     if label in table.classes:
         return table.texts(label, "--label")
-    # `marks` says whether a label such as NA is a class or a gap. A file that declares the column's categories
-    # (`nominal`) has its own mark for gaps, so NA is a class there.
+    # A file that declares the column's categories (`nominal`) has its own mark for gaps, so NA is a class there.
     marks = options.label_marks
     if not marks and label in table.nominal:
         marks = "class"

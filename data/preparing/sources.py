@@ -1,16 +1,4 @@
-"""Read a source, which is any file or folder with data to train on, as images, a table or texts.
-
-This is the first step of preparing data, and `conversion.py` is the second. The functions build on each other:
-
-- `read_parts` detects the format. It returns the parts that the source already has, such as train and test.
-- `read_source` merges these parts.
-- `read_sources` chooses the parts for training and evaluation, and takes images or texts out of tables that have them.
-
-All take a callback `note`, which receives a sentence on each guess and on skipped data.
-
-A `Part` is the content of one such part, and its type shows the kind. A `list` has images, a `Table` has rows, and the
-other types have texts or finished examples. `SourceOptions` contains the options of `fedbus data prepare`.
-"""
+"""Read a source as images, a table or texts. The entry point is `read_sources`."""
 
 from __future__ import annotations
 
@@ -73,14 +61,11 @@ _OPTIONS: dict[str, Sequence[str]] = {
     "continued": ("text", "user", "without", "tokenizer", "tokens", "stride"),
 }
 """Options that have an effect on a table besides `_READING_OPTIONS`, by what the table is used for (`TableUse.kind`).
-
-With "rows", the columns are the model's inputs. A column of images has arrays ("pixels"), the bytes of image files
-("encoded") or their names ("files"). Texts are "classified" by a label, or "continued" by a language model."""
+"""
 _ARCHIVE_STARTS = (b"PK\x03\x04", b"\x1f\x8b", b"7z\xbc\xaf", b"Rar!")
 """First bytes of ZIP, gzip, 7z and RAR files."""
 
 
-# Some formats are read in a child process. The decorator lets all files of a source share one.
 @one_child()
 def read_parts(
     source: Path, options: SourceOptions, *, leave_out: Path | None = None, note: Note = lambda sentence: None
@@ -94,18 +79,15 @@ def read_parts(
     if the source cannot be read, and SourceMissingError if that needs a package that is not installed.
     """
     if is_saved(source):
-        # Hugging Face's `save_to_disk` has written this folder.
         return read_saved(source)
     if source.is_dir():
         if not any(files_below(source, leave_out=leave_out)):
             raise PreparationError(f"{source} has no files", hint=f"use {_SOURCES_TEXT}")
         return read_folder(source, options, leave_out=leave_out, note=note)
     if is_mnist_images(source):
-        # The first argument lists the format's own options, here none. Setting another format's raises an error.
         options.reject_except((), "an IDX file")
         return {WHOLE: read_mnist(source)}
     if is_batch(source):
-        # CIFAR calls its files batches.
         return read_cifar(source, options)
     # A file such as X_train.txt may have its labels in y_train.txt beside it. They are not needed if an option names a
     # label column, or asks for running text for a language model.
@@ -153,8 +135,7 @@ def read_sources(
 
     Raises the errors of `read_parts`, and QuestionError if it is unclear what a table is for.
     """
-    # A *user* is the person to whom an example belongs. `speaker` is the option `--user-pattern`, which finds the names
-    # of users in lines of text or in file names.
+    # `speaker` is the option `--user-pattern`, which finds the names of users in lines of text or in file names.
     user_pattern = options.speaker
     if options.user:
         # With `--user COLUMN`, the pattern applies to the cells of that column instead. Hide it from the readers,
@@ -172,14 +153,12 @@ def read_sources(
                 contents.append(read_source(path_or_table, options, leave_out=leave_out, note=note))
 
     parts: list[Part] = []
-    # A `TableUse` says what to make of a table (see `_OPTIONS`), and names its columns of content, label and user. It
-    # is found for the training table, and then also applies to the held-out one.
+    # The use is found for the training table, and then also applies to the held-out one.
     use = TableUse("rows") if has_schema else None
     for content in contents:
         if isinstance(content, Table):
             for sentence in content.notes:
                 note(sentence)
-            # Spell the columns as the options do, and merge one-hot columns that `--label A+B+C` names into one.
             table = with_joined_label(content.naming(options.column_names), options.label)
             if user_pattern and options.user:
                 table = with_users_of_cells(table, options.user, user_pattern)
@@ -209,14 +188,11 @@ def _part_for_use(
     if use.kind == "continued":
         return join_texts(table.texts(use.column, "--text"), users)
     table = with_joined_label(table, use.label)
-    # The notation is the way in which the table writes decimals and dates.
     notation = likely_notation(table, [name for name in table.columns if name not in (use.column, use.label)])
-    # The examples keep a link to their table, because the data checks later search its other columns for leaks.
     origin = Origin(Contents(table, notation), rows=np.arange(len(table)), label=use.label or "", subject=use.column)
     labels = labels_of(table, use.label, options, note=note)
     if use.label is not None and is_first:
         note(f"the label is {use.label}, with {len({*labels} - {None})} classes")
-    # Some formats store the labels as ids, and declare the class names themselves.
     classes = table.classes.get(use.label or "")
     match use.kind:
         case "classified":

@@ -3,12 +3,6 @@
 - names of image files, as in a ``labels.csv`` beside the images: `file_column` and `named_images`;
 - encoded files, as the library `datasets` stores them: `image_column` and `image_sources`;
 - arrays of pixels: `images_of`.
-
-The first two give an `ImageSource` for each image: its name, its label, a function that opens its file later, its owner
-and the index of its row. For the first form, `table_of` also finds the table that belongs to a folder of images.
-
-A `Table` has an array for each of its `columns`. `table.row(index)` names a row for messages. `table.texts` and
-`table.column` read a column, and their second argument is the option to suggest if there is no such column.
 """
 
 from __future__ import annotations
@@ -241,7 +235,7 @@ def _shared_folders(path: str, parts: Sequence[str]) -> tuple[int, bool]:
 
 def _peek(column: NDArray[Any]) -> list[str]:
     """Return the first cells of a column that are not empty, or no cells if they cannot be names of files."""
-    # The kinds are objects, strings and integers. An integer can be a file's name without its ending.
+    # An integer can be a file's name without its ending.
     if column.ndim != 1 or column.dtype.kind not in "OUiu":
         return []
     present = (cell for cell in map(column.item, range(len(column))) if cell is not None)

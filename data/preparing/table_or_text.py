@@ -1,7 +1,6 @@
 """Decide whether text files are read as tables or as prose for a language model, and ask if that is unclear.
 
-`verdict_on` judges the content of a file as "table", "text" or "unclear". This module adds what the options of
-`fedbus data prepare` reveal: a named column implies a table, and a tokenizer implies prose.
+The options count besides the content: a named column implies a table, and a tokenizer implies prose.
 """
 
 from __future__ import annotations
@@ -33,7 +32,6 @@ def is_read_as_table(path: Path, options: SourceOptions) -> bool:
         return True
     if verdict_on(path) == "text" or _has_text_options(options):
         return False
-    # The content is unclear. An option that names a column, such as --label, implies a table.
     if options.column_names:
         return True
     raise _question(

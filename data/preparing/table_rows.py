@@ -1,12 +1,7 @@
 """Convert the labelled rows of a table into vectors of numbers.
 
-A `TableSchema` describes how columns become values. `vectors_of` infers it, and `vectors_like` applies that of another
-table, so that held-out rows and the tables of other sites fit the same model.
-
-A gap is a missing value, and a user is the owner of some rows. A label is a class or a quantity. A quantity is stored
-as the nearest of some fixed numbers, its levels, which then serve as classes.
-
-"The users' rows" are the training rows, as opposed to the held-out ones. These two sets are the *parts* of a table.
+`vectors_of` infers a schema, and `vectors_like` applies that of another table, so that held-out rows and the tables of
+other sites fit the same model.
 """
 
 from __future__ import annotations
@@ -63,20 +58,18 @@ def vectors_of(
 ) -> list[Examples]:
     """Infer the schema of a table, and convert its rows into vectors: for users, and for a held-out share if any.
 
-    `classes` and `values` are the classes and the input length of the model to train, if there is one. `note` receives
-    a sentence on each guess, and on skipped data. `other` is a separate table of held-out rows. It is not converted
-    here, and can only add levels to a quantity.
+    `classes` and `values` are the classes and the input length of the model to train, if there is one. `other` is a
+    separate table of held-out rows. It is not converted here, and can only add levels to a quantity.
 
     Raises QuestionError if the label or the notation is unclear, and TableError if the table has no usable column.
     """
     # Collect the notes on details, to report them after the summary of the schema, which is known only at the end.
     details: list[str] = []
-    # An option overrides the columns that the file itself declares.
     user = options.user or table.user
     label = options.label or table.label
     _check_names(table, options, label, user)
 
-    # 1. Find the label, and empty the cells with a gap code: a number such as -9 that --gap-code declares as missing.
+    # 1. Find the label, and empty the cells with a gap code.
     usable_names = [name for name in table.columns if name not in (user, *options.without)]
     candidates = options.column or usable_names
     rows = _Rows(table, [*candidates, label] if label else list(candidates), options, details.append)
@@ -101,7 +94,6 @@ def vectors_of(
     else:
         rows.read_classes(label, classes or ())
         if is_guess and not classes:
-            # Refuse a label whose values hardly recur, because they cannot be classes.
             check_recurring(table.source, label, rows.labels.tolist(), contents.of(usable_names))
 
     # 3. Choose and encode the inputs.
@@ -109,11 +101,9 @@ def vectors_of(
     columns, left_out = _input_columns(rows, input_names, label, values)
     columns = tuple(_with_gap_codes(column, codes) for column in columns)
     fill = options.gaps == "fill"
-    # ``known`` means that the columns were inferred from this very table.
     rows.read_values(columns, user, fill=fill, known=True)
 
-    # 4. Divide the rows. The first part is for the users, and a second one is held out.
-    # The split is stratified by class, and a quantity has none. ``origin`` supplies the column of times for --latest.
+    # 4. Divide the rows. The split is stratified by class, and a quantity has none.
     strata = [None] * len(rows.labels) if has_quantity else rows.labels.tolist()
     users = users_of(rows.table, user)
     parts = replace(splitter, note=details.append).indices(users, strata, rows.origin)
@@ -185,12 +175,9 @@ def vectors_like(
         schema = schema.model_copy(update={"user": options.user})
     label = schema.label
     names = [*(column.name for column in schema.columns), label.name]
-    # A label such as "cat+dog" names one-hot columns, which are joined into one.
-    # Give the table the schema's column names, where its own differ only in case or blanks.
     table = with_joined_label(table, label.name).naming([*names, *filter(None, [schema.user])])
     # This raises TableError if the table lacks the label.
     table.column(label.name, "--label")
-    # The schema's decimal sign and order of day and month apply where this table leaves them open.
     usual = Notation(schema.decimal, schema.day_first)
     rows = _Rows(table, [name for name in names if name in table.columns], options, note, usual)
     rows.clear({column.name: column.gap_codes for column in schema.columns if column.type == "number"})
@@ -222,7 +209,7 @@ class _Rows:
     """The rows of a table on their way to vectors. Each step skips the rows that it cannot use.
 
     Call `clear`, then `read_quantities` or `read_classes`, then `read_values`, and last `examples`. The constructor's
-    `columns` only serve to detect the notation, which is the decimal sign and the order of day and month.
+    `columns` only serve to detect the notation.
 
     Attributes:
         contents: the parsed cells of `table` by column. Both are replaced when cells are emptied or rows are skipped.
@@ -248,7 +235,6 @@ class _Rows:
     def clear(self, codes: GapCodes) -> bool:
         """Empty the cells that have a code for a gap, and return whether there were any."""
         table = without_codes(self.contents, codes)
-        # The same object comes back if no cell has a code.
         if table is self.table:
             return False
         self.table = table
@@ -305,7 +291,6 @@ class _Rows:
         for sentence in notes:
             self.note(sentence)
         missing = np.isnan(self.values)
-        # One column can become several values, such as one for each category. `span` is their slice of the vector.
         for column, span in positions_of(columns):
             if isinstance(column, CategoryColumn):
                 # An empty cell is encoded as all zeros, which is a valid input. It counts as missing only with `fill`,
@@ -313,7 +298,7 @@ class _Rows:
                 is_empty = ~self.values[:, span].any(axis=1, keepdims=True)
                 missing[:, span] = fill & is_empty
             elif column.gap is not None:
-                # `gap` is the number with which `examples` will fill this column's gaps.
+                # `examples` will fill this column's gaps.
                 missing[:, span] = False
         incomplete = np.flatnonzero(missing.all(axis=1) if fill else missing.any(axis=1)).tolist()
         if not incomplete:
@@ -338,7 +323,6 @@ class _Rows:
         """Say how many rows have a gap. This is a warning if they are many, or more than half of one class."""
         sentence = f"skipped {number_of(len(rows), 'rows')} with a gap"
         of_class = ""
-        # Class names are stored as objects, and quantities as floats.
         has_classes = self.labels.dtype == object
         if has_classes:
             of_class = _describe_loss("class", self.labels.tolist(), rows, above=0.5)
@@ -419,7 +403,6 @@ def _note_columns(schema: TableSchema, note: Note) -> None:
         )
     else:
         note(f"the label is {label.name}, with {len(label.classes)} classes")
-    # These two reasons mean that the person has left the column out, with --column or --without.
     unexpected = [column for column in schema.left_out if column.reason not in (NOT_CHOSEN, NOT_WANTED)]
     if unexpected:
         left_out = [f"{column.name} ({column.reason})" for column in unexpected]

@@ -1,14 +1,7 @@
 """Find out what a table is for: vectors of its columns, images, or texts to classify or to continue.
 
-`sources.py` asks this once for a dataset, and then extracts the images or texts. Options such as `--text` decide if
-they are set. Otherwise the cells do, and a note tells the person how to choose another use.
-
-A *user* is the person to whom a row belongs. `options.label` and `options.user` are columns that the command names,
-while `table.label` and `table.user` are those that the file's format declares.
-
-`Contents` parses the columns on demand. The `Content` of one has the `kind` of its cells, such as "words", and the
-numbers of `filled` cells and `distinct` values. `usual_label` finds a label by its name alone. `find_label` also judges
-the contents, and raises QuestionError if the person has to choose. `options.without` lists columns to leave out.
+Options such as `--text` decide if they are set. Otherwise the cells do, and a note tells the person how to choose
+another use.
 """
 
 from __future__ import annotations
@@ -81,7 +74,6 @@ def find_use(table: Table, options: SourceOptions, folder: Path, *, note: Note) 
         if options.label is None:
             return TableUse("continued", options.text)
         return TableUse("classified", options.text, options.label, _user_column(table, options, note))
-    # Refuse tables of sound or of segmentation masks.
     check_columns(table, options, note)
     if images := image_column(table):
         return TableUse("encoded", images, _label_of_images(table, options, images, note))
@@ -91,7 +83,6 @@ def find_use(table: Table, options: SourceOptions, folder: Path, *, note: Note) 
         return TableUse("rows", label=declared)
     if files := file_column(table, folder):
         return TableUse("files", files, _label_of_images(table, options, files, note))
-    # The remaining uses depend on the columns that are not left out, and not named as the users or by `--label`.
     free_columns = [
         name for name in table.columns if name not in (options.label, options.user, table.user, *options.without)
     ]
@@ -136,7 +127,6 @@ def _use_with_texts(
         others.remove(label)
     named = [name for name in others if name not in table.nameless]
     inputs = [name for name in named if name.lower() != USER_COLUMN]
-    # `why_useless` is empty for a useful input. Its reason `UNIQUE_WORDS` means that nearly all cells differ.
     if any(not why_useless(name, contents[name]) for name in inputs):
         note(f"{text} has texts, which are left out; to classify them instead, add --text {text!r} --label {label!r}")
         return TableUse("rows", label=label)
@@ -222,7 +212,7 @@ def _recurs(content: Content) -> bool:
 
 
 def likely_notation(table: Table, columns: Sequence[str]) -> Notation:
-    """Return a table's decimal sign and its order of day and month, or the defaults if its cells leave them unclear."""
+    """Return a table's notation, or the default if its cells leave it unclear."""
     try:
         return find_notation(table, columns)
     except QuestionError:

@@ -1,9 +1,4 @@
-"""Prepare separate texts, such as messages: take them from a table's column, and tokenise them for a classifier.
-
-If a language model is wanted instead, `without_labels` joins them. A text's *user* is the person to whom it belongs.
-Each example gets an `ExampleEntry` in the dataset's manifest.
-An `Origin` links examples to the rows of their table, and its `at` keeps the links of only some examples.
-"""
+"""Prepare separate texts, such as messages: take them from a table's column, and tokenise them for a classifier."""
 
 from __future__ import annotations
 
@@ -27,7 +22,7 @@ class LabelledTexts:
     """Texts to classify, with the class and the user of each, and the name of its row.
 
     `rows` name where each text comes from, such as "train.csv row 7". `classes` are the class names in their order, if
-    the source has one. `origin` is the table that the texts were read from, if any, for the checks of the data.
+    the source has one.
     """
 
     texts: Sequence[str]
@@ -64,7 +59,6 @@ def texts_to_classify(source: LabelledTexts, tokenizer: Tokenizer, *, tokens: in
         entries.append(ExampleEntry(id=rows[index], source=rows[index], label=source.labels[index], user=owner))
     skipped = tuple(SkippedEntry(source=rows[index], reason="the text is empty") for index in empty)
     origin = source.origin and source.origin.at(kept)
-    # The classes of a tokenizer are its tokens.
     return Examples(values, entries, source.classes, skipped=skipped, vocabulary=len(tokenizer.classes), origin=origin)
 
 

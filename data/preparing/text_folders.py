@@ -1,11 +1,7 @@
 """Read texts to classify from folders whose names are their classes, such as ``neg/`` and ``pos/``.
 
 A folder of texts may just as well be prose for a language model, sorted by author or year. So the folders count as
-classes only if an option, their names or the look of their files speak for it. Otherwise `folders.py`, the caller, goes
-on to read the files as prose.
-
-`Folders` is the tuple of folder names above a file, such as ("train", "pos"). Each level of it can stand for the part
-(train or test), the class, or the user who owns the texts. `--classes-from` names the level of the classes, from 1.
+classes only if an option, their names or the look of their files speak for it. Otherwise the files are read as prose.
 """
 
 from __future__ import annotations
@@ -73,8 +69,7 @@ def read_text_classes(
         or _are_messages(sample, median(file_counts[folders_of[path]] for path in sample))
     )
 
-    # `layout.roles` gives each folder its class and its user. An ambiguous layout is worth a question to the person
-    # only if the texts seem to have classes at all.
+    # An ambiguous layout is worth a question to the person only if the texts seem to have classes at all.
     try:
         layout = find_folder_layout(file_counts, classes_from=options.classes_from)
     except QuestionError as error:
@@ -163,7 +158,6 @@ def _read_files(
         note(f"skipped {number_of(len(skipped), 'files')} without a class or a text: {some_of(skipped, 3)}")
     if guesses:
         note(f"the encoding of {number_of(len(guesses), 'files')} is a guess: {guesses[0]}")
-    # `zip` turns the rows into the four columns that `LabelledTexts` takes.
     return {part: LabelledTexts(*zip(*rows, strict=True)) for part, rows in rows_by_part.items()}
 
 

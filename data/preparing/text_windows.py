@@ -1,9 +1,4 @@
-"""Cut running text into the examples of a language model.
-
-An example is a *window* of consecutive tokens, and its label is the token that follows. Windows are cut from
-`Texts`, which maps each user, such as an author, to one running text. Each window gets an `ExampleEntry` in the
-manifest of the dataset.
-"""
+"""Cut running text into windows, the examples of a language model."""
 
 from __future__ import annotations
 
@@ -29,7 +24,7 @@ def hold_out_ends(texts: Texts, share: float) -> tuple[Texts, Texts]:
 
 
 def windows(texts: Texts, tokenizer: Tokenizer, *, tokens: int, stride: int) -> Examples:
-    """Return windows int32 [n, tokens] that begin at every `stride`-th token. The label is the token after the window.
+    """Return windows int32 [n, tokens] that begin at every `stride`-th token.
 
     Texts that are too short for a window are skipped. Raises TextError if all are too short.
     """

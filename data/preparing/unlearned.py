@@ -1,7 +1,6 @@
 """Recognise data from which the models of fedbus cannot learn, such as sound or segmentation masks.
 
-Without these checks, fedbus would silently train on whatever else the source has. The messages point to the page of the
-manual, `OTHER_DATA`, that explains what to do instead.
+Without these checks, fedbus would silently train on whatever else the source has.
 """
 
 from __future__ import annotations

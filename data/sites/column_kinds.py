@@ -1,12 +1,7 @@
 """Recognise the columns of a site's table that need care in its summary: ids, free text, and censored measurements.
 
-A site, such as a hospital, shares a statistical summary of its table. It keeps the values of these columns out of that
-summary, and out of training unless it allows them. The checks here are therefore stricter than those of
-`fedbus data prepare`, which only leave out useless columns. `is_own_text` finds the exception: texts that are the data.
-
-`Contents` maps each name to a `Content`, the parsed column. Its `numbers` have a value for each row, with NaN if it is
-missing. `filled` counts the rows with a value, and `distinct` the different values. A column of words has its different
-texts in `cells.values`, and `cells.spread` turns a number for each of these into a number for each row.
+A site keeps the values of these columns out of its summary, and out of training unless it allows them. The checks here
+are therefore stricter than those of `fedbus data prepare`, which only leave out useless columns.
 """
 
 from __future__ import annotations

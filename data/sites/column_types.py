@@ -33,7 +33,7 @@ def _is_measured(word: str) -> bool:
 
 
 def _are_further_categories(words: set[str], others: BySite) -> bool:
-    """Return whether the words continue the answers or codes of the other sites, as "unknown" or "4a" do."""
+    """Return whether the words extend the other sites' yes/no values or codes, as "unknown" or "4a" do."""
     if any(column.frequent is None for column in others.values()):
         return False
     lowered = {word.lower() for word in words}
@@ -54,7 +54,10 @@ def _as_numbers(column: SiteColumn) -> SiteColumn:
 
 
 def _as_words(column: SiteColumn) -> SiteColumn:
-    """Describe as words a column that its site has taken for numbers or answers. Its misfits become hidden words."""
+    """Describe as words a column that its site has taken for numbers, or yes and no.
+
+    Its misfits become hidden words.
+    """
     return column.model_copy(update={"type": "words", "sums": (), "count": column.count + column.misfits, "misfits": 0})
 
 

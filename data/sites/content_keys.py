@@ -1,14 +1,9 @@
-"""Hash the content of each example into a 64-bit number, its key. Equal examples have equal keys.
+"""Compute the key of each example. Equal examples have equal keys.
 
-A site, such as a hospital, decides by an example's key whether to hold it out (`split.py`). So sorting or editing its
-file moves no other example between training and evaluation. Any change to this arithmetic would move them.
+Any change to this arithmetic would move examples to the other side.
 
-A key must also survive an export in another format or notation, so cells are hashed by their meaning: 1, "1.0" and
-"yes" are equal. A column is either a typed array or `Cells`, which lists the distinct `values`, and in `codes` each
-row's index among them. A gap is an empty cell, or a word of `NONE` such as "missing". Sums of keys wrap around.
-
-`Contents` maps the names of a `table`'s columns to their parsed cells. Its `notation` is the table's decimal sign and
-its order of day and month.
+A key must survive an export in another format or notation, so cells are hashed by their meaning: 1, "1.0" and "yes" are
+equal. A word of `NONE` counts as a gap. Sums of keys wrap around.
 """
 
 from __future__ import annotations
@@ -145,7 +140,6 @@ def paired_keys(first: Keys, second: Keys) -> Keys:
 
 def _gaps(cells: NDArray[Any] | Cells) -> NDArray[np.bool_]:
     if isinstance(cells, Cells):
-        # `without` turns these words into gaps, whose code is -1.
         return cells.without(NONE).codes < 0
     return np.isnan(cells) if cells.dtype.kind in "fM" else np.zeros(len(cells), bool)
 

@@ -1,11 +1,11 @@
-"""Keep each of a site's examples on its side of the split, training or held out, when the site edits its file.
+"""Keep each of a site's examples on its side when the site edits its file.
 
-A site, such as a hospital, first chooses each row's side by a hash of its cells, before it knows which columns a run
-will use. So a row can change sides if a remark is edited, or a column is dropped or renamed. A run would then score
-its model on a row that it has trained on.
+A site first chooses each row's side by a hash of its cells, before it knows which columns a run will use. So a row can
+change sides if a remark is edited, or a column is dropped or renamed. A run would then score its model on a row that it
+has trained on.
 
-The site therefore also hashes the encoded examples, which contain only the model's inputs. It records these *keys* for
-each side in its `Split`, as hexadecimal text, and a recorded side takes precedence over the first choice.
+The site therefore also hashes the encoded examples, which contain only the model's inputs. It records these keys for
+each side in its `Split`, and a recorded side takes precedence over the first choice.
 """
 
 from __future__ import annotations

@@ -1,8 +1,6 @@
 """Describe a column's scale by a histogram with fixed, logarithmic bins, for summaries with differential privacy.
 
 A noisy mean would need bounds, which nobody knows in advance. A histogram needs none, because each row adds 1 to it.
-Each site, such as a hospital, calls `magnitudes_of` and adds noise. The coordinator adds up the sites' histograms, and
-calls `clear_counts` to keep only the counts that stand out clearly from the noise.
 """
 
 from __future__ import annotations

@@ -2,10 +2,8 @@
 
 Each cell is mapped by itself, so the result for one row does not depend on the others.
 
-The rule ``Alter=age`` renames a column, and ``disease:1=yes`` replaces a value. The site's file stays unchanged.
-
-A site is an institution that keeps its data. Its `SiteSource` has training data, and may have held-out data. Each of
-the two is a `SitePart`, of which only a `Table` or a list of photos can be mapped.
+The rule ``Alter=age`` renames a column, and ``disease:1=yes`` replaces a value. The site's file stays unchanged. Only
+tables and photos can be mapped.
 
 `mapped` applies the rules, and keeps the original in its result as `unmapped`. Later checks and descriptions parse the
 rules again against that original.
@@ -49,7 +47,6 @@ class _Map:
     def apply(self, part: SitePart) -> SitePart:
         """Return a copy of a table or of photos with the new names and values."""
         if isinstance(part, Table):
-            # `naming` first respells the headers that differ from those of the rules only in case or blanks.
             return self._table(part.naming([*self.names, *self.values]))
         if isinstance(part, list):
             return [self._photo(photo) for photo in part]
@@ -86,8 +83,6 @@ class _Map:
             columns[name] = self._column(table, name)
         return replace(
             table.with_columns({renamed(name): cells for name, cells in columns.items()}),
-            # These fields refer to columns by name: the names of class ids, the columns without a header, those that
-            # are declared to be categories, and the label.
             classes={renamed(name): classes for name, classes in table.classes.items() if name not in self.values},
             nameless=frozenset(map(renamed, table.nameless)),
             nominal=frozenset(map(renamed, table.nominal)),
@@ -167,8 +162,8 @@ def _as_table(part: SitePart) -> Table:
 def _read_rules(source: SiteSource, rules: Sequence[str]) -> _Map:
     """Parse the rules. One whose left side is a header renames that column, and any other replaces a value."""
     usable = _as_table(source.data)
-    # `whole_table` also has the columns that --without removed, so that a rule for one gets a precise error below.
-    # The identity check is true if the data are a table, and false for photos.
+    # With `whole_table`, a rule for a column that --without removed gets a precise error below. The identity check is
+    # true if the data are a table, and false for photos.
     table = source.whole_table if source.whole_table and usable is source.data else usable
     pairs = [old_and_new(rule) for rule in rules]
     changes = _Map()

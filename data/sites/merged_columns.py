@@ -1,7 +1,7 @@
 """Merge the sites' summaries of each input column into its encoding in their common schema.
 
-In all functions, `columns` maps each site's name to its summary of the same column. Sites hide rare values, and a tiny
-site shows none at all. What the summaries cannot describe is never dropped or guessed without a remark.
+Sites hide rare values, and a tiny site shows none at all. What the summaries cannot describe is never dropped or
+guessed without a remark.
 """
 
 from __future__ import annotations
@@ -107,7 +107,7 @@ def _has_numbers(shown: BySite) -> bool:
 
 
 def _undescribed(name: str, columns: BySite, check: Note) -> Input | LeftOutColumn:
-    """Take a column of numbers or answers that tiny sites have filled. Leave out any other, and say how to add it."""
+    """Take a column of numbers or yes/no that tiny sites have filled. Leave out any other, and say how to add it."""
     kind = guessed_type(columns)
     if not kind:
         return LeftOutColumn(name=name, reason=UNDESCRIBED)
@@ -131,7 +131,6 @@ def _described(name: str, columns: BySite, shown: BySite, remarks: Remarks) -> I
     is_comparable = "date" not in types and not names_regions(name, shown)
     if is_comparable:
         report_reversed(name, shown, remarks.conflict)
-    # `moments` pools the sites' sums into a mean and a deviation. `gap` is the number that fills empty cells.
     sums = [sums for column in shown.values() for sums in column.sums]
     mean, _ = moments(sums)
     if "yes-no" in types:
@@ -165,7 +164,7 @@ def _report_other_guesses(column: Column, columns: BySite, conflict: Note) -> No
         fitting = {"words"}
         if any(number_in(word) is not None for word in column.categories):
             fitting.add("number")
-        # Pairs of letters such as F and T pass for answers at a site that has no others.
+        # Pairs of letters such as F and T pass for yes and no at a site that has no others.
         if any(word.lower() in YES_OR_NO for word in column.categories):
             fitting.add("yes-no")
     elif isinstance(column, YesNoColumn):
@@ -179,17 +178,14 @@ def _report_other_guesses(column: Column, columns: BySite, conflict: Note) -> No
 
 def _numbers_or_dates(name: str, shown: BySite, *, are_dates: bool) -> Input | None:
     """Describe a column by its pooled mean and deviation. Return None if the sums show only one value."""
-    # A cell may be an array. A site sends one `Sums` (count, sum and sum of squares) for each position in it, and this
-    # groups them by position.
+    # A cell may be an array, so group the sites' sums by position.
     sums_by_value = [*zip(*(column.sums for column in shown.values() if column.sums), strict=False)]
     mean, deviation = moments(sums for value in sums_by_value for sums in value)
     if not deviation:
         return None
-    # Sites do not reveal their smallest and largest values, so the range reaches `SPREAD` deviations to each side.
     low = mean - SPREAD * deviation
     high = mean + SPREAD * deviation
     if are_dates:
-        # The model gets a date as the days since `first`.
         first = math.floor(min(max(low, _FIRST_DAY), _LAST_DAY))
         return Input(DateColumn(name=name, first=str(np.datetime64(first, "D")), gap=mean - first), sums_by_value)
     # `max` prefers any unit to the empty string of a site that names none.
@@ -204,7 +200,6 @@ def _categories(name: str, columns: BySite, remarks: Remarks) -> CategoryColumn:
 
     Report a site that shares none of its words with another one, unless the column names sites or regions.
     """
-    # The most frequent word comes first. Spellings such as "Male" and "male" count as one word.
     sites_by_word = sites_by_value(columns, category_key)
     if len(columns) > 1 and not names_regions(name, columns):
         is_any_apart = False
@@ -251,7 +246,6 @@ def scaling_of(inputs: Sequence[Input]) -> Scaling:
     sums, such as categories, get 0 and 1, which leave them as they are. For numbers, `read_schema` replaces these
     by the range that the analyst gives them.
     """
-    # A column becomes one or several inputs of the model, such as one for each category. `names_of` lists them.
     # Both mappings are by the name of an input. `sums` contains the sums of all sites, and `scales` mean and deviation.
     sums = {name: value for column, by_value in inputs for name, value in zip(names_of(column), by_value, strict=False)}
     scales = {name: moments(sums.get(name, ())) for column, _ in inputs for name in names_of(column)}

@@ -100,7 +100,6 @@ def _refuse_possible_count(name: str, columns: BySite) -> None:
 def merge_classes(name: str, columns: BySite, remarks: Remarks) -> ClassLabel:
     """Return a label with the classes that the summaries name. Raise PreparationError if they disagree or name few."""
     shown = _shown(columns)
-    # Find the sites that list each class. Spellings with the same key count as one class.
     sites_by_class = sites_by_value(columns, _class_key)
     if _has_other_spellings(shown, sites_by_class):
         spellings = {site: "/".join(sorted(column.frequent or ())[:5]) for site, column in shown.items()}
@@ -177,7 +176,7 @@ def _check_further_classes(name: str, classes: Sequence[str], columns: BySite, c
 def merge_quantity(name: str, columns: BySite, remarks: Remarks, role: str = "label") -> QuantityLabel:
     """Describe a numeric label by its pooled mean and deviation. Raise PreparationError if it has no numbers.
 
-    Sites send no extremes, so `low` and `high` are estimates. Training rounds the label to fixed values, its *levels*.
+    Sites send no extremes, so `low` and `high` are estimates.
     """
     shown = _shown(columns)
     if differing := difference(shown):
@@ -185,7 +184,6 @@ def merge_quantity(name: str, columns: BySite, remarks: Remarks, role: str = "la
     if guessed_type(shown or columns) != "number":
         raise PreparationError(f"the {role} {name} has no numbers", hint="choose another --label")
     unit = mode(column.unit for column in (shown or columns).values())
-    # Report and leave out the sites whose scale suggests another unit than that of the other sites.
     comparable = in_usual_unit(name, shown, remarks.conflict)
     mean, deviation = moments(sums for column in comparable.values() for sums in column.sums[:1])
     if not deviation:

@@ -1,7 +1,7 @@
-"""Merge the summaries of several sites into one schema, for `fedbus site schema`.
+"""Merge the summaries of several sites into one schema.
 
 This module matches the columns and chooses the kind of schema. `merged_label.py` and `merged_columns.py` merge each
-column, which they get as a `BySite`: its summary by the name of the site.
+column.
 """
 
 from __future__ import annotations
@@ -62,15 +62,13 @@ class LabelChoice(NamedTuple):
 def merge(summaries: Mapping[str, Summary], choice: LabelChoice, remarks: Remarks) -> SchemaFile | ExampleSchema:
     """Return the schema for the kind of data that most sites have, given the summary of each by its name.
 
-    That is a `SchemaFile` for tables, and an `ExampleSchema` for images and texts. A table's has no columns if the
-    analyst must declare them all.
+    A table's schema has no columns if the analyst must declare them all.
 
     Raises:
         PreparationError: the sites have no usable label or no input in common.
     """
     kind = mode(summary.data for summary in summaries.values())
     sites = _sites_of_kind(summaries, kind, remarks.conflict)
-    # Summaries with differential privacy have noisy counts, from which `with_estimates` derives sums and usual values.
     columns = {name: with_estimates(by_site) for name, by_site in _columns_by_name(sites).items()}
     columns = {name: with_common_type(by_site) for name, by_site in columns.items()}
     label = choice.name or usual_label(columns)

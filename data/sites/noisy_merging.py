@@ -1,11 +1,6 @@
 """Estimate sums and frequent values from noisy summaries, so that `merging.py` can treat them like exact ones.
 
-A site, such as a hospital, sends the server a summary of each column, from which `merging.py` makes a common schema.
-With a privacy budget, it sends only noisy counts: of words, or of numbers in a histogram with the bins `POINTS`. One
-site's counts are mostly noise, so all such sites get the same estimate, from the sum of their counts.
-
-A `ColumnSummary` describes one column at one site. Three of its fields get estimates: the `count` of filled cells, the
-counts of its `frequent` values, and the `sums` that give its mean and deviation.
+One site's counts are mostly noise, so all sites with noise get the same estimate, from the sum of their counts.
 """
 
 from __future__ import annotations
@@ -30,7 +25,6 @@ def with_estimates(columns: BySite) -> BySite:
     """Return a column as each site describes it, with estimates in place of noisy counts."""
     has_exact_sums = any(column.sums for column in columns.values())
     estimated = dict(columns)
-    # `noise` is the standard deviation of each count, and 0 in an exact summary.
     noisy = {site: column for site, column in columns.items() if column.noise}
     # Sites can disagree about a column's type. Only the counts of those that agree can be added.
     for kind in {column.type for column in noisy.values()}:
@@ -67,11 +61,9 @@ def _pooled_words(columns: Sequence[ColumnSummary]) -> ColumnSummary:
 
 def _pooled_numbers(columns: Sequence[ColumnSummary]) -> ColumnSummary:
     """Estimate sums from the added histograms. If only the digits 0 to 9 occur, list them as possible classes."""
-    # `magnitudes` is a site's histogram, and `POINTS` has the number that each bin stands for. The first `DIGITS` bins
-    # are for 0 to 9, and the others for powers of 4. A histogram of another length is ignored.
     valid = [column for column in columns if len(column.magnitudes) == len(POINTS)]
     total = sum((np.array(column.magnitudes) for column in valid), np.zeros(len(POINTS)))
-    # The variances of the sites' noise add up. Bins that do not stand out from that noise are set to 0.
+    # The variances of the sites' noise add up.
     total_noise = math.hypot(*(column.noise for column in valid))
     counts = clear_counts(total, total_noise)
     rows = int(counts.sum())

@@ -1,15 +1,11 @@
 """Summarise a site's table with differential privacy, so that the sites can agree on a schema without revealing rows.
 
-Only the names, types and units of the columns are exact. All counts get Gaussian noise. One row changes the counts of
-a column by at most 1 in the L2 norm. Each column gets a share of the privacy budget, and its counts are scaled by the
+Only the names, types and units of the columns are exact. All counts get Gaussian noise. One row changes the counts of a
+column by at most 1 in the L2 norm. Each column gets a share of the privacy budget, and its counts are scaled by the
 square root of that share before the noise is added. The shares sum to 1, so the whole summary has a sensitivity of 1.
 
 Merely naming a rare word would reveal its row. So a word is reported only if its noisy count is so large that the word
 of a single row almost never reaches it (Wilkins et al. 2022, arXiv 2202.01100).
-
-A *site* is an institution that keeps its data. The `Cells` of a column are its distinct values, with the `counts` of
-their rows, which add up to `filled`. `numbers_of` reads each row as one kind, such as a date, and gives NaN if it
-cannot. `Notation` is the table's decimal sign and its order of day and month.
 """
 
 from __future__ import annotations
@@ -92,7 +88,6 @@ def _part_of(noise: Noise, share: float) -> Noise:
 
 def _column(name: str, cells: Cells, notation: Notation) -> _Column:
     """Choose a column's type and unit by majority. They are reported without noise, so one odd cell must not decide."""
-    # Words such as "missing" count as empty cells here.
     present = cells.without(NONE)
     majority = max(_DECIDING_CELLS, present.filled / 2)
 

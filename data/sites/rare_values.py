@@ -1,19 +1,18 @@
 """Merge values that few rows of a site have into values that many have, so that a schema cannot single those rows out.
 
-A site, such as a hospital, encodes its table with a schema that the server supplies. A hostile server could craft the
-schema so that an input is set in one patient's row only, for example by listing a rare diagnosis as a category. Only
-this row would change that input's weights, so the site's model update would reveal the row.
+A site encodes its table with a schema that the server supplies. A hostile server could craft the schema so that an
+input is set in one patient's row only, for example by listing a rare diagnosis as a category. Only this row would
+change that input's weights, so the site's model update would reveal the row.
 
 The rules work on the scaled values that a model gets. So they hold whatever the schema's categories and scaling are,
-and whichever number it fills into gaps (empty cells), and for prepared data too. They never refuse a schema, because a
-refusal would tell the server that a guessed value exists.
+and whichever number it fills into gaps, and for prepared data too. They never refuse a schema, because a refusal would
+tell the server that a guessed value exists.
 
-A value is rare if fewer than `min_count` training rows have it, and held-out rows are merged alike. The *core* of a
-column of numbers is the range that remains without its `min_count - 1` smallest and largest ones. Each column is judged
-alone, so a rare combination of frequent values stays as it is.
+Held-out rows are merged like the training rows. The *core* of a column of numbers is the range that remains without its
+`min_count - 1` smallest and largest ones. Each column is judged alone, so a rare combination of frequent values stays
+as it is.
 
-Each column has a slice of *positions* in an encoded row, one-hot for categories. `ranked` always means a column's
-training numbers in ascending order.
+`ranked` always means a column's training numbers in ascending order.
 """
 
 from __future__ import annotations
@@ -71,10 +70,9 @@ def merge_rare_inputs(
 def merge_rare_quantities(levels: NDArray[np.int64], label: QuantityLabel, min_count: int) -> NDArray[np.int64]:
     """Merge the rare targets of a regression like the numbers of an input.
 
-    A target is stored as an index into `label.levels`, the list of its possible values. `levels` has this index for
-    each training example, and so does the result.
+    `levels` has an index into `label.levels` for each training example, and so does the result.
     """
-    # Standardise the targets. In a schema for sites, `low` and `high` lie `SPREAD` deviations from the mean.
+    # Standardise the targets.
     deviation = abs(label.high - label.low) / (2 * SPREAD) or 1.0
     scaled = (np.array(label.levels) - (label.low + label.high) / 2) / deviation
     quantities = scaled[levels]
@@ -109,7 +107,8 @@ def merged_categories(counts: NDArray[np.intp], min_count: int) -> NDArray[np.in
 
     The last two counts are those of "other", for words that the schema does not list, and of empty cells. Rare
     categories join "other" if they have `min_count` rows together with it, or if all are rare. Otherwise they and
-    "other" join the most frequent category. So a rare word ends in the same place whether the schema lists it or not.
+    "other" join the most frequent category. So a rare word ends in the same category whether the schema lists it or
+    not.
     """
     other = len(counts) - 2
     is_merged = counts < min_count

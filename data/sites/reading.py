@@ -1,8 +1,6 @@
 """Read a site's files as they are, before a run's schema says which column is the label.
 
-A site, an institution with its own data, may pass anything that `fedbus data prepare` reads or writes. The result has
-one of a few forms (`SitePart`), from which the site computes its summary and later its examples.
-These forms are a `Table`, a list of image files, running texts by user, and `Examples` that are encoded already.
+A site may pass anything that `fedbus data prepare` reads or writes.
 """
 
 from __future__ import annotations
@@ -56,18 +54,15 @@ def open_source(data: Path, held_out: Path | None, without: Sequence[str], note:
         for path in filter(None, (data, held_out)):
             path = unpacked(path, stack)
             if (path / MANIFEST_NAME).is_file():
-                # The empty tuple allows no option, so `--without` is refused for data that are encoded already.
+                # `--without` is refused for data that are encoded already.
                 options.reject_except((), "a prepared dataset")
                 parts.append(_prepared(path))
             else:
                 # There is no schema yet, but `has_schema` keeps the reader from guessing what a table is for.
-                # Each path is read alone, so None stands for no second file. With `own_parts`, a source that has its
-                # own test split returns that as a second part. Otherwise its splits are merged.
                 table = read_table(path, typed=True) if _is_lone_csv(path, options) else path
                 parts += read_sources(table, None, options, has_schema=True, own_parts=held_out is None, note=note)
         source = _source_of(parts, without, note)
         if (data / MANIFEST_NAME).is_file():
-            # Keep the warnings about the data that their preparation has recorded.
             source = replace(source, findings=read_manifest(data / MANIFEST_NAME).findings)
         yield source
 
@@ -122,8 +117,6 @@ def _source_of(parts: Sequence[Part], without: Sequence[str], note: Note) -> Sit
     return SiteSource(
         _site_part(first, without, note),
         _site_part(others[0], without, note) if others else None,
-        # An earlier run may have chosen its held-out rows by columns that `without` now removes. Repeating that
-        # choice needs the table with all its columns.
         whole_table=whole_table if without else None,
         # `_without_unit_row` returns the very same object unless it has removed a row.
         has_unit_row=first is not parts[0],
@@ -139,7 +132,7 @@ def _without_unit_row(part: Part, note: Note) -> Part:
     Evidence: in at least two numeric columns, and at least half of them, only the first cell is unreadable.
     Limits: it misses the units of a single column, and of columns with further unreadable cells.
     """
-    # ``FIFTH`` is 5, because a site holds out one row in five. A table must not shrink below that many rows.
+    # A site holds out one row in `FIFTH`, so a table must not shrink below that many rows.
     if not isinstance(part, Table) or len(part) <= FIFTH:
         return part
     # This spares most tables the parsing of all their columns.
@@ -152,8 +145,6 @@ def _without_unit_row(part: Part, note: Note) -> Part:
         if len(cells) != len(part):
             # An NPZ file can contain shorter arrays, which do not belong to the rows.
             continue
-        # This parses the column. `numbers` has NaN for missing cells, and `unreadable` counts those of another type.
-        # `example` is the row and the text of the first unreadable cell.
         content = contents[name]
         if content.kind not in ("number", "date"):
             continue
@@ -201,12 +192,11 @@ def _site_part(part: Part, without: Sequence[str], note: Note) -> SitePart:
     table.check_lengths([*table.columns])
     path = Path(part.source)
     folder = path if path.is_dir() else path.parent
-    # ``find_use`` guesses what the rows contain. If that is ambiguous, it raises QuestionError, and the table stays.
+    # If its use is ambiguous, the table stays a table.
     with suppress(QuestionError):
         use = find_use(table, SourceOptions(), folder, note=lambda sentence: None)
-        # In these tables, each row has an image: as pixel values, as the bytes of a file, or as the name of a file.
         if use.kind in ("pixels", "encoded", "files"):
-            # Without `has_schema`, the reader turns the table into images. Its first part is that for training.
+            # Without `has_schema`, the reader turns the table into images.
             images = read_sources(table, held_out=None, options=SourceOptions(), note=note)[0]
             return _site_part(images, without=(), note=note)
     return table

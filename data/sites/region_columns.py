@@ -1,7 +1,7 @@
 """Recognise a column that names the site or its region.
 
-Sites, such as hospitals, each send a summary of their table. When these are merged, values that differ between sites
-are reported as other spellings or other units. For a column of places, that would be a false alarm.
+When summaries are merged, values that differ between sites are reported as other spellings or other units. For a column
+of regions, that would be a false alarm.
 """
 
 from __future__ import annotations
@@ -28,10 +28,10 @@ def has_region_name(name: str) -> bool:
 
 
 def names_regions(name: str, columns: BySite) -> bool:
-    """Return whether a column names places. `columns` has its summary at each site, with the `frequent` values there.
+    """Return whether a column names regions.
 
-    Evidence: its name, or one value at each site, or sets of words that differ in size and do not overlap.
-    Limits: it misses regions that sites share. Three sites with three different spellings can pass for regions.
+    Evidence: its name, or one value at each site, or sets of words that differ in size and do not overlap. Limits: it
+    misses regions that sites share. Three sites with three different spellings can pass for regions.
     """
     if has_region_name(name):
         return True
@@ -45,13 +45,11 @@ def names_regions(name: str, columns: BySite) -> bool:
     if max(value_counts) == 1:
         # Each site lists a single value, such as its own name.
         return True
-    # `sites_by_value` lists the sites that have each value. With `category_key`, differences in case do not count.
     are_disjoint = all(len(sites) == 1 for sites in sites_by_value(columns, category_key).values())
     # Spellings of the same categories would be equally many at each site.
     return are_disjoint and len(columns) >= _FEWEST_REGIONS and len({*value_counts}) > 1
 
 
 def _is_constant_number(column: ColumnSummary) -> bool:
-    """Return whether a site's column is numeric and does not vary. Its summary has `sums` instead of the numbers."""
     _, deviation = moments(column.sums)
     return bool(column.sums) and not deviation

@@ -3,7 +3,7 @@
 In a run at sites, the server has no data. Turning the schema into a dataset manifest without examples lets it build a
 model and start a run in the usual way.
 
-A schema describes a table (`SchemaFile`), or images or texts (`ExampleSchema`). Only the second has a key "kind".
+Only the schema of images or texts has a key "kind".
 """
 
 from __future__ import annotations

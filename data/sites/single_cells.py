@@ -1,8 +1,8 @@
 """Convert each cell of a site's table by itself, as a run's schema declares it. No cell raises an error.
 
-The schema is a contract: it names each column's type, unit, categories and codes for gaps. A filled cell that breaks it
-is a *misfit*. It becomes NaN like a gap, and is marked, so that the site can tell the analyst. Differential privacy
-relies on this too: its noise hides one row only if that row cannot change how another is read.
+The schema is a contract: it names each column's type, unit, categories and codes for gaps. A misfit becomes NaN like a
+gap, and is marked, so that the site can tell the analyst. Differential privacy relies on this too: its noise hides one
+row only if that row cannot change how another is read.
 """
 
 from __future__ import annotations

@@ -1,10 +1,4 @@
-"""Hold a site's data, and the division of them into training data and held-out data.
-
-A site is an institution that trains on its own data, and `reading.py` creates its `SiteSource` from files. Each example
-has a key, a hash of its content, which decides its *side*: training or held out. A `Split` records how the keys were
-computed, so that a run divides the data alike after a restart.
-A *part* is a set of examples of any type, such as a table. `Keys` and `Rows` are arrays of keys and of indices.
-"""
+"""Hold a site's data, and the division of them into training data and held-out data."""
 
 from __future__ import annotations
 
@@ -34,7 +28,7 @@ from fedbus.data.tables.spellings import folded
 from fedbus.data.tables.table import Table
 
 SitePart = Table | list[ImageSource] | Examples | Texts
-"""A table, image files, prepared examples, or `Texts`, which maps each user to a running text for a language model."""
+"""A site's training data or its held-out data. `Examples` are prepared already."""
 _NO_EXAMPLE = 0
 """Placeholder in `Split.first_keys` for a row of units such as "kg", which had a position but is no example."""
 
@@ -90,7 +84,7 @@ class SiteSource:
             split = split.model_copy(update={"columns": self.key_columns})
         keys = self.row_keys(split.columns)
         # Earlier versions chose the side by an example's position in the file, and runs that began then keep that
-        # division. `first_keys` records which example was at each position.
+        # division.
         if split.by_position and not split.first_keys:
             skipped = [_NO_EXAMPLE] if self.has_unit_row else []
             split = split.model_copy(update={"first_keys": (*skipped, *keys.tolist())})
@@ -106,7 +100,6 @@ class SiteSource:
             return image_keys(part)
         # `whole_table` belongs only to `data`. The test of identity tells that from a separate held-out table.
         table = self.whole_table if part is self.data and self.whole_table else part
-        # `folded` normalises the spelling of a name.
         wanted = {folded(name) for name in split.columns}
         names = [name for name in table.columns if folded(name) in wanted]
         # Keep only the key columns, because an array that the site leaves out may have another length than the table.

@@ -1,8 +1,8 @@
 """Decide which examples a site holds out for evaluation.
 
-An example's side, training or held out, follows from its key, a hash of its content. So no other example changes sides
-when one is added, changed or deleted. Earlier versions of fedbus chose by position in the file. A model that was
-trained then keeps that split, or it would be scored on its own training examples.
+An example's side follows from its key. So no other example changes sides when one is added, changed or deleted. Earlier
+versions of fedbus chose by position in the file. A model that was trained then keeps that split, or it would be scored
+on its own training examples.
 """
 
 from __future__ import annotations
@@ -87,7 +87,7 @@ def sides_by_position(keys: Keys, first_keys: tuple[int, ...]) -> tuple[Rows, Ro
 
 
 def halves_by_content(keys: Keys, min_count: int) -> tuple[Rows, Rows]:
-    """Divide held-out examples into a half that selects the best round, and one that scores that round without bias.
+    """Divide held-out examples into the selection half and the report half.
 
     Return the indices of both. Keys below the middle of their range form the first half. If a half would have fewer
     than ``min_count`` examples, it takes those with the nearest keys from the other half.

@@ -1,8 +1,7 @@
 """Describe how a site divides its examples into training and held-out data, in the form that it stores for each run.
 
-A site is a participant with its own data, such as a hospital. Its file may change between runs, but an example that a
-model was trained on must not be held out later, or the scores would be too high. So `split.py` decides by an example's
-*key*, a hash of its content. Earlier versions of fedbus decided by its position in the file.
+A site's file may change between runs, but an example that a model was trained on must not be held out later, or the
+scores would be too high.
 
 This module is separate so that loading a site's state imports no file reader.
 """
@@ -26,7 +25,6 @@ class Split(Frozen):
     by_position: bool = False
     columns: tuple[str, ...] = ()
     first_keys: tuple[int, ...] = ()
-    # Each is an array of 64-bit keys, written as one string. `known_sides.py` uses them to move an example back to the
-    # side on which earlier runs had it.
+    # Each is an array of 64-bit keys, written as one string.
     trained: str = ""
     held_out: str = ""

@@ -1,8 +1,6 @@
-"""Summarise a site's training data in counts and sums. This module decides what others learn about its columns.
+"""Summarise a site's training data in counts and sums.
 
-A site, such as a hospital, keeps its rows. The coordinator, who runs the study, merges the summaries of all sites into
-a common schema. `min_count` is the site's `--min-count`: a value that fewer rows have is *rare*. It is not named, and
-counts and sums are adjusted so that subtracting the frequent values does not reveal it. A *gap* is a missing cell.
+A rare value is not named, and counts and sums are adjusted so that subtracting the frequent values does not reveal it.
 """
 
 from __future__ import annotations
@@ -104,16 +102,13 @@ class Summary(Frozen):
 def summarise(source: SiteSource, min_count: int, allowed: Collection[str] = ()) -> Summary:
     """Return the summary of the training data. It describes a column of ids only if that is `allowed`.
 
-    The data are a `Table`, a list of image files, running texts by user, or `Examples` that are encoded already.
-
     Raises TableError if the names of a table's columns may be a row.
     """
     data = source.data
     if isinstance(data, Mapping):
         # A mapping has the texts for a language model, which need no description.
         return Summary(version=1, data="running text", min_count=min_count)
-    # Find the indices of the rows that a new run would train on. The empty `Split` says that no earlier run has
-    # determined which rows are held out.
+    # The empty `Split` says that no earlier run has determined which rows are held out.
     division = source.divided(Split())
     rows, _held_out_rows = division.rows()
     if isinstance(data, Table):
@@ -144,9 +139,7 @@ def _example_fields(data: list[ImageSource] | Examples, rows: Rows, min_count: i
         # Imported here, because only sites with photos install Pillow.
         from fedbus.data.images.choosing_format import oblong_format, photo_format
 
-        # Images of one oblong shape, such as spectrograms, keep their proportions. Photos get a square format.
         return {"data": "images", "image": oblong_format(data) or photo_format(data), "columns": (label,)}
-    # The form is "images" with the shape [height, width, channels], "tokens" with the shape [length], or "vectors".
     form, shape, vocabulary = data.form
     if form == "images":
         image = ImageFormat.model_validate({"size": as_size(*shape[:2]), "channels": shape[2]})
@@ -178,12 +171,11 @@ def check_header(table: Table) -> None:
 
 
 def _looks_like_cell(name: str, table: Table, *, are_numbered: bool) -> bool:
-    """Return whether a column's name may be data. `NONE` has words for missing values, such as "unknown"."""
+    """Return whether a column's name may be data."""
     if not are_numbered and not any(map(str.isalpha, name)):
         return True
     if name.lower() in NONE or is_date(name) or has_unit(name):
         return True
-    # A column of text is read as `Cells`, whose `values` are its distinct cells. Other columns are plain arrays.
     cells = table.cells(name)
     if isinstance(cells, Cells) and name in cells.values:
         return True
@@ -205,7 +197,6 @@ def _column(contents: Contents, name: str, rows: Rows, min_count: int, *, is_all
     if count < min_count:
         return ColumnSummary(**fields)
     if is_text:
-        # `option` would only name a command-line option in an error message.
         texts = contents.table.at(rows).texts(name, option="")
         return ColumnSummary(**fields, usual_length=usual_length(texts, open_tokenizer()))
     is_listed = numbers.shape[1] == 1 and _may_be_categories(name, content)
@@ -236,7 +227,7 @@ def _as_numbers(content: Content) -> NDArray[Any]:
     """Return the number in each row, or the index of its word. Gaps are NaN."""
     if content.kind == "words" and content.cells:
         word_indices = np.arange(content.distinct, dtype=float)
-        return content.cells.spread(word_indices)  # This looks up the entry for each row's word.
+        return content.cells.spread(word_indices)
     return content.numbers
 
 
@@ -266,11 +257,9 @@ def _count_words(
     is_filled = ~np.isnan(values)
     words = Counter[str]()
     for row, count in zip(rows[first_indices[is_filled]], counts[is_filled].tolist(), strict=True):
-        # `codes` has each row's index into the distinct cells.
         cell = cells.values[cells.codes[row]] if isinstance(cells, Cells) else cells[row].item()
         word = as_text(cell) or ""
         if content.kind != "words":
-            # Write a number such as 1.0 as 1.
             word = plain_label(word)
         words[word] += count
     return words

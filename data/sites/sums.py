@@ -1,4 +1,4 @@
-"""Combine the summaries that several sites have sent of one column, for the merging of both inputs and labels."""
+"""Combine the summaries that several sites have sent of one column."""
 
 from __future__ import annotations
 
@@ -89,7 +89,7 @@ def numbers_among(words: Iterable[str]) -> list[float]:
 
 
 def moments(sums: Iterable[Sums]) -> tuple[float, float]:
-    """Return the mean and the standard deviation of the numbers behind all sums. `Sums.summed` is their count."""
+    """Return the mean and the standard deviation of the numbers behind all sums."""
     parts = [*sums]
     count = sum(part.summed for part in parts) or 1
     mean = math.fsum(part.sum for part in parts) / count

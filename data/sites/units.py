@@ -1,12 +1,7 @@
 """Find sites whose numbers seem to have another unit, from means and deviations alone.
 
-Sites, such as hospitals, share only the sums and sums of squares of their columns. The coordinator compares them when
-it writes the schema, by which all sites scale their numbers. The callback `conflict` gets a sentence on each doubt.
-Later, each site compares its own numbers with that schema, with `has_other_scale`.
-
-`BySite` maps each site to its `ColumnSummary` of one column. There, `count` is the number of filled cells. `sums` has
-an entry for each number in a cell, so usually one, whose `summed` counts the cells that went into it. `moments` turns
-such entries into a mean and a standard deviation.
+The coordinator compares the sites when it writes the schema. Later, each site compares its own numbers with that
+schema.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Count the rows in which two versions of a site's data differ.
 
-A site, such as a hospital, sends only sums over its rows. But if it sent sums over two nearly equal versions of its
-data, their difference would reveal the changed rows. To notice that, it keeps a *key*, a hash of the content, for each
-row of every version from which it has sent results.
+A site sends only sums over its rows. But if it sent sums over two nearly equal versions of its data, their difference
+would reveal the changed rows. To notice that, it keeps the key of each row of every version from which it has sent
+results.
 
 `Keys | int` stands for the keys of some rows, or only for their number if a table lacks the columns to compare.
 """
@@ -50,7 +50,6 @@ def _keys_of(part: SitePart | None, source: SiteSource, columns: Sequence[str]) 
     if not isinstance(part, Table):
         # For images and prepared examples, a new label is a change too. The `Split` matters only for tables.
         return paired_keys(source.keys_of(part, Split()), label_keys(part))
-    # Find the columns also if their names now differ in case or blanks.
     table = part.naming(columns)
     if not columns or any(name not in table.columns for name in columns):
         return len(table)

@@ -1,6 +1,6 @@
 """Build the numpy array of a table's column from Python values, with a type that suits all of them.
 
-A *gap* is a missing value, given as None or as an empty string. It becomes NaN among numbers, and NaT among dates.
+A gap is given as None or as an empty string. It becomes NaN among numbers, and NaT among dates.
 """
 
 from __future__ import annotations

@@ -1,12 +1,6 @@
 """Choose the columns of a table that become a model's inputs, as entries of the table's schema.
 
-`fedbus data prepare` calls this for a table that has no schema yet. Every other column gets a reason why it is left
-out, which the user sees. An empty reason marks an input.
-
-A `Content` is a parsed column, whose `kind` is "number", "date", "yes-no" or "words". Its `numbers` [n, ...] have NaN
-for empty cells, and dates as days since 1970. For words, `cells` has the distinct `values` and their `counts`.
-`why_useless` returns the reason against a column, such as `CONSTANT` or `ID`. An example's *width* is its number of
-values, in which each category counts as one.
+Every other column gets a reason why it is left out, which the user sees. An empty reason marks an input.
 """
 
 from __future__ import annotations
@@ -75,8 +69,8 @@ def select_columns(
             reasons[name] = NOT_WANTED
         elif name in nameless:
             reasons[name] = "it has no name"
-        # Arrays (several axes) and series of numbers such as pixel1, pixel2, … are never judged useless. An image needs
-        # all its pixels, even the constant ones at its border.
+        # Arrays and series of numbers are never judged useless. An image needs all its pixels, even the constant ones
+        # at its border.
         elif contents[name].numbers.ndim == 1 and (name not in in_series or contents[name].kind != "number"):
             reasons[name] = why_useless(name, contents[name])
     return _selection_of_width(contents, reasons, values)

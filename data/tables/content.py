@@ -1,12 +1,4 @@
-"""Find out what a column of a table contains: numbers, dates, yes and no, or words.
-
-The result, a `Content`, has the parsed cells. The choice of inputs and label, the encoding and the data checks all work
-on it. A gap is a cell that is empty or has a mark such as NA.
-
-A column of text is held as `Cells`, so that each distinct cell is parsed only once. Its `values` are the distinct
-cells, its `codes` give each row's index among them, and `spread` turns one number per value into one per row.
-`counts` has the rows of each value, and `filled` their total. A `Notation` is a table's decimal sign and date order.
-"""
+"""Find out what a column of a table contains: numbers, dates, yes and no, or words."""
 
 from __future__ import annotations
 
@@ -96,7 +88,6 @@ def read_as(kind: CellKind, column: NDArray[Any] | Cells, notation: Notation, *,
         return Content(kind, np.empty(0), cells if isinstance(cells, Cells) else distinct_cells(cells))
     if isinstance(cells, np.ndarray):
         return _read_array(kind, cells)
-    # Words such as "none" and "unknown" are gaps here, although they are ordinary values in a column of words.
     cells = cells.without(NONE)
     match kind:
         case "number":
@@ -130,7 +121,6 @@ def _read_array(kind: CellKind, column: NDArray[Any]) -> Content:
 
 def _typed(kind: CellKind, column: NDArray[Any]) -> NDArray[Any]:
     """Return a column of numbers, truth values or dates as numbers, with NaN for those of another kind."""
-    # "M" is numpy's code for dates.
     if column.dtype.kind == "M" and kind == "date":
         return days_of(column)
     if column.dtype.kind == "M" or kind == "date":
@@ -151,7 +141,7 @@ def _content_of(column: NDArray[Any] | Cells, notation: Notation) -> Content:
     if first_words <= YES | NO and len(first_words & YES) == len(first_words & NO) == 1:
         return read_as("yes-no", column, notation)
     words = read_as("words", column, notation)
-    # Codes are digits with a leading zero, such as the postcode 01234. They are names, and not amounts.
+    # Codes, such as the postcode 01234, are names and not amounts.
     has_codes = any(is_code(value) for value in values if isinstance(value, str) and value[:1] == "0")
     if has_codes or not values:
         return words

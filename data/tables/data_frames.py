@@ -1,9 +1,4 @@
-"""Convert a data frame of pandas or polars into a `Table`.
-
-A `Table` consists of the name of its source, for messages, and a numpy array for each column. A *gap* is a missing
-
-value. `as_column` chooses the type of array that suits a list of cells, in which None stands for a gap.
-"""
+"""Convert a data frame of pandas or polars into a `Table`."""
 
 from __future__ import annotations
 

@@ -2,8 +2,6 @@
 
 Numbers stay as they are, yes and no become 1 and 0, and a date becomes the days since its column's `first` day.
 Categories are one-hot encoded, with one more position for all words that the schema does not list.
-
-A `Column` is the schema's description of a column, and a `Content` is the parsed column of the actual table.
 """
 
 from __future__ import annotations
@@ -65,7 +63,7 @@ def encode(table: Table, columns: Sequence[Column], contents: Contents, *, known
             unknown += _encode_words(column, content, target, known)
             continue
         unreadable += _check_readable(table, column.name, content, unit)
-        # A cell can hold an array of numbers. Dates arrive as days since 1970, and empty cells as NaN.
+        # A cell can hold an array of numbers.
         numbers = content.numbers.reshape(len(table), -1)
         if numbers.shape[1] != target.shape[1]:
             raise TableError(
@@ -97,12 +95,11 @@ def _encode_words(column: CategoryColumn, content: Content, target: NDArray[np.f
     assert cells is not None
     index = {category: number for number, category in enumerate(column.categories)}
     folded = {category_key(category): number for category, number in index.items()}
-    # `cells.values` lists each distinct word once.
     words = [as_text(value) or "" for value in cells.values]
     # Look up each distinct word as it is, and then regardless of case. Unknown words share the last position.
     unknown_position = len(index)
     word_positions = [index.get(word, folded.get(category_key(word), unknown_position)) for word in words]
-    # `codes` has each row's index among the distinct words. That of an empty cell is -1, which selects the appended -1.
+    # The code of a gap is -1, which selects the appended -1.
     positions = np.array([*word_positions, -1])[cells.codes]
     target[:] = 0
     filled = np.flatnonzero(positions >= 0)
@@ -118,7 +115,6 @@ def _check_readable(table: Table, name: str, content: Content, unit: str) -> lis
     """Return a note on cells that count as empty because they cannot be read. Raise TableError if there are many."""
     if not content.unreadable:
         return []
-    # `example` is one of the unreadable cells. `filled` counts the cells that could be read.
     row, cell = content.example
     kind = {"number": "finite number", "date": "date"}.get(content.kind, "yes or no")
     if unit:

@@ -1,4 +1,4 @@
-"""Recognise empty cells (gaps) in a table's examples after they have been filled and standardised.
+"""Recognise gaps in a table's examples after they have been filled and standardised.
 
 A gap is filled with the `gap` value of its column in the schema. Missing values are often informative, so models for
 tables compare each input with that value to get a flag for gaps.

@@ -1,12 +1,6 @@
 """Guess which column of a table is the label, for `fedbus data prepare` without `--label`.
 
-A column is taken without asking only if the case is clear. Otherwise a `QuestionError` proposes the likeliest columns,
-which the command prints and the dashboard offers as choices. `check_recurring` asks the same question if a chosen
-label turns out to have hardly any recurring class.
-
-A `Content` is a parsed column. `filled` counts its cells that are not empty, and `distinct` its different values.
-Unless it has words, `numbers` has its cells, with a second axis for arrays. `cells.values` lists the distinct cells,
-but a column that was stored as numbers has no `cells`.
+A column is taken without asking only if the case is clear. Otherwise a question proposes the likeliest columns.
 """
 
 from __future__ import annotations
@@ -48,7 +42,7 @@ def usual_label(names: Iterable[str]) -> str | None:
 
 
 def find_label(source: str, contents: Mapping[str, Content]) -> str:
-    """Return the label of a table. `source` is its file name for messages, and `contents` has its parsed columns.
+    """Return the label of a table. `source` is its file name for messages.
 
     The label is a column with a usual name. Or else it is the only column that looks like classes, if that is the first
     or last one apart from ids. This guess is wrong for a regression table whose only category, such as sex, is there.
@@ -92,7 +86,7 @@ def label_choices(contents: Mapping[str, Content]) -> tuple[str, ...]:
 
 
 def _label_by_position(contents: Mapping[str, Content], names: list[str], with_classes: list[str]) -> str:
-    """Return the column in the usual place of a label, which is the last one unless the file has no header."""
+    """Return the column in the usual position of a label, which is the last one unless the file has no header."""
     last = names[-1]
     # The columns of a file without a header were named "column 1", "column 2" and so on when it was read.
     has_header = not re.fullmatch(r"column \d+", last)

@@ -1,7 +1,7 @@
 """Turn the cells of a label column into classes, each with one spelling.
 
-People write `Cat`, `cat ` and `cat.` for one class. A cell can also be a gap: empty, or a *mark* such as NA or ?. A
-mark is sometimes a real class, as NA is for North America, and `--label-marks` settles that.
+People write `Cat`, `cat ` and `cat.` for one class. A mark is sometimes a real class, as NA is for North America, and
+`--label-marks` settles that.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Represent a numeric label, such as a price, by a limited number of levels.
+"""Represent a quantity by a limited number of levels.
 
-Datasets and events store each label as the index of a class. So the label of a regression, called a *quantity*, is
-rounded to the nearest of some fixed numbers, its *levels*. These are stored as classes whose names are the numbers.
+Datasets and events store each label as the index of a class. So levels are stored as classes whose names are the
+numbers.
 """
 
 from __future__ import annotations
@@ -28,7 +28,6 @@ def is_quantity(content: Content) -> bool:
     Evidence: its numbers seldom recur, or it has many and some are fractions.
     Limits: it misses whole amounts that recur often, such as ages in a long table. `checks/amounts.py` warns of those.
     """
-    # `filled` counts the cells that are not empty. Arrays in cells, and too few rows to judge, give no quantity.
     if content.kind != "number" or content.numbers.ndim > 1 or content.filled < _ROWS_PER_CLASS:
         return False
     if content.distinct <= MANY_CLASSES:

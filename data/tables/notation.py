@@ -1,9 +1,6 @@
 """Read numbers, dates and amounts with a unit, such as `80 MB`, in the notations that people and programs use.
 
 The decimal sign and the order of day and month are settled once for a whole table.
-
-`Table.cells` returns a typed array for a column that needs no parsing, and otherwise `Cells`: the distinct `values`,
-and in `codes` each row's index among them. A QuestionError asks the user to settle an ambiguity with an option.
 """
 
 from __future__ import annotations
@@ -422,7 +419,6 @@ def units_in(cells: Cells) -> tuple[str, ...]:
     """Return the units of a column, or none if a cell has anything else than a number with a unit."""
     units: set[str] = set()
     for value in cells.values:
-        # Words such as "unknown" mark a missing number.
         if isinstance(value, str) and value.lower() in NONE:
             continue
         units.add(unit_of(value) if isinstance(value, str) else "")

@@ -1,8 +1,4 @@
-"""Read a label that has one column for each class, with a 1 in the column of the row's class.
-
-`class_columns` recognises such columns, so that messages can propose `--label cat+dog+fox`. `with_joined_label` applies
-that option.
-"""
+"""Read a label that has one column for each class, with a 1 in the column of the row's class."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Turn numbers that stand for a missing value, such as -9, into empty cells (gaps), as `--gap-code` asks."""
+"""Turn numbers that stand for a missing value, such as -9, into gaps, as `--gap-code` asks."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def parse_codes(values: Iterable[str | float], table: Table, label: str) -> GapC
 def without_codes(contents: Contents, codes: GapCodes) -> Table:
     """Return the table with empty cells in place of the codes, or the same object if no cell has one.
 
-    `contents` has the table, and the parsed cells of each column. Only columns of numbers change.
+    Only columns of numbers change.
     """
     table = contents.table
     changed = {}

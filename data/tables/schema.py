@@ -3,9 +3,6 @@
 `fedbus data prepare` writes the schema of a new dataset. Every other file of the same kind of data is read with it: the
 held-out table, the tables of edge sites, a row that someone types into the dashboard, and the input of the exported
 model. So equal cells always become equal numbers.
-
-An *example* is the vector into which a row is encoded, and its *values* are the entries of this vector. A *quantity* is
-the target of a regression. *Sites* and *edge sites* keep their own tables, and the *hub* is the central server.
 """
 
 from __future__ import annotations

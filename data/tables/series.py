@@ -1,7 +1,4 @@
-"""Find the series among a table's columns by their names.
-
-A series is a large group of numbered columns that describe one thing together, such as pixel0 to pixel783.
-"""
+"""Find the series among a table's columns by their names."""
 
 from __future__ import annotations
 
@@ -9,7 +6,7 @@ import re
 from collections.abc import Iterable
 
 MIN_SERIES = 32
-"""Minimum number of columns that are numbered alike, such as pixel0, pixel1 and so on, to be parts of one thing."""
+"""Fewest columns of a series."""
 
 
 def series_of(names: Iterable[str]) -> dict[str, list[str]]:

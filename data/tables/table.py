@@ -1,7 +1,4 @@
-"""Hold a table as a reader gives it: named columns, before their meaning is known.
-
-A *gap* is a missing value: an empty cell, or a mark such as NA. A row's *user* is the person to whom it belongs.
-"""
+"""Hold a table as a reader gives it: named columns, before their meaning is known."""
 
 from __future__ import annotations
 
@@ -27,7 +24,7 @@ _MIN_SCORE = 0.6
 
 @dataclass(frozen=True)
 class Cells:
-    """The cells of a column.
+    """The cells of a column of text, in a form in which each distinct cell is parsed only once.
 
     Attributes:
         values: the distinct cells, without gaps. Texts have no blanks around them.
@@ -252,9 +249,9 @@ class Table:
     def naming(self, names: Iterable[str]) -> Table:
         """Return the table with its columns spelt as in `names`, which come from options or from a schema.
 
-        A column is renamed if it differs only in case or blanks, which `folded` removes. Without a header, it also
-        matches `column N` by its position. Nothing changes if two columns would get the same name. A sparse table is
-        not renamed, but gets columns of zeros for the wanted features that it lacks.
+        A column is renamed if it differs only in case or blanks. Without a header, it also matches `column N` by its
+        position. Nothing changes if two columns would get the same name. A sparse table is not renamed, but gets
+        columns of zeros for the wanted features that it lacks.
         """
         missing = {folded(name): name for name in names if name not in self.columns}
         if not missing:

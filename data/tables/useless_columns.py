@@ -1,11 +1,6 @@
 """Recognise columns that are useless as inputs of a model: ids, row numbers, constants, free text and empty ones.
 
-The rules judge a column by its name and its `Content`, the parsed cells. There, `filled` counts the cells that are not
-empty, and `distinct` the different values. `fedbus data prepare` leaves out what `why_useless` finds, and prints the
-reason. The `may_be_` rules are less certain, so it keeps those columns.
-
-For a numeric column, `content.numbers` has the cells, with NaN for an empty one, and a second axis for arrays.
-The columns of a file without a header are called "column 1", "column 2" and so on.
+The `may_be_` rules are less certain than `why_useless`, so their columns are kept.
 """
 
 from __future__ import annotations
@@ -113,8 +108,7 @@ def _are_whole(content: Content) -> bool:
 
 def has_sentences(cells: Any) -> bool:
     """Return whether the cells of a column are sentences or longer texts, which hardly recur."""
-    # A column that is stored as numbers is no `Cells`. `cells.values` are the distinct cells, so more than half of the
-    # filled cells must differ.
+    # More than half of the filled cells must differ.
     if not isinstance(cells, Cells) or 2 * len(cells.values) <= cells.filled:
         return False
     texts = [value for value in cells.values[:_PEEKED_TEXTS] if isinstance(value, str)]

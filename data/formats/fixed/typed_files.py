@@ -1,4 +1,4 @@
-"""Get the cells of spreadsheets, Parquet files and arrays. A child process runs the libraries, as for all tables."""
+"""Get the cells of spreadsheets, Parquet files and arrays."""
 
 from __future__ import annotations
 
