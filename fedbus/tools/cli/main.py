@@ -177,7 +177,6 @@ def main() -> None:
     Errors that an operator can correct are printed briefly: wrong usage, invalid settings, unusable files, and
     each ``FedbusError``. Others keep their traceback.
     """
-    # Run the garbage collector less often, and escape characters that the output's encoding lacks.
     collect_rarely()
     prepare_output()
     escape_unprintable()
@@ -231,7 +230,6 @@ def _check_variables() -> None:
 
 
 def _print_error(error: FedbusError) -> None:
-    """Print what went wrong with its code, and below it what to do."""
     text = f"fedbus: {error.message} [{error.code}]"
     lines = [text]
     if error.code in _WITH_TRACEBACKS:

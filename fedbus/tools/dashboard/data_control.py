@@ -1,8 +1,7 @@
 """Serve the dashboard's page for own data, on which administrators upload files for runs.
 
 The page announces an upload (``begin``), sends its files in parts (``receive``), asks for their conversion into
-datasets (``prepare``), and polls ``state`` until it can show the ``summary``. ``DataFolder`` stores the files, and
-``DataJobs`` converts them in another process.
+datasets (``prepare``), and polls ``state`` until it can show the ``summary``.
 """
 
 from __future__ import annotations

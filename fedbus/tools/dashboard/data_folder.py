@@ -216,7 +216,7 @@ class DataFolder:
         )
 
     def folder(self, id: str) -> Path:
-        """Return the folder of an upload. It is also the place for everything that is made from its files."""
+        """Return the folder of an upload. It also holds everything that is made from its files."""
         return self._root / self.entry(id).id
 
     def sources(self, id: str) -> LabelledSources:

@@ -1,15 +1,8 @@
 """The process that prepares uploaded data: ``python -m fedbus.tools.dashboard.data_worker``.
 
-It reads a ``JobRequest`` from its standard input, and writes ``JobStatus`` lines to its standard output. Results are
-files in the upload's folder. A separate process keeps the gateway responsive, and a file that fills the memory ends
-only this process.
+A separate process keeps the gateway responsive, and a file that fills the memory ends only this process.
 
-The steps are: unpack any archive, write the datasets and their summary, and link a model. Statuses have
-``is_prepared`` once the data are ready, even while a model is still being built. Photos that need labels from a model
-go on to ``label_upload.py``.
-
-The two datasets are the examples for the simulated users, and the held-out ones. *Artifacts* are the ONNX graphs and
-weights that clients train. They come from a pretrained model, or from a small one that fedbus builds to suit the data.
+Photos that need labels from a model go on to ``label_upload.py``.
 """
 
 from __future__ import annotations
@@ -77,7 +70,6 @@ def prepare(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
     # An upload can be prepared again with other options, so earlier results have to go.
     for name in (SUMMARY_FILE, MODEL, UNLABELLED_FILE):
         (request.folder / name).unlink(missing_ok=True)
-    # An ``UploadListener`` turns the progress of a step into statuses. ``left_out`` names an archive's skipped links.
     source, left_out = _source(request.folder, UploadListener(report).progress)
     report(JobStatus(stage="reading the files"))
     own_classes = typed_classes(chosen[CLASSES_OPTION])
@@ -88,7 +80,6 @@ def prepare(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
     photos = None if classes is None else choose(classes, chosen)
     if own_classes and photos is None:
         raise asking_again("only a folder of photos can get your own classes; empty this field", CLASSES_OPTION, ())
-    # The labeller ``TRUTH`` takes the names of the photos' folders. Any other one is a model that labels them later.
     has_labels = photos is None or photos.labeller == TRUTH
 
     preparation = Preparation(source, out, name=request.name, **vars(options))
@@ -115,10 +106,8 @@ def prepare(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
         summary = summary.model_copy(update={"source_columns": _column_names(source, options)})
 
     if not has_labels:
-        # This empty file marks that ``label_upload.py`` still has to label the held-out photos.
         (request.folder / UNLABELLED_FILE).touch()
     if pretrained is not None:
-        # ``pretrained`` is the folder with that model's artifacts.
         (request.folder / MODEL).symlink_to(pretrained)
     write_atomically(request.folder / SUMMARY_FILE, summary.model_dump_json().encode())
     if pretrained is None:
@@ -183,7 +172,6 @@ def _source(folder: Path, progress: Progress) -> tuple[Path, tuple[str, ...]]:
 
     An archive is unpacked the first time, and then replaces the uploaded file.
     """
-    # ``SOURCE`` has the uploaded files. ``content_of`` descends through folders that contain only one entry.
     source = content_of(folder / SOURCE)
     if not is_archive(source):
         return source, ()

@@ -61,10 +61,7 @@ class Downloads:
                 await response(scope, receive, send)
 
     async def _record(self, name: FileName, scope: Scope) -> None:
-        """Record in the audit trail who has read results from each site, such as a hospital, of this run.
-
-        ``scope[GRANT]`` identifies the requester, and follows from the request's token.
-        """
+        """Record in the audit trail who has read results from each site of this run."""
         if started := await self._driver.documents.start_of(scope["path_params"]["run"]):
             results = [SiteData(site, started.run, f"results ({name})") for site in started.config.sites]
             await self._driver.access_log.read(scope[GRANT], results)

@@ -1,8 +1,7 @@
-"""Give administrators the two lines of HTML that embed a run in their website, with a token for the site's origin.
+"""Give administrators the two lines of HTML that embed a run in their website, with a token for its origin.
 
-With these lines, the website's visitors use the run's model, and can consent to train it in their browsers. The *owner*
-is the person or company behind the website, whom the consent names. Anybody can read the token in the page's source, so
-the token gives access to only this run.
+With these lines, the website's visitors use the run's model, and can consent to train it in their browsers. Anybody can
+read the token in the page's source, so the token gives access to only this run.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ from fedbus.tools.run_control.accountability import store_token
 from fedbus.tools.run_control.run_lookup import find_run
 
 MAX_OWNER = 60
-"""Characters of an owner's name, which is part of a short consent."""
+"""Characters of the name of the website's owner, which is part of a short consent."""
 MAX_ADDRESS = 2_000
 _POLICY = re.compile(r"(https?://|/)\S+", re.IGNORECASE)
 
@@ -35,8 +34,8 @@ class EmbeddingPage(Body):
     """A page of another website.
 
     Attributes:
-        owner: whom the consent names.
-        policy: address of the owner's privacy policy, if there is one.
+        owner: the website's owner, whom the consent names.
+        policy: address of the website's privacy policy, if there is one.
         gateway: the URL at which the administrator sees the dashboard.
     """
 

@@ -48,7 +48,7 @@ class Invitations:
         token, record = new_token(
             "train", note="invited in the dashboard", limits=TokenLimits(clients=INVITED_CLIENTS), expires=until
         )
-        # Only the operator's login at the broker may store tokens. ``GRANT`` describes the token of this request.
+        # Only the operator's login at the broker may store tokens.
         await self._runs.as_operator(lambda bus: store_token(bus, record, request.scope[GRANT].person))
         return JSONResponse(
             {"url": f"{address}#/train?token={token}", "hours": INVITED_H, "clients": INVITED_CLIENTS}, 201

@@ -1,8 +1,7 @@
 """The process that labels held-out photos of an upload: ``python -m fedbus.tools.dashboard.label_upload``.
 
-If uploaded photos have no labels, a model (the *labeller*) provides them. The gateway starts this process after
-``data_worker.py`` has prepared the photos. It reads a ``JobRequest`` from standard input, and writes ``JobStatus``
-lines to standard output. It may hold an API key, so it reads only the prepared dataset, and no untrusted uploaded file.
+The gateway starts this process after ``data_worker.py`` has prepared the photos. The process may hold an API key, so it
+reads only the prepared dataset, and no untrusted uploaded file.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ _KEY_BELONGS = " where you start fedbus up or the gateway, or choose another mod
 
 
 def label(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
-    """Label the held-out photos with the labeller of the run. Photos without a usable answer are removed."""
+    """Label the held-out photos with the labeller of the run. Photos without a usable raw label are removed."""
     photos = DataSummary.model_validate_json((request.folder / SUMMARY_FILE).read_bytes()).photos
     assert photos is not None
     spec = LabellingSpec.model_validate({"provider": photos.labeller})
@@ -53,7 +52,6 @@ def label(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
         question = asking_again(error, LABELLER_OPTION, photos.labellers)
         report(JobStatus(is_prepared=True, problem=problem_of(question, request)))
     else:
-        # This empty file has marked the upload as waiting for labels.
         (request.folder / UNLABELLED_FILE).unlink()
 
 

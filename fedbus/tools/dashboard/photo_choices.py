@@ -1,7 +1,6 @@
 """Choose a model and a labeller that go together, for photos that were uploaded in the dashboard.
 
-The *labeller* is the source of the labels: the names of the photos' folders, an image classifier, or OpenAI's API. An
-impossible choice becomes a ``QuestionError``, which the dashboard shows beside the option with its other values.
+An impossible choice becomes a ``QuestionError``, which the dashboard shows beside the option with its other values.
 
 Three models are offered. ``SMALL_MODEL`` is built for the upload. ``FEW_PHOTOS_MODEL`` is pretrained, and gets a new
 head for the folders' classes. ``DEFAULT_MODEL`` knows the classes of ImageNet, and so needs no folders. If the operator

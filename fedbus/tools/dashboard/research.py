@@ -1,7 +1,6 @@
 """The paths below ``/research``: researchers see the sites, and start and cancel their own runs.
 
-The name of a researcher comes only from the token, which ``request.scope[GRANT]`` describes. A *study* is the upload
-that starts a run: its settings, followed by its objects. No request has a path or code that the server would open.
+The name of a researcher comes only from the token. No request has a path or code that the server would open.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ MAX_OPEN_RUNS = 8
 
 
 class Research:
-    """The endpoints for researchers: people without access to the broker, who run studies at the invited sites."""
+    """The endpoints for researchers."""
 
     def __init__(self, driver: CoreDriver, control: RunControl) -> None:
         self._driver = driver

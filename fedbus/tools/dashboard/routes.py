@@ -1,7 +1,7 @@
 """List the dashboard's paths, each with the role that it needs.
 
-The gateway calls ``with_dashboard`` when it starts. The role comes from a request's token: ``watch`` sees results,
-``train`` also sees examples and models, and ``admin`` manages runs. ``research`` manages only its own runs at sites.
+The role comes from a request's token: ``watch`` sees results, ``train`` also sees examples and models, and ``admin``
+manages runs. ``research`` manages only its own runs at sites.
 """
 
 from __future__ import annotations
@@ -35,11 +35,7 @@ from fedbus.tools.status.diagnosis import diagnosing
 
 @asynccontextmanager
 async def with_dashboard(driver: CoreDriver, gateway_routes: list[BaseRoute]) -> AsyncIterator[list[BaseRoute]]:
-    """Yield the dashboard's routes and the gateway's own. Background jobs prepare uploads until the block ends.
-
-    Args:
-        driver: the running gateway, with its settings, its bus and its check of tokens.
-    """
+    """Yield the dashboard's routes and the gateway's own. Background jobs prepare uploads until the block ends."""
     may_manage_runs = driver.settings.may_manage_runs(driver.bus.connection.settings)
     data = DataControl(driver.settings, may_manage_runs=may_manage_runs)
     runs = RunControl(driver, data.folder)
@@ -81,8 +77,7 @@ async def with_dashboard(driver: CoreDriver, gateway_routes: list[BaseRoute]) ->
             route("POST", "/runs", runs.start),
             route("POST", "/runs/{run}/rounds", runs.start_round),
             route("POST", "/runs/{run}/cancel", runs.cancel),
-            # These serve runs that learn from a website's visitors: return to an earlier model, remove contributions,
-            # start such a run, and embed it in a web page.
+            # These serve runs with visitors.
             route("POST", "/runs/{run}/back", undo.go_back),
             route("POST", "/runs/{run}/removals", undo.take_out),
             route("POST", "/visitor-runs/check", visitor_runs.check),
@@ -90,7 +85,6 @@ async def with_dashboard(driver: CoreDriver, gateway_routes: list[BaseRoute]) ->
             route("GET", "/visitor-runs/{run}", visitor_runs.state),
             route("POST", "/pages/check", embedding.check),
             route("POST", "/runs/{run}/pages", embedding.create),
-            # This invites a site, which is an institution that trains on its own data.
             route("POST", "/invitations", Invitations(driver, runs).invite),
             of_researcher("GET", "sites", research.sites),
             of_researcher("GET", "runs", research.runs),

@@ -2,10 +2,6 @@
 
 A broker with roles does not let the gateway's own login publish the necessary events. So the gateway logs in as the
 operator.
-
-A form's *basis* supplies its data, its model and its defaults. Reading the form gives a ``FormResult``: either the
-prepared ``run`` with its ``notices``, or no run and the ``problems`` by field. The field ``BEGINS_WITH`` chooses a
-model of an earlier run, and ``MODELS`` maps its texts to that choice of round.
 """
 
 from __future__ import annotations
@@ -98,8 +94,7 @@ class Cancellation(Body):
 class RunControl:
     """The HTTP endpoints that manage runs.
 
-    They check no permissions themselves. Their routes demand the role ``admin``, or the researcher who owns the run.
-    A response's ``said`` is a sentence for the dashboard to show.
+    They check no permissions themselves. Their routes demand the role ``admin``, or the researcher who started the run.
     """
 
     def __init__(self, driver: CoreDriver, data: DataFolder) -> None:
@@ -129,7 +124,6 @@ class RunControl:
         form = await read_body(request, NewRun)
         basis = await self._basis(form.like, form.data, form.settings.get(BEGINS_WITH.name))
         result = await self._read(form, basis)
-        # ``as_labels`` replaces the names of settings in a message by the labels of their fields.
         problems = {name: as_labels(problem) for name, problem in result.problems.items()}
         if name_problem := self.problem_of_name(form.name):
             problems["name"] = name_problem
@@ -176,7 +170,7 @@ class RunControl:
     def problem_of_name(self, name: str) -> str:
         """Return why a new run cannot have this name, or an empty text."""
         try:
-            # An empty name is allowed, because one is generated then. ``valid_token`` checks a name's spelling.
+            # An empty name is allowed, because one is generated then.
             valid_token(name or "any")
         except FedbusError as error:
             return error.hint
@@ -223,7 +217,6 @@ class RunControl:
             limit = self._driver.settings.max_upload_bytes
             return FormResult(result.run, notices=await start_notices(result.run, objects, max_upload=limit))
         except (RunFileError, ProtectionConflictError, NoiseTooStrongError) as error:
-            # The empty key marks a problem of the whole form, and not of one field.
             return FormResult(None, {"": error.with_hint})
 
     async def as_operator(self, work: Callable[[Bus], Awaitable[Any]]) -> Any:

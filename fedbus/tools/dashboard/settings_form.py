@@ -1,11 +1,9 @@
 """Translate between the settings of a run and the dashboard's form for a new run.
 
 The form has a field for each setting that has an option, except those with paths. All its values are texts.
-``fields`` describes it to the page, and ``read_form`` turns the entered texts into a run. ``as_command`` and
-``as_file`` show how to start the same run from a terminal.
 
-A *table* is a group of settings, as in a TOML run file. Some tables are optional, such as ``protection`` for secure
-aggregation. The form always shows their fields, so it has to infer from the texts whether the run has the table.
+Some tables of settings are optional, such as ``protection`` for secure aggregation. The form always shows their fields,
+so it has to infer from the texts whether the run has the table.
 """
 
 from __future__ import annotations
@@ -52,11 +50,9 @@ from fedbus.tools.starting.recommended import Recommendation, recommended_settin
 from fedbus.tools.starting.request import FORM, RunRequest
 
 Basis = RunStarted | RunSources | None
-"""Source of a form's defaults, data and model: an earlier run, folders, or None for the bundled data and model.
-
-In ``RunSources``, ``users`` is the folder of the training data, and ``artifacts`` that of the model."""
+"""Source of a form's defaults, data and model: an earlier run, folders, or None for the bundled data and model."""
 _SCHEMES = (RunSources.partition, "iid", "dirichlet:0.3", "shards:2")
-"""The ways to divide data among simulated users (partitions) that the form always offers. The first is the default."""
+"""The partitions that the form always offers. The first is the default."""
 _NO = "no"
 _YES = "yes"
 _PROTECT = "protection.enabled"
@@ -132,7 +128,7 @@ def fields(basis: Basis = None) -> tuple[Field, ...]:
     settings.sort(key=lambda setting: (not setting.first_screen, setting.first_screen))
     if isinstance(basis, RunStarted):
         config = basis.config.model_dump(mode="json")
-        # A field shows either one value or a whole table. ``flat`` yields the single values under their dotted paths.
+        # A field shows either one value or a whole table.
         values = {**dict(flat(config)), **config}
         # The earlier run's examples are already divided among its users.
         return tuple(_field(setting, values) for setting in settings if setting.path not in PARTITION_PATHS)
@@ -160,7 +156,6 @@ def recommendations(basis: Basis) -> list[Recommendation]:
 
 def _field(setting: Setting, values: Mapping[str, Any]) -> Field:
     """Return the field of a setting. ``values`` replace the defaults of some settings, by path."""
-    # ``fixed_default`` is None if the default is empty or depends on other things.
     value = _text(setting, values.get(setting.path, setting.fixed_default))
     choices = setting.choices
     if setting.value_type is bool:
@@ -233,7 +228,7 @@ def read_form(texts: Mapping[str, str], basis: Basis = None) -> FormResult:
             return FormResult(None, {unknown[0]: "there is no such setting"})
         tables = {}
         if isinstance(basis, RunStarted):
-            # None removes a table that the earlier run may have had. ``nested`` turns dotted paths into tables.
+            # None removes a table that the earlier run may have had.
             tables = nested(dict.fromkeys(_unused_tables(shown, texts)))
         for field, text in _chosen(shown, texts, basis).items():
             try:
@@ -268,11 +263,9 @@ def _chosen(shown: Sequence[Field], texts: Mapping[str, str], basis: Basis) -> d
 def _run_of_form(draft: Draft, basis: RunStarted | RunSources) -> PreparedRun:
     """Return the run with these settings, after a check that its data can be partitioned."""
     if isinstance(basis, RunStarted):
-        # ``X.to(value)`` describes a change of the setting X. The new run reuses the earlier one's stored data and
-        # model, and inherits each setting that the draft lacks.
+        # The new run reuses the earlier one's stored data and model, and inherits each setting that the draft lacks.
         return resolve_and_check(draft.changed(STORED_OBJECTS.to(objects_of(basis))), earlier=basis.config)
     draft = draft.changed(ARTIFACTS.to(basis.artifacts), DATA.to(basis.users))
-    # ``FORM`` selects the dashboard's conventions for filling in defaults.
     run = RunPreparer().prepare(RunRequest(draft, FORM))
     config = run.config
     # Partition the data once, only to raise PartitionError if that fails. ``unused_in`` also caches its result, so the

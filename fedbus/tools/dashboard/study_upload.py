@@ -1,9 +1,7 @@
 """Receive a run that a researcher has prepared: its settings, and the bytes of all objects that it names.
 
-A researcher has no access to the broker, and starts runs at sites (institutions with their own data) through the
-gateway. The request's body is a ``Study`` as one line of JSON, followed by the bytes of the objects in the order in
-which it lists them. These are the ``dataset`` with the schema of the sites' data, the model's manifest (``artifacts``),
-the ``files`` of that manifest, and the first weights (``base_model``).
+The request's body is a ``Study`` as one line of JSON, followed by the bytes of the objects in the order in which it
+lists them.
 
 Researchers may read every object that their own runs name. So they have to send each one, even if the server has it
 already. Otherwise, a researcher could gain access to another run's object merely by naming its digest.
@@ -102,7 +100,6 @@ def _check_complete(study: Study, folder: Path) -> None:
     # Sites keep their examples, so a valid dataset refers to no object at all.
     if any(references(dataset)) or listed != set(study.files):
         raise InvalidRequestError("the run names objects that the request does not contain")
-    # ``TRAINABLE`` is the manifest's file of trainable weights, which the first model replaces.
     if TRAINABLE not in manifest.files or manifest.files[TRAINABLE].size != study.base_model.size:
         raise InvalidRequestError("the first model does not fit its manifest")
 

@@ -1,9 +1,4 @@
-"""Let administrators undo what a run has learned from visitors.
-
-A visitor of a public web page can teach wrong *answers*, which are labelled examples. Any run with visitors can go back
-to an earlier model. Some runs solve a linear head from *class sums*, the sums of the features of each class's answers.
-These can also subtract what single rounds or visitors have added.
-"""
+"""Let administrators undo what a run has learned from visitors."""
 
 from __future__ import annotations
 
@@ -36,7 +31,6 @@ class Undo:
     """The HTTP endpoints, whose routes demand the role ``admin``.
 
     They publish with the operator's login, in the name of the person whose token made the request (``scope[GRANT]``).
-    A response's ``said`` is a sentence for the dashboard to show.
     """
 
     def __init__(self, runs: RunControl) -> None:

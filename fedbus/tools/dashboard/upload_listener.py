@@ -1,8 +1,4 @@
-"""Turn the progress of preparing uploaded data into the statuses that the dashboard shows.
-
-The work runs in a child process of the gateway. ``report`` sends a ``JobStatus`` to the gateway: the name of the
-present stage, and how many of its items are done.
-"""
+"""Turn the progress of preparing uploaded data into the statuses that the dashboard shows."""
 
 from __future__ import annotations
 
@@ -25,10 +21,7 @@ REPORT_S = 0.2
 
 
 class UploadListener(PreparationListener):
-    """Reports progress to the gateway. ``model`` is the name of the model that is built, or that labels.
-
-    The code that prepares a run calls ``building``, ``reading`` and ``run_labeller`` for its slow steps.
-    """
+    """Reports progress to the gateway. ``model`` is the name of the model that is built, or that labels."""
 
     def __init__(self, report: Callable[[JobStatus], None], model: str | None = None) -> None:
         super().__init__()

@@ -1,9 +1,4 @@
-"""Read the dashboard's short form "Learn from visitors".
-
-The form asks for the kind of examples, the classes, and the number of website visitors in a round (its *places*). This
-module turns these into the request for a run, and into the command that starts the same run. The run uses *class sums*:
-visitors send sums of a pretrained encoder's features, from which the server solves a linear head.
-"""
+"""Read the dashboard's short form "Learn from visitors", which requests a run with class sums."""
 
 from __future__ import annotations
 

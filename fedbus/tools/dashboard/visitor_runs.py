@@ -1,7 +1,7 @@
 """Let administrators start a run with visitors in the dashboard.
 
-Such a run learns from the people who open a web page. Building its model can take minutes. So a job in another process
-builds it and then starts the run, even if the dashboard is closed. The dashboard polls ``state`` meanwhile.
+Building the run's model can take minutes. So a job in another process builds it and then starts the run, even if the
+dashboard is closed. The dashboard polls ``state`` meanwhile.
 """
 
 from __future__ import annotations
@@ -69,7 +69,6 @@ class VisitorRuns:
             raise RunUnknownError(f"this gateway is not preparing {run}", hint="it may have restarted; start again")
         problem = job.report.problem
         if job.is_over and problem:
-            # ``as_labels`` replaces the names of settings by their labels in the form.
             return "failed", as_labels(FedbusError(problem.message, hint=problem.hint).with_hint)
         if job.is_over:
             return "started", ""

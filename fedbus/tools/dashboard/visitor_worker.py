@@ -1,8 +1,7 @@
 """The process that carries out the dashboard's form "Learn from visitors". ``visitor_runs.py`` queues it as a job.
 
-The form starts a run in which the visitors of a website train a model in their browsers. This process builds the model.
-It also starts the run, because that loads the model and would block the gateway for seconds. ``serve`` reads the
-request from standard input, and writes each reported status to standard output.
+This process builds the model. It also starts the run, because that loads the model and would block the gateway for
+seconds.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ class _StageListener(UploadListener):
     """Reports the stages of the build without the name of the model, which the form does not ask for."""
 
     def building(self) -> AbstractContextManager[Callable[[str], None]]:
-        """Provide the function that receives each stage. ``RunPreparer`` enters this context to build the model."""
+        """Provide the function that receives each stage."""
         return nullcontext(lambda stage: self._report(JobStatus(stage=stage)))
 
 

@@ -1,8 +1,7 @@
 """Talk to the gateway from within a process that ``data_jobs.py`` has started for slow work.
 
 The process reads one ``JobRequest`` from its standard input, and writes ``JobStatus`` lines to its standard output. The
-dashboard shows the latest one. The programs that prepare an upload, label its photos, or start a run with visitors each
-pass their work to ``serve``.
+dashboard shows the latest one.
 """
 
 from __future__ import annotations

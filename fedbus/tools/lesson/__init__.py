@@ -1,9 +1,17 @@
 """A lesson in which the phones of a class train one model: ``fedbus lesson``.
 
-Each round of a lesson is a run with one round. Its visitors are the ready phones, and its base model is the
-result of the round before. So phones can come and go, and the teacher can change the strategy between two rounds.
+The teacher's *laptop* is the server. The teacher names a few *things*, which are the model's classes, and the pupils
+photograph them. The teacher's own *test photos* measure each model. A phone joins with the code from the projector,
+gets a *seat* with a token of its own, and is shown under the name of an *animal*.
 
-``messages`` declares what the pages send and see, and ``classroom`` has the rules. ``rounds`` carries out the rounds on
-the bus, ``predictions`` predicts the teacher's photos, and ``routes`` serves the pages. ``service`` starts and deletes
-everything.
+Later, some phones secretly become *saboteurs*: they swap their labels, and may *shout*, which scales up their update. A
+round is *defended* if a robust strategy, the *defence*, replaces the average.
+
+Each round of a lesson is a run with one round. Its visitors are the ready phones, and its base model is the result of
+the round before. So phones can come and go, and the teacher can change the strategy between two rounds.
+
+Open ``classroom.py`` first, which has the rules. ``messages`` declares what the pages send and see, and ``routes``
+serves them. ``rounds`` carries out the rounds on the bus with the settings of ``recipe``, and ``predictions`` predicts
+the test photos. ``model_folder`` keeps the pretrained model, and ``kept_model`` exports the result. ``service`` starts
+and deletes everything.
 """

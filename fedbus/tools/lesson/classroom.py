@@ -1,8 +1,4 @@
-"""Keep the state of a lesson, in which the phones of a class train one model, and apply its rules.
-
-The teacher names a few *things*, which are the model's classes, and the pupils photograph them. The teacher's own *test
-photos* measure each model. Later, some phones secretly become *saboteurs*: they swap their labels, and may *shout*,
-which scales up their update. The *defence* is a robust strategy. Projector and phones each show a view of this state.
+"""Keep the state of a lesson, and apply its rules.
 
 The teacher names the things (``open``), phones join (``seat``), and then ``begin_round`` and ``end_round`` alternate.
 This module does no I/O. ``now`` is a time in seconds on a monotonic clock.

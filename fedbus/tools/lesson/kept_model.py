@@ -1,8 +1,7 @@
 """Write the model of a lesson into one HTML file, which classifies photos without a server.
 
-In a lesson, the pupils' phones train an image classifier together, whose classes are called *things*. This file lets
-the pupils keep the result. It contains the ONNX graphs that the phones use, so it predicts as they do. An export to
-plain ONNX would contain the float32 backbone, which is two to four times as large.
+The file contains the ONNX graphs that the phones use, so it predicts as they do. An export to plain ONNX would contain
+the float32 backbone, which is two to four times as large.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ _TEMPLATE = "kept.html"
 _RUNTIME = "ort-wasm-simd-threaded.wasm.gz"
 """The binary of onnxruntime-web that the gateway serves. The template lacks it, so that a wheel contains no copy."""
 _FILES_MARK = b"<!-- files -->"
-"""The place in the template where the embedded files go. The page's script finds each by its ``data-role``."""
+"""The position in the template where the embedded files go. The page's script finds each by its ``data-role``."""
 
 
 def kept_page(artifacts: Path, model: bytes, things: Sequence[str]) -> bytes:

@@ -1,12 +1,5 @@
 """Declare the messages between a lesson and its pages: the teacher's on the projector, and those on the phones.
 
-A lesson demonstrates federated learning in a classroom, with the teacher's *laptop* as the server. Pupils photograph a
-few *things*, which are the classes, and their phones train one model. The teacher's *test photos* measure it. Each
-phone is shown under the name of an *animal*.
-
-Some phones later become *saboteurs*, which swap their labels. One that *shouts* also scales up its update, by the
-*loudness*. The lesson is *defended* while a robust strategy replaces the average.
-
 Pages poll for a view of the whole state. The teacher sends orders, and phones send reports.
 """
 
@@ -64,7 +57,7 @@ class Joining(Frozen):
 
 
 class Seat(Frozen):
-    """The answer to ``Joining``. The token is the phone's own, and only it opens the phone's tasks."""
+    """The response to ``Joining``. The token is the phone's own, and only it opens the phone's tasks."""
 
     token: str
 

@@ -1,8 +1,7 @@
 """Keep the pretrained model of ``fedbus lesson`` in a folder.
 
-In a lesson, the pupils of a class train an image classifier on their phones. Its classes are a few objects, called
-*things*. The size of the model's head depends on their number, so the folder has training artifacts for each number.
-It contains only plain files, so a teacher can carry it to a computer without torch and without internet.
+The size of the model's head depends on the number of things, so the folder has training artifacts for each number. It
+contains only plain files, so a teacher can carry it to a computer without torch and without internet.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Predict the teacher's test photos with each model of a lesson, in which the phones of a class train together.
+"""Predict the teacher's test photos with each model of a lesson.
 
 The models differ only in their trained part. So the caller computes a photo's ``features`` once, and passes them to
 ``guesses`` for each model.
@@ -32,7 +32,6 @@ class PhotoPredictor:
         self.folder = folder
         self.manifest = load_manifest(folder)
         self._input = input_of(self.manifest)
-        # The task type converts images to inputs, and outputs to classes. The engine runs the ONNX model.
         self._task_type = open_task_type(self.manifest.kind, self.manifest.model)
         self._engine = open_engine(self.manifest, artifact_paths(self.manifest, folder))
         self._lock = threading.Lock()

@@ -1,8 +1,5 @@
 """Define how the phones of a school class train in ``fedbus lesson``.
 
-The model's classes are called *things*. A *saboteur* is a phone that swaps its labels, and it *shouts* by scaling up
-its update. A *defended* round aggregates robustly, and ``ignored_users`` tells which phones that has left out.
-
 The pupils have to see three effects: the model learns at once, shouting saboteurs ruin it, and robust aggregation
 (Multi-Krum) repairs it. Three choices make that hold for any number of phones and earlier rounds:
 
@@ -50,8 +47,7 @@ def run_config(phones: int, things: int, *, is_defended: bool) -> RunConfig:
     config = RunConfig(
         rounds=1,
         users=phones,
-        # The phones join as anonymous web visitors, with one slot (place) each. A router can give all of them one IP
-        # address, so that address may take all slots.
+        # A router can give all phones one IP address, so that address may take all places.
         visitors=VisitorSpec(places=phones, per_address=phones),
         images_per_user=things * MAX_PHOTOS,
         labelling=LabellingSpec(error_rate=0),

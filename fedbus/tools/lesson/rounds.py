@@ -1,9 +1,4 @@
-"""Carry out the training of a lesson on the bus, while ``Classroom`` keeps its state and its rules.
-
-A lesson demonstrates federated learning in a school class, whose phones train one model to tell a few *things* apart.
-Each round of the lesson is a run of its own, with one round and one task for each ready phone, so that phones can come
-and go. Each new model then predicts the teacher's *test photos*, whose score the projector shows.
-"""
+"""Carry out the training of a lesson on the bus, while ``Classroom`` keeps its state and its rules."""
 
 from __future__ import annotations
 
@@ -98,7 +93,6 @@ class Lesson:
             predictor = await asyncio.to_thread(
                 lambda: PhotoPredictor(ensure_lesson_artifacts(self._model_folder, len(things)))
             )
-            # The artifacts are the files of the model's graph. Their file ``TRAINABLE`` has the untrained weights.
             artifacts = await put_artifacts(self._bus, predictor.manifest, predictor.folder)
             weights = predictor.manifest.files[TRAINABLE].ref
             untrained = LessonModel(weights, await self._spec(artifacts, weights, len(things)))
@@ -174,12 +168,11 @@ class Lesson:
         One timeout is moved along three phases: the agents plan the round, a quorum of phones sends updates, and the
         agents make the model.
         """
-        # The teacher can let some phones cheat by poisoning their updates, and defend the round with a robust strategy.
         is_defended = self.room.is_defended
         loop = asyncio.get_running_loop()
         quorum = quorum_among(phones, is_defended=is_defended)
         config = await self._start(run, phones, quorum, is_defended)
-        # Events name a phone by its task (place), from the ID of its access token and the run's only round, 1.
+        # Events name a phone by its place, from the ID of its access token and the run's only round, 1.
         by_user = {place_name(phone.token, 1): phone for phone in phones}
         updates_by_sequence: dict[int, UpdateSubmitted] = {}
         cheating: dict[str, Cheating] = {}
@@ -218,7 +211,6 @@ class Lesson:
             return LessonModel(
                 weights,
                 spec,
-                # The projector shows the norm of each phone's update, and which updates the defence has left out.
                 changes={by_user[update.user].token: update.norm or 0.0 for update in counted},
                 ignored={by_user[user].token for user in ignored},
                 cheating=worst([cheating[update.user] for update in counted]),

@@ -1,11 +1,7 @@
-"""Serve the HTTP paths of a lesson, in which the phones of a school class train one image classifier.
+"""Serve the HTTP paths of a lesson.
 
-A phone joins with the code from the projector, and gets a *seat* with a token of its own. The teacher's page sends
-*orders*, which change the state of the *room*. All pages long-poll for their *view* of that state, and
-``lesson.notify()`` wakes these requests. The model's classes are called *things*.
-
-To demonstrate poisoning, the teacher can let phones cheat in secret. The dashboard's events would reveal which phones
-these are, so the lesson's paths replace those of the dashboard.
+All pages long-poll for their view of the classroom. The dashboard's events would reveal which phones are saboteurs, so
+the lesson's paths replace those of the dashboard.
 """
 
 from __future__ import annotations
@@ -101,23 +97,16 @@ class LessonRoutes:
             room.check_open()
         match order:
             case messages.OpenLesson():
-                # The teacher names the classes. Repeating this order corrects the names.
                 await self._lesson.open(order.things)
             case messages.GoToStep():
-                # The projector and all phones show another step of the lesson's guide.
                 room.go_to(order.step)
             case messages.SetTraining():
-                # Training starts or stops. A round that has begun is completed.
                 room.training = order.training
             case messages.SetCheating():
-                # Randomly chosen phones become saboteurs, or honest again. With ``is_forced``, they make their loud
-                # attack without a pupil pressing a button.
                 room.set_cheating(order.cheating, time.monotonic(), self._choice, is_forced=order.is_forced)
             case messages.SetDefence():
-                # From the next round on, a robust strategy replaces the average, or the reverse.
                 room.is_defended = order.is_defended
             case messages.RemovePhoto():
-                # The teacher deletes one of the test photos.
                 self._lesson.remove_photo(order.photo)
             case messages.EndLesson():
                 # This signals the server to end the lesson and delete all its data.
@@ -165,7 +154,7 @@ class LessonRoutes:
 
     async def _phone_view(self, request: Request) -> Response:
         """Serve a phone's poll, which also counts as a sign that the phone is still there."""
-        # The route's guard has put the checked token into the scope. Phones are stored under the ids of their tokens.
+        # Phones are stored under the ids of their tokens.
         if (phone := self._room.phones.get(request.scope[GRANT].name)) is None:
             return _no_seat()
         now = time.monotonic()

@@ -1,7 +1,6 @@
 """Serve one lesson after the other. Each has its own broker and agents in a temporary folder, which its end deletes.
 
-This is the main loop of ``fedbus lesson``, in which the phones of a class train one model. The next lesson shows what
-was deleted, so that the class sees that nothing of theirs remains.
+The next lesson shows what was deleted, so that the class sees that nothing of theirs remains.
 """
 
 from __future__ import annotations

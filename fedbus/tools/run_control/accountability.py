@@ -1,8 +1,5 @@
 """Keep the audit trail: who has invited, revoked or withdrawn a site, and who has started or deleted a run at sites.
 
-A *site* is an institution that trains on its own data. Inviting it creates its access token, and withdrawing it also
-erases what it has sent.
-
 A run's own events say who started and cancelled it. They are copied to the trail before the run is deleted.
 """
 

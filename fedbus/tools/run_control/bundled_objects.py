@@ -1,7 +1,7 @@
 """Find objects of a run that its recording lacks, but that come with fedbus: the sample data and the default model.
 
-A *recording* is a file with a run's events and objects, which omits large data by default. This module builds the
-bundled objects again and compares them by SHA-256, so what is found has the same bytes as in the run.
+This module builds the bundled objects again and compares them by SHA-256, so what is found has the same bytes as in the
+run.
 """
 
 from __future__ import annotations
@@ -35,8 +35,7 @@ def examples_and_model(started: RunStarted, objects: Mapping[str, bytes]) -> dic
     """
     dataset = RunDataset.model_validate_json(find(objects, started.dataset))
     manifest = ManifestFiles.model_validate_json(find(objects, started.artifacts))
-    # A shard contains one user's examples. If a simulated backdoor has altered them, ``clean`` is the original, and
-    # only that can be among the sample data.
+    # If a simulated backdoor has altered a shard, only the original can be among the sample data.
     shards = (user.clean or user.shard for user in dataset.users)
     refs = [dataset.held_out, *shards, *filter(None, manifest.files.values())]
     return bundled_objects(started, {ref.sha256 for ref in refs if ref} - objects.keys())

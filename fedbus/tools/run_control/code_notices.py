@@ -1,10 +1,8 @@
 """Warn before a run of the ways in which a user's training code may not do what its author expects.
 
 The code is a plain Python file, or a Flower app if ``source.app`` is set. Either may ignore a *param*, which is a value
-from ``--param``. Of a Flower app, fedbus runs only the ClientApp. So the sources of its ServerApp are read into a
-``ServerPlan``: its rounds, its strategies with their ``arguments``, and the ``configs`` that it sends to train and to
-evaluate. Each difference from the run becomes a sentence. ``COMPUTED`` stands for a value, or a whole config, that only
-running the ServerApp would reveal.
+from ``--param``. Of a Flower app, fedbus runs only the ClientApp. So the sources of its ServerApp are read, and each
+difference from the run becomes a sentence.
 """
 
 from __future__ import annotations

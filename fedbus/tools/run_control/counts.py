@@ -2,10 +2,6 @@
 
 ``--users`` counts only simulated users, while a config also counts those of edge sites. ``--quorum`` can be a number of
 updates, while a config has a fraction of the users.
-
-An *edge site* (``fields.EDGES``, written ``sources.sites``) is a location that stores the examples of several users. An
-invited site (``fields.SITES``) is itself one user. A ``Draft`` holds the settings as given, before their validation.
-Its ``get`` returns None for a value of the wrong type.
 """
 
 from __future__ import annotations

@@ -1,9 +1,4 @@
-"""Check that the datasets of a run match its model and each other: input format, classes, table schema and labels.
-
-A run makes these checks before it stores its data. The *form* of data is the kind and shape of an example, in words.
-The *schema* of a table says how its columns become numbers. A *quantity* is a numeric label, whose *levels* take the
-place of classes.
-"""
+"""Check that the datasets of a run match its model and each other: input format, classes, table schema and labels."""
 
 from __future__ import annotations
 

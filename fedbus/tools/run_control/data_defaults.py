@@ -1,8 +1,4 @@
-"""Choose how a prepared dataset is divided among simulated users, as far as a run's settings leave that open.
-
-The preparation of a run and the dashboard's form call this. An *owner* is the person or group that a dataset names for
-an example. The partition ``by-user`` gives each user the examples of one owner.
-"""
+"""Choose how a prepared dataset is divided among simulated users, as far as a run's settings leave that open."""
 
 from __future__ import annotations
 
@@ -49,8 +45,8 @@ def partition_for(
 ) -> PartitionChoice:
     """Return a partition that the dataset has enough examples for. Arguments that are not None are kept.
 
-    If the dataset names the user of each example, users keep their own examples. Otherwise, the defaults are used, with
-    fewer users for a small dataset.
+    If the dataset names the owner of each example, users keep their own examples. Otherwise, the defaults are used,
+    with fewer users for a small dataset.
     """
     total = len(dataset.entries)
     owned = Counter(entry.user for entry in dataset.entries)

@@ -1,8 +1,4 @@
-"""Select the warnings about a dataset that a run shows again beside its scores.
-
-``fedbus data prepare`` checks the data, and records *findings* in the dataset's manifest, such as a column that gives
-the label away. A *doubtful* finding is a reason not to trust a model's score.
-"""
+"""Select the findings about a dataset that are reasons to doubt a run's scores."""
 
 from __future__ import annotations
 

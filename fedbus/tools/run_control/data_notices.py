@@ -1,11 +1,7 @@
 """Warn the person who starts a run if the run will change, leave out or share some of their data.
 
 Such cases are unused rows, label noise, and extra files that their own training code opens. The sample that is bundled
-with fedbus needs no such warnings. ``start_notices.py`` collects these notices with the others.
-
-An *edge*, or edge site, is another location that keeps the examples of some of the run's users.
-The other users get theirs from the dataset folder ``sources.users``, and ``sources.evaluated_on`` is the folder of the
-held-out examples. ``sources.datasets`` is empty if the person's own code reads the data itself.
+with fedbus needs no such warnings.
 """
 
 from __future__ import annotations

@@ -1,9 +1,8 @@
-"""Prepare datasets from files as people have them. The command line, the dashboard and the Python API call this.
+"""Prepare datasets from files as people have them.
 
-The steps are: unpack archives, read the source, encode and split its examples, check them, and write them. The result
-has one or two *parts*, in this order: the training examples for the users, and held-out ones. A model (``--artifacts``)
-or an *earlier* dataset (``--like``) can prescribe their *form*: the type and shape of one example. Images take their
-own path after reading, in ``image_preparation.py``. ``request`` always contains the command's options.
+The steps are: unpack archives, read the source, encode and split its examples, check them, and write them. A model
+(``--artifacts``) or an *earlier* dataset (``--like``) can prescribe their form. Images take their own path after
+reading, in ``image_preparation.py``.
 """
 
 from __future__ import annotations
@@ -108,7 +107,6 @@ def _check_options(request: Preparation, earlier: EarlierDataset | None) -> None
         )
     if request.split and request.latest:
         raise PreparationError("--split and --latest both choose the held-out examples", hint="use one of them")
-    # ``default_share`` is the fraction to hold out if neither ``--held-out`` nor the source itself divides the data.
     uses_default_share = request.held_out is None and request.default_share is not None
     has_share = isinstance(request.held_out, float) or uses_default_share
     if (request.split or request.latest) and not has_share:
@@ -118,7 +116,6 @@ def _check_options(request: Preparation, earlier: EarlierDataset | None) -> None
 
 def _prepare(request: Preparation, progress: Progress) -> PreparedData:
     """Prepare a source that is no archive."""
-    # The held-out examples are either a share of the source, or another source.
     share = request.held_out if isinstance(request.held_out, float) else None
     held_out_source = None if isinstance(request.held_out, float) else request.held_out
     earlier = None if request.like is None else read_earlier(request.like)
@@ -131,8 +128,8 @@ def _prepare(request: Preparation, progress: Progress) -> PreparedData:
         request,
         # The output folder may lie inside the source, and must not be read as data.
         leave_out=request.out,
-        # ``earlier.table`` is the schema of an earlier table's columns. With it, the reader need not guess what a table
-        # is for, and takes its rows as the examples.
+        # With an earlier table's schema, the reader need not guess what a table is for, and takes its rows as the
+        # examples.
         has_schema=earlier is not None and earlier.table is not None,
         # A source can come divided into training and test data. That division stays unless an option asks for another.
         own_parts=share is None and not (request.split or request.latest),
@@ -150,8 +147,7 @@ def _prepare(request: Preparation, progress: Progress) -> PreparedData:
     else:
         examples = [content for content in contents if not isinstance(content, list)]
         prepared = _prepare_examples(request, examples, share, earlier, notes.setdefault)
-    # A user in both parts makes the scores too good. Add a note, unless a warning of the data check (a finding) has
-    # reported that already.
+    # A user in both parts makes the scores too good. Add a note, unless a finding has reported that already.
     if len(contents) > 1 and all(finding.kind != "users" for finding in prepared.manifests[0].findings):
         training_manifest, held_out_manifest = prepared.manifests
         training = (entry.user for entry in training_manifest.entries)
@@ -202,8 +198,6 @@ def _prepare_examples(
     if expected is not None and expected.name == "tokens" and request.tokens is None:
         request = replace(request, tokens=expected.shape[0])
 
-    # Encode and split. Each part has a row of ``values`` and an entry with label and user for each example. If it comes
-    # from a table, ``table`` is the schema of the source's columns, and ``columns`` names the encoded inputs.
     parts = examples_of(
         contents[0],
         request,
@@ -225,9 +219,7 @@ def _prepare_examples(
         )
 
     if request.distinct:
-        # ``--distinct`` removes duplicates.
         kept = distinct_indices([_keys_of(part) for part in parts], request.seed, note)
-        # ``divided`` returns one subset for each list of indices.
         parts = [part.divided([indices])[0] for part, indices in zip(parts, kept, strict=True)]
     is_scaled = request.standardise
     if is_scaled is None:

@@ -2,13 +2,6 @@
 
 The dashboard shows a ``DataSummary`` after an upload, so that a wrong guess is noticed before a run. The examples are
 turned back from the model's input into what the source had: cells, texts or small images.
-
-Prepared data are two datasets: ``users`` is divided among the simulated users for training, and ``held_out`` is the
-test set. Each has a manifest, whose ``images`` lists the label and the owner of every example, whatever its kind.
-A *quantity* is a numeric label, as in regression. *Windows* are pieces of running text for a language model.
-
-A table's rows are stored as *vectors*. Each column becomes one or more numbers, which the manifest's ``scaling`` has
-standardised by their mean and deviation. The manifest's ``table`` describes the columns.
 """
 
 from __future__ import annotations
@@ -239,7 +232,6 @@ def _kind(manifest: DatasetManifest) -> Literal["images", "vectors", "windows", 
 
 
 def _counts(manifest: DatasetManifest | None) -> Counter[str]:
-    """Count the examples with each label."""
     entries = () if manifest is None else manifest.entries
     return Counter(entry.label for entry in entries if entry.label is not None)
 

@@ -1,8 +1,4 @@
-"""Provide a model for a run that names only a prepared dataset.
-
-That is the bundled model if it suits the data. Otherwise it is a *suggested* model: a small one that fedbus builds for
-the form and the classes of the data. *Artifacts* are the files with which clients train a model.
-"""
+"""Provide a model for a run that names only a prepared dataset."""
 
 from __future__ import annotations
 
@@ -77,8 +73,7 @@ def ensure_artifacts(
 def fits(manifest: ArtifactManifest, dataset: DatasetManifest) -> bool:
     """Return whether a model takes the examples of a dataset, and predicts its labels.
 
-    The form is the kind and shape of an example. A quantity is the numeric label of a regression, for which model and
-    dataset must have the same mean and standard deviation.
+    For a quantity, model and dataset must have the same mean and standard deviation.
     """
     model = manifest.model
     quantity = model.quantity if isinstance(model, VectorSpec) else None

@@ -1,7 +1,4 @@
-"""Write the folder of an edge site, which is a location that keeps its users' examples.
-
-Only the file site.json is copied to the hub, the main fedbus.
-"""
+"""Write the folder of an edge site."""
 
 from __future__ import annotations
 
@@ -69,7 +66,7 @@ def make_edge(edge: str, dataset: Dataset, owned: Sequence[Sequence[int]], folde
 
 
 def _write(edge: str, shard: bytes, folder: Path) -> Ref:
-    """Write one user's encoded examples (a shard) under their digest, and return a reference that names the edge."""
+    """Write a shard under its digest, and return a reference that names the edge."""
     ref = edge_ref(edge, hashlib.sha256(shard).hexdigest(), len(shard))
     write_atomically(folder / ref.name, shard)
     return ref

@@ -1,7 +1,6 @@
 """Write what a fit starts from: its base model and its manifest. Both follow from the schema of a table.
 
-A fit is a linear or additive model that the server solves from sums over the users' rows. It needs no training
-artifacts. Its *study* describes the inputs and the outcome, and its base model says which sums round 1 asks for.
+A fit needs no training artifacts. Its base model says which sums round 1 asks for.
 """
 
 from __future__ import annotations
@@ -24,10 +23,7 @@ from fedbus.tools.run_control.data_checks import DataMismatchError
 
 
 def planned_fit(name: FitName, dataset: DatasetManifest) -> tuple[Formula, Solved]:
-    """Return the study of a dataset and its base model. Raise FedbusError if the fit cannot take such data.
-
-    ``Solved`` contains the model as JSON (``model``), and the number of values that each user sends for it (``sums``).
-    """
+    """Return the formula of a dataset and its base model. Raise FedbusError if the fit cannot take such data."""
     if dataset.table is None:
         raise DataMismatchError(
             f"the {name} model needs a table, and the data are {dataset.form}",

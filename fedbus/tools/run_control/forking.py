@@ -1,8 +1,6 @@
 """Prepare a fork (``fedbus fork``): a run that continues an earlier one from one of its rounds.
 
-A *successor* is a new run that starts from the model of an earlier run (``from_run.py``). A fork is a successor that
-also continues the seeds, the learning rate, and the states of the server and of the users. The server's state is what
-its strategy keeps between rounds, such as a momentum. A user's state is a control variate or a personal model.
+Besides the model, a fork continues the seeds, the learning rate, and the states of the server and of the users.
 
 ``fork_of`` works out the fork. ``put_fork_sources`` then stores the users' states, before the new run starts.
 """
@@ -89,12 +87,10 @@ async def fork_of(bus: EventBus, started: RunStarted, choice: RoundChoice, chang
         raise RunFileError(
             "a fit cannot be forked, because its result depends only on the rows", hint="start a new one"
         )
-    # This refuses a run whose examples stay with its users.
     check_on_server(started)
-    # A draft holds only the settings that the requester has named.
     draft = parse_draft(changes)
     _check_changes(started, draft)
-    # Among other things, this refuses changes that would move the run to sites, which keep their own data.
+    # Among other things, this refuses changes that would move the run to sites.
     draft_with_sites = await with_sites_of(bus, started, draft)
     successor = await successor_with(bus, started, choice, draft_with_sites)
     config = _config_of_fork(successor, draft)
@@ -113,7 +109,7 @@ async def fork_of(bus: EventBus, started: RunStarted, choice: RoundChoice, chang
 def _check_changes(started: RunStarted, changes: Draft) -> None:
     """Raise RunFileError if either run uses class sums, or if the changes name other data.
 
-    With class sums, a linear head is solved from the summed features of each class, so no training can be continued.
+    With class sums, the head is solved, so no training can be continued.
     """
     if CLASS_SUMS in (started.config.strategy, changes.get(fields.STRATEGY)):
         raise RunFileError(
@@ -191,7 +187,7 @@ async def _user_states(bus: EventBus, started: RunStarted, number: int) -> Mappi
     async with bus.follow(types, live=False) as items:
         async for item in items:
             if number == 0:
-                # Round 0 is the base model, so the initial states from the dataset apply.
+                # Before the first round, the initial states from the dataset apply.
                 break
             if isinstance(item, Stored):
                 states.fold(item)

@@ -1,11 +1,10 @@
 """Prepare a run that starts from a model of an earlier run, with its artifacts, data and settings.
 
-Such a *successor* (``fedbus run start --from``) takes only the model, and begins like any new run. The requester names
-only the *changes* to the earlier run's settings. ``forking.py`` builds on this to continue a run exactly.
+Such a successor (``fedbus run start --from``) takes only the model, and begins like any new run. The requester names
+only the *changes* to the earlier run's settings.
 
-``started`` is always the earlier run's first event, and its round 0 is its base model. A successor is made in three
-steps: the changes are parsed, ``with_sites_of`` adds the participants, and ``successor_with`` adds model and data.
-The participants are simulated users, *sites* (institutions that keep their data), or the *visitors* of a website.
+``started`` is always the earlier run's first event. A successor is made in three steps: the changes are parsed,
+``with_sites_of`` adds the participants, and ``successor_with`` adds model and data.
 """
 
 from __future__ import annotations
@@ -86,10 +85,7 @@ async def successor_of(bus: EventBus, started: RunStarted, choice: RoundChoice, 
 
 
 def _parse_changes(earlier: RunConfig, changes: Settings) -> Draft:
-    """Return the changes as a ``Draft``, which holds only the chosen settings, under their names in ``RunConfig``.
-
-    ``fields.X`` names a setting in a draft, and ``changed(fields.X.to(value))`` returns a copy that sets it.
-    """
+    """Return the changes as a draft, under their names in ``RunConfig``."""
     tables = config_names(changes)
     if earlier.sites:
         # The Python API takes these as plain arguments, such as ``code=``. A draft has them under ``sources``.
@@ -125,7 +121,6 @@ async def successor_with(bus: EventBus, started: RunStarted, choice: RoundChoice
 def _round_to_continue(started: RunStarted, choice: RoundChoice, changes: Draft) -> RoundChoice:
     """Return the chosen round, or 0 for a model that is solved from sums, because that cannot be trained further."""
     strategy = changes.get(fields.STRATEGY) if fields.STRATEGY in changes else started.config.strategy
-    # This strategy solves a linear head from each class's summed features.
     has_class_sums = strategy == CLASS_SUMS
     if started.config.visitors and has_class_sums != started.config.has_class_sums:
         raise RunFileError(
@@ -144,7 +139,6 @@ def _with_new_data(started: RunStarted, model: Ref, changes: Draft) -> PreparedR
         raise RunFileError(
             f"a fit of other data takes nothing from {started.run}", hint=f"start it with `sources.model={fit}`"
         )
-    # This completes the changes with the earlier run's settings, and validates the result.
     run = resolve_and_check(changes, earlier=started.config)
     return replace(run, sources=DataForModel(run.files, started.artifacts, model, started.dataset))
 
@@ -180,7 +174,6 @@ async def with_sites_of(bus: EventBus, started: RunStarted, changes: Draft) -> D
         FedbusError: a site has no valid invitation, or the changes move the data between server and sites.
     """
     config = started.config
-    # A place is one visitor's task in a round. This derives the number of users from the places, if the run has any.
     changes = with_places(changes, config)
     if changes.is_on(fields.VISITORS) and not config.visitors:
         raise RunFileError(
@@ -200,7 +193,7 @@ async def with_sites_of(bus: EventBus, started: RunStarted, changes: Draft) -> D
 
 def _without_files(started: RunStarted, changes: Draft) -> Draft:
     """Replace new code for the sites by its digest. Refuse every other change to their data or model."""
-    # Only a run whose sites train with their own code has a digest. ``written`` returns the path as it was given.
+    # Only a run whose sites train with their own code has a digest.
     if started.config.code_digest and fields.CODE in changes:
         digest = code_digest(str(changes.written(fields.CODE)))
         changes = changes.without(fields.CODE).changed(fields.CODE_DIGEST.to(digest))
@@ -231,8 +224,7 @@ def check_on_server(started: RunStarted) -> None:
 async def check_held_back(bus: EventBus, started: RunStarted, model: Ref, config: RunConfig) -> None:
     """Check that the new run measures users only on examples that the model has not trained on.
 
-    Each user keeps the fraction ``held_back`` of its examples out of the training, to measure its own accuracy on
-    them. The seed chooses these examples, so another seed or fraction could choose ones that were trained on.
+    The seed chooses the held-back examples, so another seed or fraction could choose ones that were trained on.
 
     Raises:
         RunFileError: the model may have trained on them.

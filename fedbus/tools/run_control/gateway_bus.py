@@ -1,7 +1,7 @@
 """Give a researcher's commands an event bus that needs only the gateway's address and a token.
 
-A researcher starts runs at sites without access to the broker. This bus turns each call into HTTP requests, and shows
-only the researcher's own runs. So the same code prepares, follows and exports a run here and on the server's machine.
+This bus turns each call into HTTP requests, and shows only the researcher's own runs. So the same code prepares,
+follows and exports a run here and on the server's machine.
 """
 
 from __future__ import annotations

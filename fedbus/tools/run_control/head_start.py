@@ -1,8 +1,6 @@
 """Solve the first head of a run with class sums, from its class names and its trusted examples.
 
-Such a run keeps a pretrained encoder frozen, and solves a linear head from sums of the examples' features. The server
-keeps these sums as a ``HeadMemory``. So that the model is useful before round 1, the memory starts with the features of
-the class names, if the encoder reads texts, and with any *trusted* examples, which the operator has labelled.
+This makes the model useful before round 1. The class names count only if the encoder reads texts.
 """
 
 from __future__ import annotations
@@ -43,8 +41,7 @@ async def with_first_head(objects: Objects, started: RunStarted) -> RunStarted:
     dataset = RunDataset.model_validate_json(await objects.get(started.dataset))
     shape = head_shape(started.config, manifest)
     trusted = await objects.get(dataset.trusted) if dataset.trusted else None
-    # A manifest lists its files under keys called roles. It has a set of files for each engine, which is a runtime that
-    # can execute the model. Fetch only the tokenizer, and the files of the engine that this machine chooses.
+    # Fetch only the tokenizer, and the files of the engine that this machine chooses.
     roles = {*choose(offered=manifest.offered).files(manifest), TOKENIZER}
     with temporary_folder("model") as folder:
         files = {role: path for role, path in artifact_paths(manifest, folder).items() if role in roles}
@@ -72,7 +69,6 @@ def first_memory(
         files: the files of the model, by their roles in the manifest.
         trusted: the encoded trusted examples with their labels.
     """
-    # The engine runs the encoder and caches its results. The task type turns stored examples into the encoder's inputs.
     engine = open_remembering(manifest, files, choice=choose(offered=manifest.offered))
     task_type = open_task_type(manifest.kind, manifest.model)
 

@@ -1,10 +1,7 @@
-"""Write images as datasets, for ``data_preparation.py``.
+"""Write images as datasets.
 
-Images may not fit into memory, so an ``ImageSource`` only says how to open one. A ``Target`` is what all of them are
-converted to: size, channels and classes. The *parts* are the images for the users, and any held-out ones.
-
-The request's ``model`` is the folder of a model whose input the images must match. Without one, they usually match the
-*default model* that comes with fedbus.
+Images may not fit into memory, so they are passed around unopened. Unless the request names a model, they usually get
+the format of the *default model* that comes with fedbus.
 """
 
 from __future__ import annotations
@@ -69,8 +66,7 @@ def prepare_images(
     if separate_held_out and target.classes is None:
         separate_held_out[0] = _with_classes_of(sources, separate_held_out[0], request)
 
-    # ``split`` and ``latest`` are the options that choose the held-out images. If a table lists the images,
-    # ``origin_of`` returns that table with each image's row. Without a share, all images stay in one part.
+    # Without a share, all images stay in one part.
     splitter = Splitter(share, request.seed, request.split, note, request.latest)
     owners = [source.user for source in sources]
     labels = [source.label for source in sources]
@@ -127,7 +123,6 @@ def _target_like(earlier: EarlierDataset, request: Preparation) -> Target:
     """Return a target with the format and the classes of an earlier dataset."""
     like = earlier.manifest
     if like is None or like.image is None:
-        # ``image`` is the dataset's image format, which tables and texts lack.
         raise PreparationError(f"{request.name} has images, but the earlier dataset has none")
     return Target(like.image, like.resizing, like.classes or None, request.name, request.licence, like.grey_range)
 
@@ -176,7 +171,6 @@ def _write_images(
         unclear: Mapping[str, Sequence[str]] = {}
         if target.classes is not None:
             sources, unclear = labelled_as(sources, target.classes)
-        # This converts the images, and writes the dataset.
         manifest = prepare(sources, folder, target, progress=progress)
         # Images with more than 8 bits are scaled by a range of grey. The held-out ones reuse that of the users' images.
         target = replace(target, grey_range=manifest.grey_range)
@@ -185,8 +179,7 @@ def _write_images(
         origin = origin_of(sources, manifest)
         pixels = Dataset(folder, manifest).thumbnails(_CHECKED_SIDE)
         thumbnails.append(Examples(pixels, manifest.entries, origin=origin))
-    # ``are_files`` says that each example is an image file. The check needs the written pixels of all parts, so its
-    # warnings are added to the manifests afterwards.
+    # The check needs the written pixels of all parts, so its warnings are added to the manifests afterwards.
     if findings := check_examples(thumbnails, request, are_files=True):
         manifests = [manifest.model_copy(update={"findings": findings}) for manifest in manifests]
         for folder, manifest in zip(folders, manifests, strict=True):

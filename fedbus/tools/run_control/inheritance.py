@@ -1,7 +1,4 @@
-"""Combine the settings of an earlier run with the changes for a new run that is modelled on it.
-
-This serves ``--from``, forks, and the dashboard's form for a run like another one.
-"""
+"""Combine the settings of an earlier run with the changes for a new run that is modelled on it."""
 
 from __future__ import annotations
 

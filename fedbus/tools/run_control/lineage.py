@@ -1,10 +1,9 @@
 """Find out which sites' data each model contains, also through the runs that it was continued from.
 
-A site can *withdraw*: it asks that its data be used no longer. The operator then has to know every model that was
-trained on them, even in a later run without that site, and even if the run in between has been deleted.
+When a site withdraws its data, the operator has to know every model that was trained on them, even in a later run
+without that site, and even if the run in between has been deleted.
 
-A site is an institution that trains on its own data. Events name it in their field ``user``. A model *contains* a site
-if an update of that site went into it. Round 0 stands for a run's base model.
+A model *contains* a site if an update of that site went into it.
 """
 
 from __future__ import annotations

@@ -3,9 +3,6 @@
 Run files and Python arguments are tables in tables. Some settings have another name or value there than in events,
 whose names cannot change: ``examples_per_user`` is the field ``images_per_user``. Some also have a short form, such as
 ``visitors=5``. This module deals with names and forms. ``resolving.py`` validates the values.
-
-A ``Draft`` holds only the settings that were chosen. Each declared ``Setting`` has a ``name`` as users write it, and a
-``field_name`` as in ``RunConfig``. Its ``key`` and its ``path`` are the dotted full forms of these two.
 """
 
 from __future__ import annotations
@@ -71,7 +68,6 @@ def config_names(settings: Settings, table: str = "") -> dict[str, Any]:
 def _long_form(setting: Setting, value: object) -> object:
     """Expand a single value that stands for a table or a list."""
     if setting.path == fields.VISITORS.path and type(value) is int:
-        # The places are the number of a website's visitors who take part in each round.
         return {"places": value}
     if setting.path == fields.CLASSES.path and isinstance(value, str | Path):
         return [str(value)]
@@ -96,8 +92,7 @@ def with_masks_expanded(draft: Draft) -> Draft:
 def _with_masks(settings: dict[str, Any]) -> dict[str, Any]:
     """Replace ``masked`` by protection without noise, and with as little clipping as possible.
 
-    Masking is secure aggregation: the server learns only the sum of at least ``min_users`` updates. This function
-    removes the key from its argument.
+    This function removes the key from its argument.
     """
     is_masked = settings.pop("masked")
     if not isinstance(is_masked, bool):

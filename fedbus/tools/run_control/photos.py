@@ -1,12 +1,10 @@
-"""Read the photos that a run's page shows. The gateway serves them, and a report embeds them.
+"""Read the photos that a run's page shows.
 
 Photos are grouped by their outcome: training has *corrected* the prediction, it is still *wrong*, or a right one was
 *lost*. Each group shows a random sample, which the run's seed decides.
 
 A finished run with a labeller shows held-out photos, with the evaluator's predictions of the run's result. Other runs
 show the users' photos. The updates of round n + 1 have their predictions by the model of round n.
-
-The page also shows one ``Correction``: a training step on a misclassified photo and its augmented copies.
 """
 
 from __future__ import annotations
@@ -73,9 +71,8 @@ Groups = Mapping[Outcome, Sequence[Compared]]
 async def read_photos(bus: EventBus, started: RunStarted) -> Photos:
     """Return the photos for the best trained model, or for the nearest one whose predictions are known.
 
-    A *protected* run masks its updates, and has no photos to show.
+    A protected run masks its updates, and so has no photos to show.
     """
-    # The server has ``labels`` only if it stores the examples. Updates have ``user_figures`` unless they are masked.
     has = contents_of(started)
     if not has.images:
         return Photos(missing="the run has no images")

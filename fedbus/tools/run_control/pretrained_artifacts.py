@@ -1,7 +1,7 @@
 """Cache the training artifacts of pretrained models, for ``--model NAME``.
 
-Artifacts are the graphs and weights with which clients train. Building them needs torch and is slow, so each
-combination of a model and classes is built once, into the cache folder of the operating system's account.
+Building them needs torch and is slow, so each combination of a model and classes is built once, into the cache folder
+of the operating system's account.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""Check that a pretrained model takes the kind of examples that a run's data have: photos or texts.
-
-A model's *artifacts* are the folder with its files for training. Their *manifest* describes the model's input.
-"""
+"""Check that a pretrained model takes the kind of examples that a run's data have: photos or texts."""
 
 from __future__ import annotations
 

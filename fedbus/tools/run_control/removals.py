@@ -1,8 +1,8 @@
 """Detect revocations, withdrawals and deletions that a restore from a backup has undone, from a note of each.
 
-An operator can revoke a token, withdraw a site (erase an institution's data from the server), or delete a run. A
-restore of the broker's store brings all of these back, and also resets its audit trail. So each such command leaves a
-note in the operator's home folder, and ``restore_warning`` compares the notes with the broker.
+A restore of the broker's store brings tokens, sites' data and runs back, and also resets its audit trail. So each
+command that removes them leaves a note in the operator's home folder, and ``restore_warning`` compares the notes with
+the broker.
 
 One file serves all brokers of an operator. To tell which broker a note concerns, it has an *anchor*: the random ID of a
 token or an event, which exists only on that broker.

@@ -1,12 +1,8 @@
-"""Resolve the ``Draft`` of a run, which has only the chosen settings, into its complete and valid ``RunConfig``.
+"""Resolve the draft of a run into its complete and valid ``RunConfig``.
 
 Every way to start a run ends with this step. It adds the defaults of the model, validates all settings, and adds the
 defaults that follow from other settings. It reads only manifests, so callers also use it to find mistakes before slow
-work. *Artifacts* are the ONNX files with which clients train a model.
-
-A draft consists of nested *tables*, as in TOML, and the constants in ``fields`` are paths into them.
-``draft.written(path)`` returns the raw value or None, and ``draft.changed(path.to(value))`` returns a copy with another
-value.
+work.
 """
 
 from __future__ import annotations
@@ -71,7 +67,6 @@ def resolve(draft: Draft, folder: Path, origin: str = "settings") -> PreparedRun
         FedbusError: the artifacts are missing or damaged.
     """
     try:
-        # The setting ``masked`` is short for several settings of secure aggregation, which replace it here.
         return _resolve(with_masks_expanded(draft), folder)
     except (AttributeError, TypeError) as error:
         raise RunFileError(f"{origin}: expected a table of settings: {error}") from None
@@ -124,12 +119,11 @@ def _resolve(draft: Draft, folder: Path) -> PreparedRun:
 
     config = _validated(draft)
 
-    # ``files.users`` defaults to the bundled sample, even if the run's data are elsewhere: in the object store, at edge
-    # sites (which have their own brokers), or with real users (invited sites, or the visitors of a website).
+    # ``files.users`` defaults to the bundled sample, even if the run's data are elsewhere: in the object store, at
+    # edges, or with real users.
     has_other_data = objects is not None or files.edges or config.population.keeps_examples
     config = with_defaults(config, sample=not has_other_data and is_sample(files.users))
     if config.has_class_sums:
-        # The server solves a linear head from the sums of each class's features, so clients take no training steps.
         config = with_one_pass(config)
         note = "class sums count each example once, so no setting of training applies"
     config = config.model_copy(update={"labelling": with_absolute_model(config.labelling, folder)})

@@ -1,12 +1,7 @@
 """Carry out an operator's requests on the bus: to start a run, to start a round, or to cancel a run.
 
-Commands, the dashboard and Python programs share these functions. Each checks the request against the stored events,
-so that the operator gets an error at once, and then publishes the one event to which the agents react.
-
-Sites are institutions that train on their own data, and visitors are people who train in a web page.
-The *labeller* is the agent that labels the examples of a new run. A round with visitors has a fixed number of *places*,
-which they take as they arrive. ``bus.publish`` raises ``ConflictingEventError`` if an event for the same step, such as
-the start of this run, exists with other data.
+Each function checks the request against the stored events, so that the operator gets an error at once, and then
+publishes the one event to which the agents react.
 """
 
 from __future__ import annotations
@@ -234,7 +229,7 @@ async def check_round(bus: EventBus, run: str, number: int) -> None:
     requested = state.rounds.get(number)
     was_requested = requested is not None and requested.started is not None
     if state.finished and was_requested and number <= state.started.config.rounds:
-        # Accept a repeated request. Scripts send it again if they lost the first answer.
+        # Accept a repeated request. Scripts send it again if they lost the first reply.
         return
     if (reason := state.rejection_reason(number)) is not None:
         another = f"start another run from its model: fedbus run start --from {run}"

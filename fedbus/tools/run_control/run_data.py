@@ -1,10 +1,4 @@
-"""Read the datasets of a run on the server, check that they suit its model, and divide them among its users.
-
-``stored_sources.py`` puts the result into the object store. An *edge site* keeps its users' examples itself, and only a
-file that describes them is read here. All other users are *simulated*: they get parts of the dataset ``sources.users``.
-
-*Artifacts* are the files of a model, and a *manifest* describes such files or a dataset.
-"""
+"""Read the datasets of a run on the server, check that they suit its model, and divide them among its users."""
 
 from __future__ import annotations
 
@@ -78,7 +72,6 @@ def read_sources(
         manifest: the manifest of a model that another run trained. By default, the model in ``sources.artifacts``.
         verify_model: whether to check the digests of that folder's files.
     """
-    # Invited institutions (sites, which are not edge sites) and a website's visitors keep all their data themselves.
     if config.sites:
         raise DataMismatchError("a run at sites has no data on the server", hint="use `sources.like` or `sources.code`")
     if config.visitors:
@@ -88,7 +81,7 @@ def read_sources(
     knows_classes = manifest is not None
     if manifest is None:
         manifest = load_manifest(sources.artifacts, verify=verify_model)
-        # ``base`` has free-form facts on the model's origin. "fresh_head" means that its classifier was replaced.
+        # "fresh_head" means that the model's classifier was replaced.
         is_pretrained = "source" in manifest.base
         knows_classes = is_pretrained and not manifest.base.get("fresh_head")
     if manifest.kind != config.kind:
@@ -108,7 +101,6 @@ def check_model(config: RunConfig, sources: RunSources) -> None:
         DataMismatchError: the data have another form or other classes.
         ProtectionConflictError, NoiseTooStrongError: a protected run cannot work with the model.
     """
-    # ``verify=False`` skips checking the model's files. ``evaluated_on`` is the folder of the held-out dataset.
     manifest = load_manifest(sources.artifacts, verify=False)
     check_protected_start(config, manifest.trainable_count, has_edges=bool(sources.edges))
     check_methods(config, manifest)
@@ -131,7 +123,6 @@ def read_data(
             f"a run has at most {MAX_USERS:,} users with examples, not {config.users:,}",
             hint="simulate more of them with a function that has its own data: fedbus.simulate(…, own_data=True)",
         )
-    # This is the folder ``sources.held_out``, or by default the held-out dataset beside that of the users.
     evaluated_on = sources.evaluated_on
     if sources.edges and config.users == sum(len(read_edge(path).users) for path in sources.edges):
         # All users are at edge sites, so ``sources.users`` may be a default that does not suit the model. The held-out
@@ -192,14 +183,9 @@ def _load_held_out(sources: RunSources) -> Dataset:
 
 
 def _check_alike(sources: RunSources, users: Dataset, held_out: Dataset, manifest: ArtifactManifest | None) -> None:
-    """Check that both datasets and any model agree on inputs, classes and scaling.
-
-    A dataset's ``form`` is the type and shape of an example. Its ``table`` is the schema of its columns, and its
-    ``scaling`` has the means and deviations with which these were standardised.
-    """
+    """Check that both datasets and any model agree on inputs, classes and scaling."""
     evaluated_on = sources.evaluated_on
-    # ``check_fit`` compares a dataset's form and classes with the model's. Without a model, the two datasets are
-    # compared with each other.
+    # Without a model, the two datasets are compared with each other.
     if manifest:
         check_fit(manifest, users, sources.users)
     check_schema(evaluated_on, held_out.manifest.table, sources.users, users.manifest.table)

@@ -102,7 +102,7 @@ async def events_so_far(bus: EventBus, run: str, *types: type[Payload]) -> Seque
 
 
 async def users_at_edges(bus: EventBus, started: RunStarted) -> int:
-    """Return how many of a run's users are at edge sites, which keep their examples behind a broker of their own.
+    """Return how many of a run's users are at edge sites.
 
     The result is 0 if the run's dataset was deleted or is damaged.
     """

@@ -1,7 +1,4 @@
-"""Find the models of a run in its events, and select one by its round.
-
-Commands such as ``fedbus model export`` use this. The base model counts as round 0.
-"""
+"""Find the models of a run in its events, and select one by its round."""
 
 from __future__ import annotations
 
@@ -27,7 +24,7 @@ from fedbus.tools.run_control.run_lookup import events_so_far
 
 BEST: Literal["best"] = "best"
 RoundChoice = int | Literal["best"] | None
-"""The number of a round, ``best``, or ``None`` for the newest. Round 0 is the base model."""
+"""The number of a round, ``best``, or ``None`` for the newest."""
 
 
 class ModelUnknownError(FedbusError):
@@ -96,7 +93,6 @@ class RunModels:
         # Scores that different sites have measured cannot be compared.
         if scored.users != best.users or not is_clearly_worse(scored.score, best):
             return ""
-        # The default criterion is the main metric: accuracy or R².
         if best.criterion == Criterion():
             metric = scored.score.metric
             worse = f"an {metric.name} of {metric.text(scored.score.value)}"
@@ -107,11 +103,10 @@ class RunModels:
 
 
 async def find_models(bus: EventBus, started: RunStarted) -> RunModels:
-    """Return the models that a run has so far. Its base model is round 0."""
+    """Return the models that a run has so far, including its base model."""
     models = {0: started.base_model}
     scores: dict[int, ScoredRound] = {}
     events = await events_so_far(bus, started.run, *CHOICE_EVENTS)
-    # ``ModelChoice`` follows the events to find the model that a website uses.
     choice = ModelChoice(started)
     for item in events:
         data = item.event.data

@@ -2,9 +2,6 @@
 
 That event has all that the agents need: the config, and references to data and a model in the object store. Live runs
 and simulations both begin here. ``begin_run`` adds the checks for an operator's request, such as a free name.
-
-Two kinds of run solve their model from sums that clients send, instead of training it. A *fit* (``config.fit``) is a
-linear or additive model of a table. A run with *class sums* solves a linear head from the features of a frozen encoder.
 """
 
 from __future__ import annotations
@@ -70,8 +67,7 @@ async def start_run(
             another run of this name exists.
     """
     check_settings(config)
-    # A run has a code digest if the requester's own Python code trains it. Ordinary clients run neither such code nor
-    # fits. Only simulations and *sites* do, which are invited institutions that train on their own data.
+    # Ordinary clients run neither own code nor fits.
     if config.code_digest and not (config.sites or simulated):
         raise SettingsConflictError("own code is only for runs at sites and simulations", hint="add `sites`")
     if config.fit and not (config.sites or simulated):
@@ -93,7 +89,6 @@ async def publish_start(
     Raises:
         SettingsConflictError: the held-out examples cannot measure the run's criterion.
     """
-    # The *criterion* ``best_by``, such as ``recall:fraud``, selects the best round. A stop rule ends a run early by it.
     if config.has_stop_rule or config.best_by != DEFAULT_CRITERION:
         await _check_measurable(bus, config, sources.dataset)
     # The aggregator needs the sizes of the batch norms, to tell their running statistics from the other parameters.
@@ -124,8 +119,6 @@ async def publish_start(
     if config.labelling.provider != "truth":
         started = await _with_true_classes(bus, started)
     if config.has_class_sums:
-        # Before any client has sent sums, the head is computed from the class names and from any labelled examples that
-        # the operator has supplied. That head replaces the base model.
         started = await with_first_head(bus.objects, started)
     await bus.publish(started)
     return started

@@ -1,7 +1,7 @@
-"""Name the places from which a new run gets its data and its model.
+"""Name the sources from which a new run gets its data and its model.
 
 Preparing a run ends with one of ``AnySources``. Starting it turns that into ``StoredSources``, in the object store of
-the bus. *Artifacts* are the files of a trainable model, and the *base model* is its weights before round 1.
+the bus.
 """
 
 from __future__ import annotations
@@ -33,8 +33,7 @@ class RunSources:
         held_out: dataset for evaluation. Default: the folder ``held_out`` next to ``users``, where ``fedbus data
             prepare`` writes it.
         partition: scheme that assigns examples to users, such as ``in-order`` or ``iid``.
-        edges: files ``site.json`` that describe edge sites, which keep their users' examples behind a broker of their
-            own. These users also take part, and ``RunConfig.users`` includes them.
+        edges: files ``site.json`` that describe edges. Their users also take part, and count in ``RunConfig.users``.
         code: the Python code of ``--code``, with which a simulation trains. If it defines the model, ``artifacts`` is
             not used.
     """
@@ -91,14 +90,13 @@ def objects_of(started: RunStarted) -> RunObjects:
 
 @dataclass(frozen=True)
 class SiteSources:
-    """The model of a run whose participants keep their data: sites such as hospitals, or the visitors of a website.
+    """The model of a run at sites or with visitors.
 
     Attributes:
         fields: the fields of ``RunDataset`` that tell sites how to read their data.
         code, python: own code and its interpreter, with which a simulation trains. Neither is stored.
         held_out: examples on which the server measures the models of visitors.
-        trusted: examples that the operator has labelled. If the run solves a linear head from the sums of each class's
-            features, they give its first head.
+        trusted: the trusted examples of a run with class sums.
     """
 
     artifacts: Path

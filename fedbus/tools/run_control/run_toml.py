@@ -1,7 +1,6 @@
 """Write the settings of a run as a run file.
 
-``fedbus run show --toml`` and the dashboard's form print such a file, and ``fedbus run start --config`` reads it. Its
-table ``objects`` names data and a model that are on the bus, and ``sources`` names files instead.
+The file's table ``objects`` names data and a model that are on the bus, and ``sources`` names files instead.
 """
 
 from __future__ import annotations
@@ -20,8 +19,7 @@ _HEAD = """# Settings of the fedbus run {run}. fedbus run start --config FILE st
 # To use this file on another bus, replace [objects] by [sources]. The run then starts from the artifacts' base model:
 # [sources]
 """
-# One of these examples follows the head. They differ in who has the examples: the server (for simulated users), sites
-# such as hospitals, or the visitors of a website.
+# One of these examples follows the head.
 _SOURCES_ON_SERVER = '# artifacts = "DIR"\n# data = "DIR"\n# held_out = "DIR"\n# partition = {partition}\n'
 _SOURCES_AT_SITES = '# like = "schema.json"\n# code = "FILE.py"\n'
 _SOURCES_FOR_VISITORS = '# artifacts = "DIR"\n'
@@ -35,7 +33,7 @@ def as_toml(started: RunStarted) -> str:
         example = _SOURCES_FOR_VISITORS
     else:
         example = _SOURCES_ON_SERVER.format(partition=json.dumps(started.partition or RunSources.partition))
-    # A fork continues another run from one of its rounds. To be repeated, it needs that origin too.
+    # To be repeated, a fork needs its origin too.
     objects = objects_of(started).model_copy(update={"forked_from": started.forked_from})
     return _HEAD.format(run=started.run) + example + "\n" + settings_toml(started.config, objects)
 

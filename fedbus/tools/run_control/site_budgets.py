@@ -1,10 +1,10 @@
 """Adapt a new run to the privacy budgets that its sites have stated.
 
 A site can limit the ε of differential privacy that all runs together spend on each of its rows. It then takes part only
-in *fits* (linear or additive models from sums), and adds noise to its sums. This module chooses the run's ε, and
-forecasts what the noise costs. It takes the numbers of rows from the *summaries* in which sites describe their data.
+in fits, and adds noise to its sums. This module chooses the run's ε, and forecasts what the noise costs. It takes the
+numbers of rows from the sites' summaries.
 
-This only spares the coordinator, who starts the run, a run that would stall. Each site enforces its budget itself.
+This only spares the coordinator a run that would stall. Each site enforces its budget itself.
 """
 
 from __future__ import annotations
@@ -103,9 +103,9 @@ class SiteBudgets:
     def notices(self, fit: NoisyFit, formula: Formula) -> Iterator[Notice]:
         """Yield how much budget a fit spends, and how much precision its noise takes away.
 
-        ``formula`` describes the input columns and the label. Raise FedbusError if the fit would fail.
+        Raise FedbusError if the fit would fail.
         """
-        # This call only checks the study, and raises an error if the fit cannot take it.
+        # This call only checks the formula, and raises an error if the fit cannot take it.
         fit.start(formula)
         who = f"{fit.sharing} sites together add" if fit.sharing > 1 else "Each site adds"
         yield Notice(f"{who} noise for ε = {fit.epsilon:g}, in {len(fit.stages)} rounds. Only the last gets scores.")
@@ -130,7 +130,6 @@ class SiteBudgets:
             raise WrongUsageError(forecast, hint="use fewer columns, a larger `row_epsilon`, or shared noise")
         yield Notice(f"About {forecast}.")
         usual = median(self._rows)
-        # ``exact_rows`` is the number of rows that would give the same precision without any noise.
         if exact_rows(fit, formula, self._all_rows) < usual:
             yield Notice(
                 f"A site with {roughly(usual)} rows may do as well alone. Fewer columns need less noise.",
@@ -172,9 +171,8 @@ async def within_budgets(
 
 
 async def base_model_of(run: PreparedRun, objects: Objects) -> bytes | None:
-    """Read the fit's initial model, which contains its study, from a file or the store, if it exists."""
+    """Read the fit's initial model, which contains its formula, from a file or the store, if it exists."""
     sources = run.sources
-    # ``SiteSources`` has the model in a local folder, and ``RunObjects`` names one in the object store.
     if isinstance(sources, SiteSources):
         return (sources.artifacts / sources.manifest.files[TRAINABLE].path).read_bytes()
     ref = await objects.info(sources.base_model) if isinstance(sources, RunObjects) else None

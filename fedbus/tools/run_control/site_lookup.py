@@ -1,7 +1,6 @@
 """Look up the invited sites: whether they are connected, and which of them a run's setting ``sites`` names.
 
-A site is an institution that trains on its own data. Its invitation is a token, which can expire or be revoked.
-Gateways report their connected sites every few seconds.
+An invitation is a token, which can expire or be revoked. Gateways report their connected sites every few seconds.
 """
 
 from __future__ import annotations

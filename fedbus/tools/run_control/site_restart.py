@@ -1,8 +1,4 @@
-"""Say what does not continue when a run at sites starts from the model of an earlier run.
-
-``fedbus run start --from`` prints these sentences. Sites are institutions that train on their own data. A site's model
-*alone* is a baseline that it trains without the others. A *withdrawn* site has asked that its data be used no longer.
-"""
+"""Say what does not continue when a run at sites starts from the model of an earlier run."""
 
 from __future__ import annotations
 

@@ -1,11 +1,4 @@
-"""Collect the notices that an operator reads before a run starts: about its data, its storage and its protection.
-
-They depend on the size of the model and on the dataset, which this module looks up in files or in the object store.
-*Protection* is secure aggregation of the updates, usually with noise for differential privacy.
-
-A run's sources are of four kinds. ``RunSources`` are local files. ``RunObjects`` are the names of stored objects.
-``DataForModel`` combines local data with a stored model. ``SiteSources`` have a local model, and no data.
-"""
+"""Collect the notices that an operator reads before a run starts: about its data, its storage and its protection."""
 
 from __future__ import annotations
 
@@ -50,7 +43,6 @@ async def start_notices(
     # Statistical fits and the models of the user's own code have no ONNX graph, and no manifest of one.
     manifest = await _manifest_of(sources, objects) if config.has_graph else None
     if isinstance(sources, RunObjects):
-        # Data and model are in the object store already.
         facts = None if objects is None else await _stored_facts(objects, sources)
         if facts is None:
             return []
@@ -65,12 +57,11 @@ async def start_notices(
         if sources.code:
             notices += [DataNotice(text, is_warning=True) for text in code_notices(config, read_source(sources.code))]
     else:
-        # The data are local files. With ``DataForModel``, only the model is in the object store.
         files = sources.data if isinstance(sources, DataForModel) else sources
         has_edges = bool(files.edges)
         notices = data_notices(config, files)
         parameters = manifest.trainable_count if manifest else 0
-    # Edge sites, which have brokers of their own, send their labels in the clear. A protected run refuses them.
+    # Edges send their labels in the clear. A protected run refuses them.
     check_protected_start(config, parameters, has_edges=has_edges, max_upload=max_upload)
     if manifest:
         notices += [DataNotice(text, is_warning=True) for text in statistics_warnings(config, manifest)]

@@ -1,7 +1,6 @@
 """Read from the bus why the score of a model may mean little.
 
-A *doubt* is a sentence that commands print beside a score or an exported model, such as a finding of the data check.
-``agents/core/views`` words these sentences. This module reads the few events that they need, and not the whole run.
+This module reads only the few events that the doubts need, and not the whole run.
 """
 
 from __future__ import annotations

@@ -1,9 +1,6 @@
 """Put the data and the model of a new run into the object store, or find them there.
 
-The *sources* of a run say where its data and its model come from. Every kind ends as three objects: the manifest of the
-model's files (its artifacts), its first weights, and a ``RunDataset``. That document lists the users, each with a
-reference to a *shard* with their examples. Only simulated users have shards. *Real users* keep their examples: they are
-sites, such as hospitals, or the visitors of a website.
+Every kind of sources ends as three objects: the model's manifest, its first weights, and a ``RunDataset``.
 """
 
 from __future__ import annotations
@@ -54,9 +51,6 @@ _GROUP_SIZE = 50
 async def store_sources(bus: EventBus, config: RunConfig, sources: AnySources | StoredSources) -> StoredSources:
     """Check that data and model suit a run, and store what the object store lacks.
 
-    The result refers to the three objects. It also names the ``partition``, the rule that has divided the examples
-    among the users, and carries the warnings of the data check (``findings``).
-
     For a new model, the result's base model is the manifest's file ``TRAINABLE``, which contains the first weights.
 
     Raises:
@@ -67,16 +61,12 @@ async def store_sources(bus: EventBus, config: RunConfig, sources: AnySources | 
     if isinstance(sources, StoredSources):
         return sources
     if isinstance(sources, RunObjects):
-        # These name the three objects of an earlier run, which are in the store already.
         return await _find_objects(bus, config, sources)
     if isinstance(sources, DataForModel):
-        # These are local data for a stored model.
         return await _put_data_for_model(bus, config, sources)
     if isinstance(sources, SiteSources):
-        # This is a local model for real users. Its ``fields`` describe their data's format for the ``RunDataset``.
         return await _put_site_sources(bus, config, sources)
-    # What remains are local files for simulated users. A fit is a statistical model, such as a regression, and own
-    # code is the operator's training code. Neither comes with artifacts, so their first model is created here.
+    # Neither a fit nor own code comes with artifacts, so their first model is created here.
     if config.fit:
         return await _put_for_fit(bus, config, sources, config.fit)
     if sources.code and config.kind == OWN_CODE:
@@ -85,7 +75,7 @@ async def store_sources(bus: EventBus, config: RunConfig, sources: AnySources | 
 
 
 def _real_users(config: RunConfig) -> tuple[UserShard, ...]:
-    """Return a user without examples for each site, or for each place: a slot in a round that any visitor can take."""
+    """Return a user without examples for each site, or for each place."""
     if config.population.takes_places:
         return tuple(UserShard(user=f"place-{number + 1}", shard=None) for number in range(config.users))
     # The holder names the site's token, so that no other client gets the site's tasks.
@@ -95,13 +85,11 @@ def _real_users(config: RunConfig) -> tuple[UserShard, ...]:
 async def _put_site_sources(bus: EventBus, config: RunConfig, sources: SiteSources) -> StoredSources:
     """Store the model of a run with real users, and the operator's labelled examples, if there are any."""
     manifest = sources.manifest
-    # Refuse a model that does not suit the run's secure aggregation, if it has any.
     check_protected_start(config, manifest.trainable_count)
     if isinstance(manifest, ArtifactManifest):
         # Only a model with ONNX graphs has such a manifest. Its optimizer must suit methods such as SCAFFOLD.
         check_methods(config, manifest)
     held_out = await _put_labelled(bus, sources.held_out)
-    # Some runs solve the last layer from summed features. The operator's trusted examples give its first values.
     trusted = await _put_labelled(bus, sources.trusted)
     dataset = await put_document(
         bus.objects, RunDataset(users=_real_users(config), held_out=held_out, trusted=trusted, **sources.fields)
@@ -135,7 +123,6 @@ async def _find_objects(bus: EventBus, config: RunConfig, sources: RunObjects) -
             hint="to change the users, replace [objects] by files under [sources]",
         )
     parameters = base_model.size // np.float32().itemsize
-    # Edge sites keep their users' examples on a broker of their own. A run with masked updates cannot have them.
     check_protected_start(config, parameters, has_edges=dataset.has_edges)
     # Load the manifest only if the run uses a method, such as SCAFFOLD, that some models cannot train with.
     if depends_on_model(config):
@@ -208,7 +195,6 @@ async def put_sources(bus: EventBus, config: RunConfig, sources: RunSources) -> 
 
 async def _put_for_code(bus: EventBus, config: RunConfig, sources: RunSources, code: OwnCode) -> StoredSources:
     """Store the first model of own code, and the data unless the code reads them."""
-    # None stands for a model without ONNX artifacts. ``knows_classes`` allows held-out classes that no user has.
     read = None if code.data else read_data(config, sources, None, knows_classes=True)
     with temporary_folder("model") as folder:
         manifest = code.write_initial(config, folder)
@@ -226,7 +212,6 @@ async def _put_for_code(bus: EventBus, config: RunConfig, sources: RunSources, c
 
 async def _put_for_fit(bus: EventBus, config: RunConfig, sources: RunSources, name: FitName) -> StoredSources:
     """Store the data of a simulated fit, and the base model that follows from their schema."""
-    # A fit has no ONNX artifacts (None), and must not be evaluated on a class that no user has (``knows_classes``).
     read = read_data(config, sources, None, knows_classes=False)
     with temporary_folder("model") as folder:
         manifest = write_fit(name, read.users.manifest, folder)
@@ -245,7 +230,6 @@ async def put_artifacts(bus: EventBus, manifest: AnyManifest, folder: Path) -> R
 async def _put_dataset(bus: EventBus, read: ReadData, partition: str) -> Ref:
     """Store the shards, the held-out examples, the true labels for the labeller, and the dataset that lists them."""
     shared_data = read.users
-    # For each simulated user, this has the indices of that user's examples in ``shared_data``.
     owned = read.owned
     held_out = read.held_out
     names = [user_name(index, len(owned)) for index in range(len(owned))]

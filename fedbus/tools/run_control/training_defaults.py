@@ -1,8 +1,4 @@
-"""Take the defaults of a run's training from the manifest of its model.
-
-The manifest knows the learning rate that the model was built for, which examples to train on, and for how many epochs.
-``resolving.py`` adds these to the ``Draft`` of a run, which holds the settings that were chosen.
-"""
+"""Take the defaults of a run's training from the manifest of its model."""
 
 from __future__ import annotations
 

@@ -1,8 +1,6 @@
 """Undo what a run has learned from visitors: go back to a model, or take answers out of its class sums.
 
-A *visitor* trains in a web page, and an *answer* is an example that a visitor has labelled. With the strategy of *class
-sums*, the model is solved from sums over the features of all answers. The run keeps the sums of recent rounds and
-visitors apart, so such a *part* can be subtracted again.
+A run keeps the class sums of recent rounds and visitors apart, so such a *part* can be subtracted again.
 
 Both ways to undo are published as the request for the next round, and that request ends the open round. So they take
 effect without waiting for a visitor, and a replay of the run's events repeats them.
@@ -84,7 +82,7 @@ async def take_out(
         )
     if not 1 <= len(rounds) + len(visitors) <= MAX_REMOVED:
         raise RoundRefusedError(f"a request takes out 1 to {MAX_REMOVED} parts", hint="name so many rounds or visitors")
-    # A run has helpers if it uses secure aggregation, which reveals only the total of each round.
+    # A protected run reveals only the total of each round.
     if visitors and protection_of(started.config).helpers:
         raise RoundRefusedError(f"the masks of {run} hide each visitor's part", hint="take out the whole round")
     parts = await _read_parts(bus, started)
@@ -123,7 +121,6 @@ class _Parts:
         open_round_has_answers = any(choice.planned in rounds for rounds in self._rounds_of.values())
         if open_round_has_answers:
             self._removable.setdefault(choice.planned, frozenset())
-        # In a run with class sums, `head` describes the sums from which a model was solved.
         head = choice.models[choice.newest].head
         self._first = max(1, head.first_removable if head else 0)
         """The oldest round whose sums the run still keeps apart from the total."""
@@ -205,8 +202,8 @@ async def _request_next_round(
 ) -> int:
     """Publish the request for the first round that is not planned yet, and return its number.
 
-    The dispatcher, an agent, turns a request (``RoundStarted``) into a plan (``RoundPlanned``). A round can be
-    requested only once. If another request came first, this waits for its plan, and tries the round after it.
+    A round can be requested only once. If another request came first, this waits for its plan, and tries the round
+    after it.
     """
     for _ in range(ATTEMPTS):
         number = 1 + len(await events_so_far(bus, run, RoundPlanned))

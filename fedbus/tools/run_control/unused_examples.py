@@ -1,7 +1,6 @@
 """Describe the examples of a dataset that a partition gives to no user, and the settings that would use more.
 
-An *owner* is the person or group that a dataset names for an example. The schemes whose names begin with ``by-`` keep
-each owner's examples together.
+The schemes whose names begin with ``by-`` keep each owner's examples together.
 """
 
 from __future__ import annotations
@@ -54,7 +53,7 @@ def describe_unused(dataset: Dataset, owned: Partition, chosen: PartitionChoice,
     text = f"{subject} uses {len(used):,} of the {len(dataset):,} training examples of {manifest.name}"
     lost = {entry.label for entry in manifest.entries} - {manifest.entries[index].label for index in used}
     lost_labels = sorted(filter(None, lost))
-    # The labels of running text (windows) are tokens, and those of a regression (quantity) are numbers.
+    # The labels of windows are tokens, and quantities are numbers.
     labels_are_classes = not (manifest.has_windows or manifest.quantity)
     if used and labels_are_classes and lost_labels:
         text += f", and none with the label {listed(lost_labels, _SHOWN_LABELS)}"

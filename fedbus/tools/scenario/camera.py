@@ -1,4 +1,4 @@
-"""Make a photo of a cut-out thing in front of a wallpaper, at a random place, size, angle and brightness.
+"""Make a photo of a cut-out thing in front of a wallpaper, at a random position, size, angle and brightness.
 
 Thousands of photos share few pictures, so ``read_thing`` and ``read_wallpaper`` do all that does not depend on chance.
 """

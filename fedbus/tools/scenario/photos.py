@@ -87,7 +87,7 @@ def _in_turns(classes: Sequence[str]) -> Iterator[Shot]:
 
 
 def write_photos(folder: Path, split: PhotoSplit, *, series: int = 0) -> None:
-    """Write the photos into a folder. Another ``series`` shows the things in other places, sizes and angles."""
+    """Write the photos into a folder. Another ``series`` shows the things in other positions, sizes and angles."""
     shots = {folder / TRAIN / shot.path: shot for shot in split.users}
     shots |= {folder / TEST / shot.path: shot for shot in split.same_classes + split.unseen_classes}
     shown = {shot.thing for shot in shots.values()}

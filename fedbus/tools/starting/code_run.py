@@ -1,7 +1,7 @@
 """Prepare a simulation whose users train with the file of ``--code``.
 
 Besides training, the code can bring the model (with a function ``initial``) and read the data (with ``load``). Each
-makes some settings useless. ``RunOnServer`` calls ``read_code`` as its first step, and ``with_code`` as its last.
+makes some settings useless.
 """
 
 from __future__ import annotations

@@ -1,9 +1,6 @@
 """Read what a request says about own code, for runs at sites and for simulations.
 
-Own code is the requester's Python file or Flower app, which trains in place of an engine of fedbus. It *has its own
-model* if its function ``initial``, or the file ``sources.initial``, gives the first weights.
-
-A request's ``draft`` holds its settings, and ``fields`` names them. Paths in it are relative to ``request.folder``.
+The code *has its own model* if its function ``initial``, or the file ``sources.initial``, gives the first weights.
 """
 
 from __future__ import annotations

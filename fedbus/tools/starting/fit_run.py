@@ -1,9 +1,7 @@
 """Give a request the settings of a fit: ``--model linear`` or ``--model additive``.
 
-The server solves a fit from sums over the rows of a table, so nothing is trained or averaged. Simulations and runs at
-sites share these steps: ``read_fit`` comes first, and ``with_task_type`` once the table's columns are known.
-
-A request is immutable, and its ``draft`` has the settings given so far. Each constant of ``fields`` names one setting.
+Simulations and runs at sites share these steps: ``read_fit`` comes first, and ``with_task_type`` once the table's
+columns are known.
 """
 
 from __future__ import annotations
@@ -25,7 +23,6 @@ from fedbus.tools.starting.request import DEMO, RunRequest
 
 def names_fit(request: RunRequest) -> bool:
     """Return whether the request's model is a fit, and not the folder of a pretrained model with the same name."""
-    # ``source`` reads the setting as a path, and ``written`` returns it as it was typed.
     folder = request.source(fields.MODEL)
     is_saved_model = folder is not None and (folder / "config.json").is_file()
     return str(request.draft.written(fields.MODEL)) in FITS and not is_saved_model
@@ -40,22 +37,19 @@ def read_fit(request: RunRequest, note: Callable[[str], None]) -> RunRequest:
     if not names_fit(request):
         return request
     name = cast(FitName, str(request.draft.written(fields.MODEL)))
-    # ``knows_sites`` is true for a run at real or simulated sites (institutions with their own data). There,
-    # ``_check_can_fit`` refuses the files of a neural network (artifacts). Elsewhere they are dropped with a note.
+    # At real or simulated sites, ``_check_can_fit`` refuses artifacts. Elsewhere they are dropped with a note.
     if not request.knows_sites:
         if request.draft.is_on(fields.ARTIFACTS):
             note(f"the {name} model does not use the training artifacts")
         request = request.without(fields.ARTIFACTS)
     _check_can_fit(request, name)
     request = _without_averaging(request, name, note)
-    # ``FIXED`` sets the limit of rounds and the training settings that all fits share.
     return request.without(fields.MODEL).changed(FIXED, fields.FIT.to(name))
 
 
 def _check_can_fit(request: RunRequest, name: FitName) -> None:
     """Refuse a second model, users who cannot compute sums, and a simulation without data."""
     # The first four settings belong to a neural network or to custom code. Users at edges train on ordinary clients.
-    # ``is_on`` is true for a value that is not false, zero or empty.
     for field in (fields.ARTIFACTS, fields.CODE, fields.INITIAL, fields.PYTHON, fields.EDGES):
         if request.draft.is_on(field):
             raise WrongUsageError(f"the {name} model cannot have `{field.key}`", hint="leave one of them out")

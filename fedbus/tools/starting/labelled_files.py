@@ -1,6 +1,5 @@
-"""Read the operator's labelled files for a run in which the visitors of a website train the model.
+"""Read the operator's held-out and trusted examples for a run with visitors.
 
-Held-out examples measure the model. Trusted examples are a few of each class, from which the first model is computed.
 Both are converted by the code of ``fedbus data prepare``, whose messages often advise an option of that command. The
 operator cannot pass such options when starting a run, so this module rewrites the advice as a change to the file.
 """

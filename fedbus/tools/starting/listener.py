@@ -1,8 +1,7 @@
 """Report the progress of a run's preparation to its requester.
 
 Preparing can take minutes: it builds a model, converts files and labels examples. Python programs use this listener as
-it is. Commands and the dashboard have subclasses that show progress bars. ``RunPreparer`` and its steps call the
-methods while they work. A *labeller* is a model or service that supplies the labels of examples.
+it is. Commands and the dashboard have subclasses that show progress bars.
 """
 
 from __future__ import annotations
@@ -51,8 +50,7 @@ class PreparationListener:
         if has_labels:
             for line in data.notes:
                 self.note(line)
-        # The first manifest is that of the training data. It lists the faults that the data checks have found, each
-        # with the options of `fedbus data prepare` that would mend it.
+        # The first manifest is that of the training data.
         for finding in data.manifests[0].findings:
             if has_labels or finding.kind != "labels":
                 advice = " (fedbus.prepare takes such options)" if finding.options else ""

@@ -1,8 +1,7 @@
-"""Make sure that the photos of a new run have labels, and label the held-out ones, on which models are evaluated.
+"""Make sure that the photos of a new run have labels, and label the held-out ones.
 
-Labels come from the files themselves (the provider "truth"), or from a *labeller*, which is a larger model or an API.
 Labelling is a step of its own. The dashboard runs it in another process, so that no process has both the uploaded files
-and the key of an API. A ``listener`` shows the progress to the operator.
+and the key of an API.
 """
 
 from __future__ import annotations

@@ -8,9 +8,6 @@ The settings move in one direction:
 4. ``resolving.py`` turns the last draft into the ``RunConfig``.
 
 Before slow work, a kind also resolves its draft on trial, so that a typing error costs no minutes.
-
-The kind depends on who holds the examples: the server, *sites* (invited institutions such as hospitals), or the
-anonymous *visitors* of a web page. In each case, a *user* is a participant that contributes one update to a round.
 """
 
 from __future__ import annotations
@@ -63,14 +60,11 @@ class RunPreparer:
             RunFileError: a setting is unknown or has an invalid value.
             FedbusError: settings contradict each other, or data, model or labeller cannot be used.
         """
-        # A "fit" is a linear or additive model, which is solved from sums instead of being trained. If the request
-        # names such a model, this turns the setting FIT on.
         request = read_fit(request, self._workspace.note_once)
         check_visitor_sources(request)
         if request.knows_sites or request.is_for_visitors:
-            # The number of users is already final: one for each site, or one for each visitor that a round admits (its
-            # "places"). So a quorum that counts updates can become a fraction now. For data on the server, this has to
-            # wait until they are partitioned.
+            # The number of users is already final: one for each site, or one for each place. So a quorum that counts
+            # updates can become a fraction now. For data on the server, this has to wait until they are partitioned.
             draft = with_places(request.draft)
             request = replace(request, draft=convert_counts(draft))
             if STORED_OBJECTS in request.draft:
@@ -86,12 +80,11 @@ class RunPreparer:
     def fit_shared(self, request: RunRequest, *, needs_artifacts: bool = True) -> dict[str, Any]:
         """Adapt the settings that an experiment's runs share to its data, and return them as the tables of a run file.
 
-        "Fit" means "adapt" in this name. Without ``needs_artifacts``, the data are not read and no model is built.
+        Without ``needs_artifacts``, the data are not read and no model is built.
         """
         return self._on_server.shared_settings(request, needs_artifacts=needs_artifacts).as_tables()
 
     def _kind_of(self, request: RunRequest) -> RunKind:
-        """Choose the kind of run. ``knows_sites`` is true for a run at sites, once their names are settled."""
         if request.is_for_visitors:
             return RunWithVisitors(self._workspace)
         if not request.knows_sites:

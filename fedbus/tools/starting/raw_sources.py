@@ -1,8 +1,4 @@
-"""Turn files as people have them, and the name of a pretrained model, into datasets and artifacts.
-
-Such files are called raw. They become two datasets: one on which the simulated users train, and one that is held out
-for evaluation. Artifacts are the files of a trainable model. A ``listener`` shows the progress to the operator.
-"""
+"""Turn raw data and the name of a pretrained model into datasets and artifacts."""
 
 from __future__ import annotations
 

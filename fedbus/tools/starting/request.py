@@ -1,9 +1,4 @@
-"""Define the request for a new run: its parsed settings, and the way in which they were given.
-
-Commands, Python functions, run files and the dashboard each make a ``RunRequest``, and pass it to ``RunPreparer``. A
-request is immutable. Its *draft* contains the settings that have been chosen so far, without defaults, and each step of
-the preparation returns a request with a more complete draft. The constants in ``fields`` are the keys of a draft.
-"""
+"""Define the request for a new run: its parsed settings, and the way in which they were given."""
 
 from __future__ import annotations
 
@@ -26,11 +21,11 @@ class Conventions:
     They cannot be unified, because existing scripts and run files must keep giving the same runs.
 
     Attributes:
-        prefers_default_partition: the partition, which divides a prepared dataset among the users, is normally adapted
-            to that dataset. With this flag, it keeps its default if the request names the artifacts of a model, or if
-            the dataset suits the model that comes with fedbus and has enough examples.
+        prefers_default_partition: the partition is normally adapted to a prepared dataset. With this flag, it keeps its
+            default if the request names the artifacts of a model, or if the dataset suits the model that comes with
+            fedbus and has enough examples.
         converts_counts: numbers are converted from the way in which people count. ``users`` may include users who are
-            held out for evaluation, and does not include those at edge sites (other locations with their own broker).
+            held out for evaluation, and does not include those at edges.
             A quorum above 1 is a number of updates, and not a fraction.
         stores_defaults: the run's stored config also lists the strategy's default settings, and has no label noise if
             a labeller supplies the labels. This changes the config's digest, but not the trained model.
@@ -64,8 +59,8 @@ class RunRequest:
         draft: only the chosen settings. Those in the table ``sources`` name data and model.
         folder: the folder that paths in the settings are relative to.
         origin: where the settings come from, such as the path of the run file, for error messages.
-        knows_sites: whether the run trains at sites, such as hospitals, whose names are settled. Either ``at_invited``
-            has checked their invitations, or the requester will simulate them.
+        knows_sites: whether the run trains at sites whose names are settled. Either ``at_invited`` has checked their
+            invitations, or the requester will simulate them.
         is_live: whether the run starts on a running fedbus, and not in a simulation.
     """
 

@@ -1,8 +1,4 @@
-"""Define the interface behind which ``RunPreparer`` prepares each kind of run.
-
-The kinds differ in who holds the examples: the server (``server_run.py``), invited institutions (``site_run.py``), or
-the visitors of a web page (``visitor_run.py``).
-"""
+"""Define the interface behind which ``RunPreparer`` prepares each kind of run."""
 
 from __future__ import annotations
 
@@ -16,8 +12,7 @@ from fedbus.tools.starting.workspace import Workspace
 class RunKind(ABC):
     """Prepares the requests for one kind of run.
 
-    ``RunPreparer.prepare`` calls ``prepare`` and then ``label``. The workspace provides folders for datasets and
-    models, and its listener shows notes and progress to the person who starts the run.
+    ``RunPreparer.prepare`` calls ``prepare`` and then ``label``.
     """
 
     def __init__(self, workspace: Workspace) -> None:

@@ -1,12 +1,7 @@
 """Turn the data that a request names into what a run on the server needs: datasets, artifacts and a partition.
 
-*Raw* data are files as people have them, such as a folder of photos. They become two *datasets*, one for the users and
-one that is held out. *Artifacts* are the files of a trainable model. The *partition* divides the first dataset among
-the users. ``RunOnServer`` calls ``with_datasets``, ``with_artifacts_and_partition`` and ``label_once``, in this order.
-Each of them does nothing if the request does not need it.
-
-A request is immutable, and its ``draft`` has the settings as they were written, before validation. Each constant of
-``fields`` names one setting, and ``request.source`` reads a setting as a path.
+``RunOnServer`` calls ``with_datasets``, ``with_artifacts_and_partition`` and ``label_once``, in this order. Each of
+them does nothing if the request does not need it.
 """
 
 from __future__ import annotations
@@ -78,10 +73,7 @@ class _Converted(NamedTuple):
 
 
 class ServerData:
-    """Provides the data of requests. It remembers the slow work, which the runs of an experiment share.
-
-    The workspace provides folders for new datasets, and its ``listener`` shows notes and progress.
-    """
+    """Provides the data of requests. It remembers the slow work, which the runs of an experiment share."""
 
     def __init__(self, workspace: Workspace) -> None:
         self._workspace = workspace
@@ -106,8 +98,8 @@ class ServerData:
             request = request.without(fields.HELD_OUT)
         if converted.artifacts:
             request = request.changed(fields.ARTIFACTS.to(converted.artifacts))
-        # Conventions are the ways in which commands, run files and the dashboard read settings differently. Clearing
-        # this one makes ``with_artifacts_and_partition`` adapt the partition to the converted data in any case.
+        # Clearing this flag makes ``with_artifacts_and_partition`` adapt the partition to the converted data in any
+        # case.
         return replace(request, conventions=replace(request.conventions, prefers_default_partition=False))
 
     def with_artifacts_and_partition(self, request: RunRequest) -> RunRequest:
@@ -116,7 +108,7 @@ class ServerData:
         if data is None:
             return request
         draft = request.draft
-        # A fit is a statistical model, such as a linear one. Neither it nor a user's own code needs a network built.
+        # Neither a fit nor own code needs a network built.
         is_fit = fields.FIT in draft
         has_model = is_fit or fields.ARTIFACTS in draft or draft.get(fields.TASK_TYPE) == OWN_CODE
         is_dataset = (data / MANIFEST_NAME).is_file()
@@ -152,7 +144,6 @@ class ServerData:
     ) -> _Converted:
         """Convert raw data, or reuse an equal conversion. Record held-out data that ``label_once`` must label."""
         labelling = config.labelling
-        # The provider "truth" stands for the labels in the files.
         has_labels = labelling.provider == "truth"
         if labelling.provider == OWN_LABELLER and not may_have_photos(data):
             # The label column of a table or of texts still gives the classes, and the truth of the held-out examples.
@@ -171,7 +162,6 @@ class ServerData:
             prepared, artifacts = prepare_raw(
                 preparation, model, self._listener, has_labels=has_labels, classes=classes
             )
-            # The first prepared dataset is that of the users, and the second one is held out.
             check_labels(prepared.manifests[0], labelling)
             self._converted[conversion] = _Converted(prepared.folders[0], artifacts)
             if not has_labels:
@@ -200,10 +190,9 @@ class ServerData:
         examples = _count(draft, fields.EXAMPLES_PER_USER)
         # ``written`` returns a value as it was typed. For a setting that was left out, both sides are None.
         if users != draft.written(fields.USERS) or examples != draft.written(fields.EXAMPLES_PER_USER):
-            # A count is not a positive whole number. Either there are 0 users, because only edge sites (locations with
-            # their own broker) train, or the value is invalid and is refused later.
+            # A count is not a positive whole number. Either there are 0 users, because only edges train, or the value
+            # is invalid and is refused later.
             return request
-        # The scheme says how examples are dealt to users, such as "iid". ``partition_for`` chooses whatever is None.
         written_scheme = draft.written(fields.PARTITION)
         scheme = None if written_scheme is None else str(written_scheme or "")
 

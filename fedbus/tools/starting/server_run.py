@@ -1,12 +1,4 @@
-"""Prepare a run whose examples are on the server, where they are divided among simulated users.
-
-In the other kinds of run, the data belong to sites, such as hospitals, or to the visitors of a website. This kind can
-be live, on a broker, or a simulation. Its users train a model from artifacts (its ONNX files), or run the requester's
-own code, or compute the sums from which the server solves a *fit*, which is a linear or additive model.
-
-A request's ``draft`` contains its settings before validation, and ``fields`` has their keys. A *source* is a setting
-that names an input, such as the data or the model. ``request.source`` returns its path, or None.
-"""
+"""Prepare a live or simulated run whose examples are on the server, where they are divided among simulated users."""
 
 from __future__ import annotations
 
@@ -32,10 +24,7 @@ from fedbus.tools.starting.workspace import Workspace
 
 
 class RunOnServer(RunKind):
-    """Prepares runs with data on the server. Requests for the same data share datasets and artifacts.
-
-    ``RunPreparer`` calls ``prepare`` and then ``label`` for each request.
-    """
+    """Prepares runs with data on the server. Requests for the same data share datasets and artifacts."""
 
     def __init__(self, workspace: Workspace) -> None:
         super().__init__(workspace)
@@ -43,7 +32,6 @@ class RunOnServer(RunKind):
 
     def prepare(self, request: RunRequest) -> PreparedRun:
         """Return the run, after converting raw files into datasets and building a model if the request needs that."""
-        # ``code`` is None unless a simulation trains with the requester's own Python code.
         request, code = read_code(request)
         check_sources(request)
         # Read this now, because ``_with_data`` replaces ``sources.model`` by the artifacts that it builds.
@@ -58,7 +46,6 @@ class RunOnServer(RunKind):
             request = self._with_data(request)
 
         if request.draft.is_on(fields.FIT):
-            # The training dataset (``users``) decides the task type of a fit, such as classification or regression.
             training_folder = sources_in(request.draft, request.folder).users
             request = with_task_type(request, manifest_in(training_folder))
         elif has_own_classes:
@@ -67,15 +54,12 @@ class RunOnServer(RunKind):
             # Recommended training settings are defaults for a pretrained model, and in the demo for every model.
             request = self._with_recommendations(request)
 
-        # ``conventions`` has the differences between commands, Python functions and run files. Both resolvers validate
-        # the draft. The first also writes the default settings of the strategy into the run's config.
         resolver = resolve_and_check if request.conventions.stores_defaults else resolve
         run = resolver(request.draft, request.folder, request.origin)
         return with_code(run, code) if code else run
 
     def label(self, run: PreparedRun) -> None:
         """Label the held-out examples as the run's settings say, if ``prepare`` has converted them without labels."""
-        # Only ``RunSources`` are local datasets. ``evaluated_on`` is the folder of the held-out one.
         if isinstance(run.sources, RunSources):
             self._data.label_once(run.sources.evaluated_on, run.config.labelling)
 
@@ -87,13 +71,11 @@ class RunOnServer(RunKind):
         Args:
             needs_artifacts: false if the experiment compares only fits, so that no model has to be built.
         """
-        # ``names_fit`` means that ``sources.model`` is "linear" or "additive", and not a pretrained model.
         trains_artifacts = request.source(fields.CODE) is None and not names_fit(request)
         if needs_artifacts and trains_artifacts and not is_raw(request.source(fields.DATA)):
             check_sources(request)
             return self._with_data(request).draft
         draft = request.draft
-        # With ``converts_counts``, a quorum above 1 means a number of updates. Otherwise, it is a fraction already.
         if not request.conventions.converts_counts:
             return draft
         # A quorum that is a number of updates becomes a fraction of the users, whose number only a dataset can supply.
@@ -106,8 +88,8 @@ class RunOnServer(RunKind):
         request = self._data.with_datasets(request)
         request = self._data.with_artifacts_and_partition(request)
         if request.conventions.converts_counts:
-            # A run's config needs the quorum as a fraction. Its ``users`` must also include those whose examples are on
-            # a remote branch of the server (an edge site), which the requester does not count.
+            # A run's config needs the quorum as a fraction. Its ``users`` must also include those at edges, whom the
+            # requester does not count.
             return replace(request, draft=convert_counts(request.draft))
         return request
 

@@ -1,11 +1,4 @@
-"""Derive a run's model and its input format from a schema, because its sites or visitors keep their examples.
-
-A schema is the file of ``--like``. It describes the data: the columns of a table, or the classes of photos or texts.
-*Artifacts* are the folder of ONNX graphs with which clients train a model. If the run names no model, fedbus builds a
-small one that suits the schema, the *suggested* model.
-
-*Sites* are institutions, and *visitors* are the browsers on a website.
-"""
+"""Derive a run's model and its input format from a schema, because its sites or visitors keep their examples."""
 
 from __future__ import annotations
 
@@ -30,7 +23,6 @@ from fedbus.tools.starting.listener import PreparationListener
 
 def dataset_fields(like: Path) -> dict[str, Any]:
     """Return the fields of ``RunDataset`` with which sites encode their data. Raise PreparationError for a bad file."""
-    # ``dataset`` is the manifest of an empty dataset. ``examples`` describes photos or texts, and is None for a table.
     dataset, examples = read_schema(like)
     return {"classes": dataset.classes, "table": dataset.table, "scaling": dataset.scaling, "examples": examples}
 
@@ -70,8 +62,8 @@ def artifacts_for(
         return folder
     if artifacts is not None:
         manifest = load_manifest(artifacts, verify=False)
-        # A form is the type and shape of an example. Sites give photos and texts the size that the model takes, so
-        # only their type has to match. The rows of a table ("vectors") must also have the model's length.
+        # Sites give photos and texts the size that the model takes, so only their type has to match. The rows of a
+        # table ("vectors") must also have the model's length.
         model_form = form_of(manifest.model)
         is_resized = model_form.name == dataset.form.name and dataset.form.name != "vectors"
         form = model_form if is_resized else dataset.form

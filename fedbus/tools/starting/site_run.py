@@ -1,12 +1,10 @@
-"""Prepare a run at sites: invited institutions that keep their data, and each count as one user.
+"""Prepare a run at sites.
 
-The server sees no example. So the first model follows from a *schema* (``sources.like``), which describes the sites'
-columns or classes, or it comes from *own code* (``sources.code``), of which each site has a copy.
+The server sees no example. So the first model follows from a schema (``sources.like``), or it comes from own code
+(``sources.code``), of which each site has a copy.
 
-Own code is the participants' training program. Three of its optional functions matter here: ``initial`` returns the
-first model, ``load`` reads a site's data without a schema, and ``evaluate`` scores a model. If no code brings the
-model, the run needs *artifacts*: a folder with the model's exported graphs and weights. A request's ``draft`` holds the
-settings chosen so far, and *resolving* it gives the complete, validated config.
+Three of the code's optional functions matter here: ``initial`` returns the first model, ``load`` reads a site's data
+without a schema, and ``evaluate`` scores a model.
 """
 
 from __future__ import annotations
@@ -44,20 +42,17 @@ _SCHEMA_HINT = "write one with fedbus site schema -o schema.json, and add `sourc
 
 
 class FitAtSites(RunKind):
-    """Prepares a *fit*: a linear or additive model, which the server solves from sums over each site's rows."""
+    """Prepares a fit of the sites' rows."""
 
     def prepare(self, request: RunRequest) -> PreparedRun:
         """Return the run, after writing the model for its first round, which follows from the schema alone."""
         _refuse_server_data(request)
-        # ``fields`` has a key for each setting. This returns the path in ``sources.like``.
         schema = request.source(fields.SCHEMA)
         if schema is None:
             name = request.draft.written(fields.FIT)
             raise WrongUsageError(f"the {name} model needs a schema of the sites' tables", hint=_SCHEMA_HINT)
-        # The schema is read as the description of a dataset, whose label decides the task type.
         dataset, _ = read_schema(schema)
         request = with_task_type(request, dataset)
-        # Relative paths begin at ``request.folder``. Errors name ``request.origin`` as the source of the settings.
         run = resolve_and_check(request.draft, request.folder, request.origin)
         assert run.config.fit is not None
         folder = self._workspace.new_folder()
@@ -86,7 +81,6 @@ class TrainingAtSites(RunKind):
         run = resolve_and_check(request.draft, request.folder, request.origin)
         config = run.config
         _check_sources(sources_spec(request.draft), functions, code_has_model=bool(code) and has_own_model(request))
-        # The criterion that chooses the best round has a class name if it is a score of one class, such as its recall.
         if config.criterion.class_name and "evaluate" in functions:
             raise SettingsConflictError(f"`best_by={config.best_by}` needs counts by class, and {code} reports means")
         data_format = _data_format(request.source(fields.SCHEMA))
@@ -125,7 +119,6 @@ class TrainingAtSites(RunKind):
         named_folder = artifacts_folder(named, request.folder) if named else None
         folder = artifacts_for(schema, request.pretrained_model, named_folder, self._listener, for_code=for_code)
         if not for_code:
-            # For fedbus's own classifier of a table, this makes the AUC the default criterion for the best round.
             draft = with_criterion(draft, schema)
         # The artifacts now replace all sources from which they were built.
         draft = draft.without(fields.SOURCES).changed(fields.ARTIFACTS.to(folder))
@@ -190,7 +183,7 @@ def with_criterion(draft: Draft, like: Path) -> Draft:
     only for runs without own code.
     """
     dataset, _ = read_schema(like)
-    # There is no AUC for regression, whose label is a `quantity`, or for very many classes.
+    # There is no AUC for a quantity, or for very many classes.
     has_auc = dataset.table is not None and dataset.quantity is None and len(dataset.classes) <= MAX_DENSE_CLASSES
     is_suggested = not draft.is_on(fields.ARTIFACTS)
     if has_auc and is_suggested and not draft.is_on(fields.STOP_AT):

@@ -1,13 +1,6 @@
-"""Prepare a run with visitors: people who open a web page, and whose browsers train on their own examples.
+"""Prepare a run with visitors, which needs a model and its classes, but no data.
 
-Such a run needs a model and its classes, but no data. A visitor *answers* by confirming or correcting a prediction,
-which labels the example. The operator can add *held-out* examples, which measure the model.
-
-The strategy of *class sums* takes no gradient steps. It solves a linear head from the sums of each class's features.
-With it, the operator can also add *trusted* examples, from which the head starts.
-
-A request's ``draft`` contains only the settings that were chosen. The constants in ``fields`` are its keys, and
-``key.to(value)`` is a draft with one setting. ``request.source(key)`` returns the path in a setting, or None.
+The operator can add held-out examples, and with class sums also trusted ones.
 """
 
 from __future__ import annotations
@@ -54,10 +47,7 @@ _OTHER_SOURCES = (fields.CODE, fields.DATA, fields.INITIAL, fields.PARTITION, fi
 
 
 class RunWithVisitors(RunKind):
-    """Prepares runs that learn from visitors.
-
-    The base class provides ``_workspace`` for new folders, and ``_listener``, which shows notes to the operator.
-    """
+    """Prepares runs that learn from visitors."""
 
     def prepare(self, request: RunRequest) -> PreparedRun:
         """Return the run, after building its model and converting the operator's examples."""
@@ -76,7 +66,6 @@ class RunWithVisitors(RunKind):
         run = resolve_and_check(draft, origin=request.origin)
 
         # For a table, a schema tells browsers how to encode their rows. Photos and texts need only the classes.
-        # ``SiteSources`` serves all runs whose participants keep their data, and stores this format as ``fields``.
         schema = request.source(fields.SCHEMA)
         data_format = dataset_fields(schema) if schema else {"classes": manifest.model.classes}
         return replace(run, sources=self._with_examples(request, SiteSources(artifacts, manifest, data_format)))
@@ -148,7 +137,7 @@ def _check_request(request: RunRequest) -> None:
 
 def _with_defaults(request: RunRequest) -> RunRequest:
     """Add the defaults for visitors, and record whether the server has examples to evaluate on."""
-    # ``PROTECTION`` is secure aggregation, with which the server cannot see single updates to clip them.
+    # In a protected run, the server cannot see single updates to clip them.
     needs_clipping = not (_has_class_sums(request) or request.draft.is_on(PROTECTION))
     if needs_clipping:
         request = request.with_defaults(*CLIPPING)
@@ -198,7 +187,6 @@ def _labelled(path: Path, sources: SiteSources, folder: Path, listener: Preparat
         dataset = read_labelled(path, preparation, manifest.model, listener)
     else:
         dataset = load_dataset(path)
-    # Check the input format and the classes, and then the labels. The text is the start of the error message.
     check_fit(manifest, dataset, path)
     check_labelled(dataset, path, range(len(dataset)), "the run needs")
     if dataset.manifest.scaling != scaling:
@@ -209,7 +197,7 @@ def _labelled(path: Path, sources: SiteSources, folder: Path, listener: Preparat
 
 
 def _artifacts(request: RunRequest, listener: PreparationListener) -> Path:
-    """Return the folder of the model's artifacts, the files with which browsers train it. Build them if necessary.
+    """Return the folder of the model's artifacts. Build them if necessary.
 
     With a schema, the model has to fit that schema. Otherwise, a named pretrained model is built, with a new head if
     the request lists classes. Without either, the artifacts are those that the request names, or the bundled ones.
@@ -234,7 +222,6 @@ def _artifacts(request: RunRequest, listener: PreparationListener) -> Path:
     class_entries = draft.get(fields.CLASSES)
     classes = None if class_entries is None else given_classes(class_entries, request.folder)
     with listener.building() as stage:
-        # ``takes_texts`` allows a text encoder as well as an image model.
         built = build_pretrained(model, classes, report=listener.note, stage=stage, takes_texts=True)
     if classes and classes.descriptions and not class_texts(load_manifest(built, verify=False)):
         listener.note(f"{model} does not read texts, so the descriptions of the classes have no effect")

@@ -1,8 +1,4 @@
-"""Explain why the sites for which a run is waiting do not answer, with the commands that help.
-
-A site is an institution that trains on its own data, as one *real user* of the run. It needs a valid token and a
-connection, and its owner may have to approve the run.
-"""
+"""Explain why the sites for which a run is waiting do not answer, with the commands that help."""
 
 from __future__ import annotations
 
@@ -50,7 +46,6 @@ def _why_absent(view: RunView, name: str, state: str) -> str:
 
     ``state`` is "revoked" for a site without a valid token, and "away" for one that is not connected.
     """
-    # A site responds to a run with this event. It has a ``problem`` if the site does not take part.
     joined = view.real_users[name].joined
     if state == "revoked":
         return f"{PROBLEMS['revoked']}; for a new one: fedbus site invite {name}"
@@ -60,7 +55,7 @@ def _why_absent(view: RunView, name: str, state: str) -> str:
     if joined and joined.problem in _OF_EARLIER_RULES and not joined.fit and view.has.coefficients:
         return f"{joined.reason}; it can take part after an upgrade of fedbus (docs/guides/site_install.md#upgrade)"
     if joined and joined.problem in ("undecided", "declined"):
-        # The site's owner has not approved the run. The site may be disconnected as well.
+        # The site's operator has not approved the run. The site may be disconnected as well.
         away = f", and {PROBLEMS['away']}" if state == "away" else ""
         return f"{joined.reason}{away}; it takes part after its own fedbus site approve {view.run}"
     if joined and joined.problem == "unprotected" and {*view.has.helpers} <= {OWN_HELPER}:

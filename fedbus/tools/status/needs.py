@@ -73,7 +73,7 @@ def waits_for_first_round(view: RunView) -> bool:
 def awaited_helpers(view: RunView) -> dict[str, str]:
     """Return a line for each helper that an open run waits for, by its name.
 
-    Helpers unmask the sums of secure aggregation. Each must join before the first round, and answer in every round.
+    Each helper must join before the first round, and answer in every round.
     """
     if view.finished is not None:
         return {}

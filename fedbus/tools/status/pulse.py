@@ -1,4 +1,4 @@
-"""Listen for signs of life: the heartbeats of agents, and the answers of the broker.
+"""Listen for signs of life: the heartbeats of agents, and the replies of the broker.
 
 An agent's silence proves something only while its heartbeats could have arrived. So it is measured with a clock that
 advances only when the broker answers. Neither a frozen broker nor a suspended listener puts the blame on the agents.
@@ -30,7 +30,7 @@ RECOVERED_S = 2 * HEARTBEAT_S
 PROBE_S = 0.5
 """Seconds between two questions to the broker."""
 BROKER_SILENT_S = 5.0
-"""Seconds without an answer after which the broker counts as gone."""
+"""Seconds without a reply after which the broker counts as gone."""
 
 
 class _Heard(NamedTuple):
@@ -105,7 +105,7 @@ class Pulse:
             self.hear(beat)
 
     async def probe_broker(self) -> None:
-        """Keep asking the broker, and advance the clock with its answers, until cancelled."""
+        """Keep asking the broker, and advance the clock with its replies, until cancelled."""
         while True:
             began = time.monotonic()
             losses = self._bus.connection.losses

@@ -1,4 +1,12 @@
-"""Run all of fedbus on one machine: the broker, agents and clients are separate, supervised processes."""
+"""Run all of fedbus on one machine: the broker, agents and clients are separate, supervised processes.
+
+A *browser* client is a tab of headless Chromium, and a *native* one is a Python process. Open ``local_system.py``
+first.
+
+- The server: ``local_system``, ``edge``, ``brokers``, ``pruning`` and ``settings``.
+- Processes: ``processes`` supervises them, and ``launching`` starts them, on Linux through ``fork_server``.
+- Clients: ``client_mix``, ``local_clients``, ``chromium``, ``browser_joining`` and ``snaps``.
+"""
 
 AGENTS = ("labeller", "dispatcher", "aggregator", "evaluator", "gateway")
-"""The agents, which are the server processes. Each is the package of ``fedbus.agents`` with this name."""
+"""The names of the agents. Each is the package of ``fedbus.agents`` with this name."""

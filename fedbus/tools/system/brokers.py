@@ -1,7 +1,6 @@
 """Keep the NATS brokers of this machine running: a single one, the members of a cluster, or that of an edge site.
 
-An *edge site* is another location with a broker of its own. That broker connects as a NATS leaf node to the brokers of
-the central installation, the *hub*.
+An edge's broker connects to those of the hub as a NATS leaf node.
 """
 
 from __future__ import annotations
@@ -61,7 +60,7 @@ async def keep_broker(
     Args:
         store: folder for the broker's data.
         port: port for agents and commands; 0 picks a free port.
-        passwords: the password of each role, which is a login of the broker, such as that of the gateway.
+        passwords: the password of each role.
         ready: gets the broker when it has started for the first time. If this first start fails, ``ready`` gets the
             error, and the function returns.
         member: the broker's settings in a cluster, or None for a single broker.

@@ -1,9 +1,7 @@
 """Set up a headless Chromium whose tabs train without user input, for ``--clients browser:N``.
 
 ``find_chromium`` tries the installed browsers with the flags that clients need, so that a broken one gives a clear
-error before a run. ``browser_clients`` returns the command for a supervisor. Each tab is one training client, and loads
-its page from the gateway, fedbus's web server. The browser keeps its files in its own profile, apart from those of the
-user's own Chromium.
+error before a run. The browser keeps its files in its own profile, apart from those of the user's own Chromium.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""Parse the value of ``--clients``, such as ``browser:2`` or ``browser:1,native:1``.
-
-Clients do the training. A browser client is a tab of headless Chromium, and a native one is a Python process.
-"""
+"""Parse the value of ``--clients``, such as ``browser:2`` or ``browser:1,native:1``."""
 
 from __future__ import annotations
 

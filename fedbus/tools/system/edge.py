@@ -1,9 +1,4 @@
-"""Run an edge site on this machine: a broker connected to the hub's broker, a labeller and a gateway.
-
-The hub is the main fedbus instance, which plans the rounds and aggregates the updates of all edges. An edge is a branch
-of it that keeps the examples of some users on its own machine. The edge's labeller labels them, and its gateway passes
-them to the clients that train.
-"""
+"""Run an edge site on this machine: a broker connected to the hub's broker, a labeller and a gateway."""
 
 from __future__ import annotations
 
@@ -78,11 +73,10 @@ async def running_edge(
     store.mkdir(parents=True, exist_ok=True)
     # These passwords are for the edge's own broker. The agents never get the hub's password, which is part of ``hubs``.
     passwords = agreed.passwords if agreed and agreed.passwords else new_passwords()
-    # Clients present the join token to the gateway. FEDBUS_GATEWAY_JOIN_TOKEN is ignored here, because it may be the
-    # hub's token, which must not give access to the edge's examples.
+    # FEDBUS_GATEWAY_JOIN_TOKEN is ignored here, because it may be the hub's token, which must not give access to the
+    # edge's examples.
     earlier_token = agreed.join_token if agreed else ""
     join_token = earlier_token or secrets.token_urlsafe(16)
-    # ``keep_broker`` starts the broker on a free port (0), sets ``ready``, and restarts the broker whenever it exits.
     ready: asyncio.Future[EmbeddedServer] = asyncio.get_running_loop().create_future()
     async with background(keep_broker(store / "link", 0, passwords, ready, hubs=hubs)):
         connection = InstanceInfo(nats_url=(await ready).url, passwords=passwords, join_token=join_token)

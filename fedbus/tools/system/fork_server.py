@@ -1,13 +1,11 @@
 """Fork server: a process that has imported all agents and the native client, and starts them by forking (Linux only).
 
-Agents are the server processes of fedbus, and the native client trains in Python instead of a browser.
-
 Importing an agent takes Python about a second. A fork takes a few milliseconds, and shares the memory of the imported
 modules. This process has one thread and no event loop, because only such a process can be forked safely.
 
-Start it with ``python -m`` and the name of this module. Each line on its standard input is a ``LaunchRequest`` as
-JSON. The fork server answers each request in turn with a line ``PID`` on its standard output, and writes ``PID CODE``
-when a forked process has ended. It exits when its standard input is closed.
+Start it with ``python -m`` and the name of this module. Each line on its standard input is a ``LaunchRequest`` as JSON.
+The fork server answers each request in turn with a line ``PID`` on its standard output, and writes ``PID CODE`` when a
+forked process has ended. It exits when its standard input is closed.
 
 The imported modules must not read environment variables during their import, because a forked process gets its own
 environment only afterwards.

@@ -2,7 +2,6 @@
 
 On Linux, fedbus's own programs are forked from a process that has imported most of their code, because this is faster.
 That process is the fork server (``fedbus.tools.system.fork_server``). All other programs are started as usual.
-``processes.py`` supervises the children.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""Build the commands of the clients that train on this machine, for a supervisor to run.
-
-A *browser* client is a tab of headless Chromium, and a *native* one is a Python process. Both connect to the gateway.
-"""
+"""Build the commands of the clients that train on this machine, for a supervisor to run."""
 
 from __future__ import annotations
 
@@ -68,7 +65,6 @@ def client_commands(
     environment = connection.env() | cache_environment(store)
     for index in range(1, mix.native + 1):
         name = f"{prefix}native-{index}"
-        # ``OWN`` is this Python interpreter, with the options that run a module.
         argv = [*OWN, "fedbus.agents.client", "--gateway", connection.gateway_url, "--name", name]
         argv += ["--threads", str(threads or 1)]
         if synthetic:

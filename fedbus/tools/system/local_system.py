@@ -1,9 +1,7 @@
-"""Run a complete fedbus on this machine, for ``fedbus up``, ``fedbus demo`` and ``fedbus.local``.
+"""Run a complete fedbus on this machine.
 
-``running_system`` starts the broker, and then each *agent* (a server process, such as the gateway) under a supervisor.
-Further processes follow if they are needed: clients, an exporter of traces, and the operator's *helper*. A helper is a
-party to secure aggregation: in a *protected* run, clients mask their updates, and helpers let the server unmask the
-sum. An *edge site* is another machine with its own examples and gateway, whose broker connects to this one, the hub.
+The broker starts first, and then each agent under a supervisor. Further processes follow if they are needed: clients,
+an exporter of traces, and the operator's helper.
 """
 
 from __future__ import annotations
@@ -81,7 +79,6 @@ class System:
     def agent(self, name: str) -> Command:
         """Return the command for one of the ``agents``."""
         role = role_of(name)
-        # ``OWN`` is the ``python -m`` of this interpreter.
         argv = (*OWN, f"fedbus.agents.{role}")
         # A ChainMap refers to `self.environment`, so a restarted agent gets variables set after its first start.
         environment = ChainMap(

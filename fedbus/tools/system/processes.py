@@ -1,7 +1,6 @@
 """Supervise the processes of a running fedbus: restart them when they exit, and stop them at the end.
 
-They are *agents* (the server processes, without which nothing works) and clients that train. Each appends its output to
-a log file, whose last line explains a failure. ``launching.py`` creates the processes.
+Each process appends its output to a log file, whose last line explains a failure.
 """
 
 from __future__ import annotations

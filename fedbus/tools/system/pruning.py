@@ -1,8 +1,8 @@
 """Delete the stored objects of the old rounds of endless runs, while ``fedbus up`` runs.
 
-An endless run has no last round. The visitors of a website can train it for years, and its models and updates would
-fill the disk. So only its newest ``KEPT_ROUNDS`` rounds are sure to keep all their objects. The garbage collector feeds
-the events to ``Retention``, which *releases* the objects that such a run no longer needs. Only these are deleted here.
+Visitors can train such a run for years, and its models and updates would fill the disk. So only its newest
+``KEPT_ROUNDS`` rounds are sure to keep all their objects. Only objects that ``Retention`` has released are deleted
+here.
 """
 
 from __future__ import annotations

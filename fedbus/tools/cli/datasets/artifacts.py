@@ -1,7 +1,7 @@
 """``fedbus artifacts``: build training artifacts from a PyTorch model, and show the contents of a folder.
 
-*Artifacts* are the form of a model that clients train: ONNX graphs and weights, which a *manifest* describes. The
-modules that build them need torch, which is optional and loads slowly, so they are imported inside the functions.
+The modules that build artifacts need torch, which is optional and loads slowly, so they are imported inside the
+functions.
 """
 
 from __future__ import annotations
@@ -154,7 +154,7 @@ def _load_model(model: str, labels: Path | None, window: int | None, options: Bu
     Args:
         model: `FILE.py:FUNCTION`, a name on the Hugging Face hub, or a folder.
         labels: a file with class names, a dataset, or the schema of sites. The last two also give the shape of the
-            examples, and say whether the label is a *quantity*: a number to estimate instead of a class.
+            examples, and say whether the label is a quantity.
         window: the number of tokens in an example, for models of text.
         stage: reports the present step to the progress display.
     """

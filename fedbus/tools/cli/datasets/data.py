@@ -1,7 +1,6 @@
 """``fedbus data``: the group of commands for datasets, with those that write one or convert it.
 
-A *dataset* is a folder with examples in the format that runs read, which its *manifest* describes. The options of
-``prepare`` are made from the fields of ``Preparation``, which the Python API shares.
+The options of ``prepare`` are made from the fields of ``Preparation``, which the Python API shares.
 """
 
 from __future__ import annotations
@@ -47,7 +46,6 @@ def _with_options(*names: str) -> Callable[[Callable[..., None]], Callable[..., 
     def decorate(command: Callable[..., None]) -> Callable[..., None]:
         argument, *_ = inspect.signature(command, eval_str=True).parameters.values()
         parameters = [argument, *(_parameter(options_of(Preparation)[name]) for name in names)]
-        # Typer reads the signature and the annotations.
         command.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}
         vars(command)["__signature__"] = inspect.Signature(parameters)
         # The short help prefers these options.
@@ -58,7 +56,6 @@ def _with_options(*names: str) -> Callable[[Callable[..., None]], Callable[..., 
 
 
 def _parameter(option: Option) -> inspect.Parameter:
-    """Return the parameter from which Typer makes an option."""
     value_type = option.value_type
     default = inspect.Parameter.empty if option.default is MISSING else option.default
     # An optional boolean has three states: --flag, --no-flag, and left out.

@@ -2,9 +2,9 @@
 
 The commands are used in this order:
 
-1. ``run`` asks a model about each image, and matches its free-text *answers* to classes. ``match`` does the same with
-   answers from a file. Both write a label file, in which ambiguous and unknown answers are *set aside*.
-2. ``review`` lets a person *settle* these answers by choosing their classes.
+1. ``run`` asks a model about each image, and matches its raw labels to classes. ``match`` does the same with
+   raw labels from a file. Both write a label file, in which ambiguous and unknown ones are *set aside*.
+2. ``review`` lets a person *settle* these raw labels by choosing their classes.
 3. ``apply`` writes the labels into the dataset.
 """
 
@@ -83,8 +83,8 @@ def match(
     """Match answers to classes. Ambiguous and unknown answers are kept for review, with candidates."""
     check_label_output(out)
     given_labels = read_raw_labels(answers)
-    # ``read_earlier`` returns any label file at ``out``, so that its reviewed labels survive. It takes the images' ids
-    # and their digests by id. Without a dataset, the ids are the keys of the answers, and no digests are known.
+    # The reviewed labels of an earlier file at ``out`` must survive. Without a dataset, the ids are the keys of the raw
+    # labels, and no digests are known.
     if dataset is None:
         names = _classes(classes).names
         earlier = read_earlier(out, given_labels, {}, names)
@@ -94,7 +94,6 @@ def match(
         ids = [entry.id for entry in opened.manifest.entries]
         names = _classes(classes, opened).names
         images = _digests(opened)
-        # This has an entry for each image of the dataset, which is None if the image has no answer.
         known_labels = raw_labels_of(ids, given_labels)
         earlier = read_earlier(out, ids, images, names)
         file = match_raw_labels(known_labels, names, threshold=threshold)
@@ -133,7 +132,7 @@ def review(
 
 
 def _settle(labels: LabelFile, id_: str, path: Path) -> None:
-    """Prompt for the class of one answer until it is valid or skipped. A valid class is saved immediately."""
+    """Prompt for the class of one raw label until it is valid or skipped. A valid class is saved immediately."""
     aside = labels.set_aside[id_]
     console.print()
     console.print(f"{id_}: {aside.answer!r} ({aside.reason.replace('_', ' ')})", soft_wrap=True)
@@ -286,7 +285,7 @@ async def _run(
             f"{estimated.prompt_tokens} + {estimated.completion_tokens} tokens, "
             f"{_cost(estimated.cost, read_models(settings.prices).facts(spec.model).as_of)}"
         )
-        # Images with a cached answer need no request, so the bar does not count them.
+        # Images with a cached raw label need no request, so the bar does not count them.
         total = estimated.images
     if dry_run:
         return None
@@ -312,7 +311,6 @@ async def _run(
 
 
 def _cost(dollars: float | None, as_of: date | None) -> str:
-    """Format an estimated cost with the date of the price."""
     if dollars is None:
         return "price unknown"
     amount = f"about ${dollars:.2f}" if dollars >= _CENT else "less than $0.01"

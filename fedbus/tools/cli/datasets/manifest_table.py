@@ -1,8 +1,4 @@
-"""Describe training artifacts for ``fedbus artifacts build`` and ``show``.
-
-Artifacts are the ONNX graphs and weights that clients train. Their *manifest* has what is trained, how closely the
-graphs agree with PyTorch (``build``), and notes on the original model (``base``).
-"""
+"""Describe training artifacts for ``fedbus artifacts build`` and ``show``."""
 
 from __future__ import annotations
 
@@ -85,7 +81,7 @@ def _remark_rows(manifest: ArtifactManifest) -> dict[str, str]:
     if dropouts := manifest.build.dropouts:
         rows["dropout"] = f"off in {number_of(dropouts, 'layers')}, so that a repeated task gives the same update"
     classes = manifest.model.classes
-    # Classes with the same name were numbered, as in "crane (134)". ``as_given`` returns the original names.
+    # Classes with the same name were numbered, as in "crane (134)".
     renamed = [name for name, original in zip(classes, as_given(classes), strict=True) if name != original]
     if renamed:
         rows["renamed"] = f"{first_of(renamed, 6)}: classes with the same name"
@@ -121,7 +117,7 @@ def _describe_batch_norms(manifest: ArtifactManifest) -> str:
 
 
 def _labels_row(model: ModelFacts) -> dict[str, str]:
-    """Return a row with the classes. Those of a regression model are ascending levels of the quantity it estimates."""
+    """Return a row with the classes. Those of a regression model are its ascending levels."""
     if quantity_in(model):
         return {"estimates": f"a quantity, for labels from {model.classes[0]} to {model.classes[-1]}"}
     return {"classes": f"{len(model.classes)}: {first_of(model.classes, 5)}"}

@@ -2,9 +2,6 @@
 
 The demo can first turn photos, a table or texts into a dataset, and build a model for them. If it is interrupted, its
 folder keeps the broker's data, and the same command continues the run.
-
-``demo`` checks the options and prepares data and model. ``_demo`` then starts the processes, follows the run to its
-end, and writes the results.
 """
 
 from __future__ import annotations
@@ -79,8 +76,7 @@ _REMOTE_LABELLER = "openai"
 """The labeller that leaves this machine's cores free for other work."""
 
 
-# ``with_settings`` adds an option for each setting of a run. Their values arrive in ``options``.
-# ``default_text`` only changes how --help describes a default, because the demo chooses these to suit the model.
+# ``default_text`` only changes how --help describes a default, because the demo chooses its defaults to suit the model.
 @with_settings(
     without=["sources.sites"],
     strategy={"default_text": "fedavg, or one that forgets less for the sample and for a head that knows ImageNet"},
@@ -115,7 +111,6 @@ def demo(
     This starts broker, agents and clients, and stops them when the run has ended. If you interrupt it, the same command
     continues.
     """
-    # ``request.draft`` has only the settings that were chosen. ``DEMO`` selects the demo's defaults for the others.
     request = request_of(options, conventions=DEMO)
     data = options["data"]
     model = options["model"]
@@ -125,7 +120,6 @@ def demo(
     labelling = check_labeller(request.draft)
     # --model names a pretrained model. Each tab would hold a copy of it, so a single tab trains, with all cores.
     browsers = 1 if model else 2
-    # The mix is the number of browser clients and of native ones.
     mix = given_clients(clients) if clients else default_clients(browsers)
     if model and mix == ClientMix(browser=1):
         threads = threads or available_cores()
@@ -137,21 +131,18 @@ def demo(
     # Building and storing a model allocates many arrays of some megabytes.
     keep_freed_memory()
     check_provider(labelling.provider, LabellerSettings(), model=labelling.model)
-    # ``continues`` is true if an interrupted demo with the same settings was found. ``run`` is the run's name.
     with demo_folder(out, request.draft.as_tables()) as (run, out, continues):
         check_report_outputs(out)
         check_recording_output(out / RECORDING)
         check_model_outputs(out)
         if continues:
             console.print(f"{run}: continuing this run, which was interrupted", soft_wrap=True)
-        # The provider "truth" keeps the labels of the data. Any other labeller must also label the held-out examples
-        # of data that are not prepared yet, which adds to the expected time.
+        # A labeller must also label the held-out examples of data that are not prepared yet, which adds to the expected
+        # time.
         labels_held_out = is_raw(data) and labelling.provider != "truth"
 
         def announce(prepared: PreparedRun) -> None:
-            """Print defaults, notices and the expected time."""
             print_defaults(prepared)
-            # ``without_waiting`` runs the coroutine without an event loop.
             print_notices(without_waiting(start_notices(prepared)))
             if continues:
                 return

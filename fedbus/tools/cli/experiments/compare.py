@@ -1,10 +1,6 @@
 """``fedbus compare``: compare two methods over several seeds, with a confidence interval.
 
-A *method* is a set of settings, and a *pair* is the two simulated runs with one seed. ``experiments`` plans the runs
-and computes the statistics. This module prints a table for each measure.
-
-A ``MethodComparison`` has both methods, the scores of their finished runs, and one measure. Its properties derive all
-statistics and texts from these, so ``replace`` gives the comparison for newer scores or for another measure.
+Here, a *method* is any set of settings, and a *pair* is the two simulated runs with one seed.
 """
 
 from __future__ import annotations
@@ -42,8 +38,7 @@ METHOD = (
 )
 
 
-# Edge sites (``sources.sites``) cannot be simulated, and the command chooses seeds and strategies itself. ``has_code``
-# adds the options for a custom training program.
+# Edge sites (``sources.sites``) cannot be simulated, and the command chooses seeds and strategies itself.
 @with_settings(has_code=True, without=["sources.sites", "seed", "strategy", "strategy_settings"])
 def compare(
     first: Annotated[str, typer.Argument(metavar="A", help=f"A method: {METHOD}.")],
@@ -80,14 +75,12 @@ def compare(
     The same seed gives both methods the same users, examples and order. Other options apply to both. Ctrl-C ends the
     comparison with the seeds that have finished.
     """
-    # ``with_settings`` adds an option for each setting of a run, and passes their values in ``options``.
     wanted_measures = measures_of(metric)
     request = RunRequest.from_options(given_settings(options))
-    # Adapt the settings of both methods to the data. Linear and additive models (fits) need no ONNX training artifacts.
+    # Adapt the settings of both methods to the data.
     shared_settings = RunPreparer(TerminalListener()).fit_shared(
         request, needs_artifacts=not are_only_fits((first, second))
     )
-    # ``given`` returns those of the three options that the user has set.
     settings = {**shared_settings, **Speed(together, engine, device).given()}
     planned = plan_comparison(
         (first, second),
@@ -98,17 +91,15 @@ def compare(
         central=central,
         listener=TerminalListener(print_progress),
     )
-    # Fail before simulating if ``write_methods``, which saves results for fedbus plot, would replace a foreign file.
+    # Fail before simulating if the results would replace a file that fedbus did not write.
     check_methods(out)
     for letter, side in (("A", planned.first), ("B", planned.second)):
         console.print(f"{letter}: {side.name}", soft_wrap=True)
     recordings = RunRecordings(out / RUNS, *planned.earlier_folders)
-    # ``state`` has the scores of the finished runs, and the problems of the failed ones.
     state, interrupted = simulate_and_show(
         planned.runs, recordings, workers, lambda state: _so_far(replace(planned, scores=state.scores)), cluster=cluster
     )
     result = replace(planned, scores=state.scores)
-    # The last argument names what distinguishes the runs of one method.
     write_methods(out, result.methods, "seeds")
     # ``result`` has the first measure. Without --metric, further tables show the measures by which the runs select
     # their best rounds, and those of a rare class.
@@ -140,7 +131,7 @@ def _so_far(comparison: MethodComparison) -> str:
 
 
 def _print(comparison: MethodComparison) -> None:
-    """Print the table of one measure and its verdict. A central baseline has trained on all examples in one place."""
+    """Print the table of one measure and its verdict."""
     headings = ("seed", "A", "B", "B - A", *(side.name for side in comparison.baselines))
     console.print(comparison.measure.name(comparison.metric), soft_wrap=True, style="italic")
     console.print(ruled_table(headings, comparison.texts(), ">"))

@@ -1,8 +1,4 @@
-"""``fedbus cross-validate``: simulate a run for each fold of users, and print the mean and the spread.
-
-Each fold trains without some users, and is scored on their examples. With ``--central``, it also gets a baseline that
-trains on the same examples in one place.
-"""
+"""``fedbus cross-validate``: simulate a run for each fold of users, and print the mean and the spread."""
 
 from __future__ import annotations
 
@@ -33,7 +29,6 @@ from fedbus.tools.experiments.shown import choose_measure
 from fedbus.tools.experiments.sides import EXPERIMENTS, RUNS
 
 
-# ``with_settings`` adds an option for each setting of a run. Their values arrive in ``options``.
 @with_settings(has_code=True, without=["sources.sites"])
 def cross_validate(
     folds: Annotated[
@@ -61,10 +56,7 @@ def cross_validate(
 
     The folds have the users of --data and of its held-out part. Exit with 1 if a run failed.
     """
-    # A measure reduces a run to one number. Without --metric, it is ``FINAL``: the last model's accuracy or R².
     wanted = measures_of(metric)
-    # These say how this machine computes: many users at once or not, with which runtime, and on which processor. In
-    # contrast, ``devices`` describes the simulated devices of the users.
     speed = Speed(together, engine, device)
     prepared = prepare_in_terminal(request_of(options, config_file))
     # Fail before the simulations if the results would overwrite files that fedbus did not write.
@@ -80,8 +72,6 @@ def cross_validate(
         runs = runs_of(planned)
         # This only checks that the runs will have the wanted measures.
         choose_measure(wanted or [FINAL], [runs], print_progress)
-        # ``state`` has the scores of the finished runs, and the problems of the failed ones. The lambda words the
-        # result so far for the progress display.
         state, interrupted = simulate_and_show(
             runs,
             RunRecordings(out / RUNS),

@@ -1,11 +1,6 @@
 """Simulate the runs of a sweep, comparison or cross-validation with a display of their progress.
 
 A terminal gets a live bar with the running runs, and a log gets a line for each run that ends.
-
-A *step* is one report from a run: it has finished a round, has ended (``RunDone``, with a ``problem`` if it failed), or
-is being simulated by another command (``RunElsewhere``). ``ExperimentProgress`` collects these reports. It keeps the
-latest step of each ``running`` run, and the ``problems`` of the failed ones. ``errors`` is the console for standard
-error.
 """
 
 from __future__ import annotations

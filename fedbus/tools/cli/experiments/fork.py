@@ -1,8 +1,4 @@
-"""``fedbus fork``: continue a run from one of its rounds with other settings.
-
-``fork_of`` returns a ``Fork``. Its ``successor`` names the original run and round, and ``successor.prepared`` has the
-settings and sources of the new run. Its ``states`` are what users keep between rounds, such as control variates.
-"""
+"""``fedbus fork``: continue a run from one of its rounds with other settings."""
 
 from __future__ import annotations
 

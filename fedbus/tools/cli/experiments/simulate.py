@@ -1,8 +1,5 @@
 """``fedbus simulate``: carry out a whole run in one process.
 
-The command prepares the run like ``fedbus run start``, simulates it with a progress bar, and writes the requested
-files. ``fedbus fork`` shares the last two steps, as ``simulate_and_write``.
-
 Two options sound alike: ``--device`` is the processor on which torch trains, and ``--devices`` describes the users'
 simulated phones.
 """
@@ -85,8 +82,7 @@ IncludedObjects = Annotated[
 ]
 
 
-# The decorator adds an option for each setting of a run, and passes their values as ``options``. ``has_code`` includes
-# those for custom training code. ``sources.sites`` is left out, because it names users on other machines.
+# ``sources.sites`` is left out, because it names users on other machines.
 @with_settings(has_code=True, without=["sources.sites"])
 def simulate_command(
     workers: Workers = None,
@@ -132,7 +128,6 @@ def simulate_command(
         predictions=not no_predictions,
         cluster=cluster,
     )
-    # ``valid_token`` checks the spelling of a name. It has nothing to do with access tokens.
     run = valid_token(name or new_run_name("simulation"))
     choice = round_to_start_from(from_run, from_round, config_file)
     with temporary_folder("simulate") as folder:
@@ -180,11 +175,10 @@ def simulate_and_write(
     """Simulate a run with a progress bar, print its summary, and write the outputs. Exit with 1 if it failed.
 
     Args:
-        prepared: the run's settings, and the sources of its data and its model.
         copies: the data and the model of an earlier run, if this one starts from them.
     """
     stored_objects = copies.objects if copies else None
-    # Print the warnings about the run's settings. All objects are in memory, so the coroutine needs no event loop.
+    # All objects are in memory, so the coroutine needs no event loop.
     print_notices(without_waiting(start_notices(prepared, stored_objects, is_simulated=True)))
     if not options.predictions and (reason := reason_for_predictions(prepared.config)):
         errors.print(f"--no-predictions has no effect: {reason}", soft_wrap=True)
@@ -211,7 +205,7 @@ async def _from_run(
     async with opened_run(run, command="simulate") as source:
         # Refuse a run whose examples or training code the server does not have.
         check_on_server(source.started)
-        # A *fit* is a statistical model, such as a regression, whose rounds are only the steps of a solver.
+        # The rounds of a fit are only the steps of a solver.
         if fit := source.started.config.fit:
             raise typer.BadParameter(f"a fit has nothing to continue; use --data and --model {fit} instead of --from")
         successor = await successor_of_options(source.bus, source.started, choice, options)
@@ -230,7 +224,6 @@ async def _write(simulated: SimulatedBus, outputs: Outputs, workers: int) -> Non
     Printing comes last. It fails if the output is piped to a program that has ended, such as ``head``, and the folder
     would then mix files of this run with those of an earlier one.
     """
-    # This bus keeps the run's events and objects in memory. A recording saves them to a file.
     bus = simulated.bus
     run = simulated.started.run
     out = outputs.out
@@ -282,7 +275,6 @@ async def _held_back_results(simulated: SimulatedBus, workers: int) -> UserResul
         return None
     with suppress(NoUserResultsError, ObjectMissingError):
         events = list(simulated.bus.log)
-        # ``alone=False`` skips the comparison with a model that each user trains alone.
         return await measure_users(simulated.bus, events, alone=False, workers=workers)
     return None
 

@@ -1,7 +1,4 @@
-"""``fedbus sweep``: simulate the runs of a sweep file, and write their results as tables.
-
-Each run leaves a recording under its *digest*, a hash of all that decides its result, so it is simulated only once.
-"""
+"""``fedbus sweep``: simulate the runs of a sweep file, and write their results as tables."""
 
 from __future__ import annotations
 
@@ -66,13 +63,11 @@ def sweep(
     All settings are in the file, also own code (sources.code) and its values (params.NAME).
     If it is interrupted, the same command continues it. Exit with 1 if a run failed.
     """
-    # These options override the file. ``--central`` adds baselines that train on all examples in one place, and
-    # ``--together`` trains many users in one call. ``given`` leaves out the options that have their defaults.
+    # These options override the file.
     changes = {"metric": metric, CENTRAL: central, **Speed(together, engine, device).given()}
     planned = read_sweep_file(
         file, short=short, preparer=RunPreparer(TerminalListener(print_progress)), changes=changes
     )
-    # Choose the figure by which the settings are ranked. The function takes groups of runs, and a sweep is one group.
     measure = choose_measure(planned.measures, [planned.runs], print_progress)
     folder = out or sweep_folder(file, short=short)
     recordings = RunRecordings(folder / RUNS)
@@ -104,10 +99,8 @@ def _simulate(
     cluster: str | None,
 ) -> int:
     """Simulate the runs, print and write their results, and return the exit code."""
-    # The writer keeps a file with the sweep's progress, which the dashboard reads.
     writer = StateWriter(folder, planned, recordings, measure)
-    # The runs of the first seed come first, so that an interrupted sweep has a result for most settings. The lambda
-    # returns the text for the progress display. ``state.problems`` has an entry for each failed run.
+    # The runs of the first seed come first, so that an interrupted sweep has a result for most settings.
     state, interrupted = simulate_and_show(
         planned.runs_by_seed,
         recordings,
@@ -122,7 +115,7 @@ def _simulate(
     for path in write_tables(results, folder):
         console.print(str(path), soft_wrap=True)
     if not (interrupted or state.problems):
-        # This hash is not that of a single run. It shows whether a repeated sweep has made the same models.
+        # This digest covers all runs. It shows whether a repeated sweep has made the same models.
         console.print(f"digest of the models: {results.digest}", soft_wrap=True)
     if state.problems:
         errors.print(
@@ -135,7 +128,10 @@ def _simulate(
 
 
 def _list(planned: SweepPlan, recordings: RunRecordings) -> None:
-    """Print the runs for ``--dry-run``, and count the distinct ones that have no recording yet."""
+    """Print the runs for ``--dry-run``, and count the distinct ones that have no recording yet.
+
+    Runs with the same digest have the same result, so they are simulated only once.
+    """
     print_notices(notices_of(planned.runs))
     runs = {run.digest: run for run in planned.runs}
     for run in planned.runs_by_seed:

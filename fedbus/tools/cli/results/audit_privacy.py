@@ -1,7 +1,6 @@
 """``fedbus audit-privacy``: rebuild a simulated user's images from recorded updates.
 
-The result has a *column* for each target of the attack: the user's own upload, the round's sum, and that sum with
-noise. A *plain* run has neither secure aggregation nor noise, so ``--noise`` shows what noise would have hidden.
+A plain run has no noise, so ``--noise`` shows what noise would have hidden.
 """
 
 from __future__ import annotations

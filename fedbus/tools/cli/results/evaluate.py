@@ -1,7 +1,6 @@
 """``fedbus evaluate``: compare two models on a dataset, without a broker.
 
-The models are called A and B, and each change is B minus A. Both are classifiers, or both estimate a *quantity*, which
-is a numeric label. Only the result of a classifier has ``measures``: precision, recall, F1 and AUC of each class.
+The models are called A and B, and each change is B minus A.
 """
 
 from __future__ import annotations

@@ -57,7 +57,6 @@ def export(
     if view is None:
         console.print(f"{run}: export stopped. Run the command again to complete it")
         raise typer.Exit(INTERRUPTED)
-    # ``settled`` returns the rounds whose metrics are final. Round 0 is the base model.
     rounds = number_of(sum(row.round > 0 for row in settled(view)), "rounds")
     console.print(f"{run}: {view.status}, {rounds} exported; see {target.hint}", soft_wrap=True)
 

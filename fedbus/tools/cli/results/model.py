@@ -65,7 +65,6 @@ async def export(
         if choice is None and model.round == 0 and not model.run_shares_model:
             errors.print(f"{run} has not produced a model yet; exporting its base model", soft_wrap=True)
         elif choice is None and model.warning:
-            # The warning says that this model is clearly worse than the run's best one.
             errors.print(model.warning, soft_wrap=True)
         elif choice is None and model.best and model.best.round != model.round and not model.run_shares_model:
             other = f"--round best selects {model.best.name}"

@@ -74,7 +74,6 @@ def why_no_model(view: RoundView) -> str | None:
     """Return why a round has no model: its state, or the reason for its failure. Return ``None`` if it has a model."""
     if view.published_at is not None:
         return None
-    # `rules.failed` is the round's event round.failed, if it has one.
     if view.rules.failed is not None:
         took_s = seconds_between(view.started_at or view.planned_at, view.ended_at)
         after = "" if took_s is None else f" after {_seconds(took_s)} s"

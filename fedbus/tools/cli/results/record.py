@@ -1,8 +1,4 @@
-"""``fedbus record``: write a run to a recording.
-
-A recording is one file with the run's events, and with stored objects to which they refer, such as models and updates.
-Other commands can replay it or report on it without a broker.
-"""
+"""``fedbus record``: write a run to a recording."""
 
 from __future__ import annotations
 

@@ -1,10 +1,6 @@
 """``fedbus replay``: recompute a recorded run and compare it with the recording.
 
 With another strategy, an attack or without some users, it prints instead what the models would have been.
-
-A *role* is an agent of the server whose decisions are repeated, such as the aggregator. A recording always has the
-run's events. Its ``include`` says which objects it adds: "summary" omits the updates, and "all" includes the examples.
-*Own code* is a Python file that has trained and evaluated in place of fedbus.
 """
 
 from __future__ import annotations
@@ -163,7 +159,7 @@ def _print_replay(recording: RecordingContent, roles: Sequence[Role], *, are_cho
         # A run whose labels stay with its sites or visitors has no labeller.
         if role == "labeller" and not has.labels:
             continue
-        # Helpers are the parties of secure aggregation. Only a run that uses it has a text in `outcome.privacy`.
+        # Only a protected run has a text in `outcome.privacy`.
         if role == "helper" and not outcome.privacy and not are_chosen:
             continue
         count = sum(difference.role == role for difference in outcome.differences)

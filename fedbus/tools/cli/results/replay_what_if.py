@@ -1,7 +1,4 @@
-"""Print what the models of a recorded run would have been with another aggregation.
-
-``fedbus replay`` calls this for ``--strategy``, ``--without`` and similar options. ``WhatIf`` computes the models.
-"""
+"""Print what the models of a recorded run would have been with another aggregation."""
 
 from __future__ import annotations
 

@@ -1,9 +1,4 @@
-"""``fedbus report``: write the report of a run, and print its summary. ``simulate`` ends in the same way.
-
-``saved_report.py`` writes the files. It returns the ``report``, which is the content of report.json, and the ``view``,
-which is the run's state after its events. The summary is a table of rounds with lines on the results. A *fit* is a
-statistical model, such as a regression, and gets the table of its coefficients instead.
-"""
+"""``fedbus report``: write the report of a run, and print its summary."""
 
 from __future__ import annotations
 
@@ -117,9 +112,7 @@ def _print_fit(saved: SavedReport) -> None:
     print_warnings(on_scores)
     last_round = max(view.rounds)
     if scored := view.evaluations.get(last_round):
-        # ``updated`` is the score of this round's model.
         console.print(f"on {scored.images:,} held-out rows: {measures_text(scored.updated)}", soft_wrap=True)
-    # Real users are sites: institutions that keep their data, and score each model themselves.
     if saved.report.real_users:
         print_sites(saved.report, view)
 
@@ -207,7 +200,6 @@ def timing_in_words(view: RunView) -> str:
     if view.started is not None and view.started.simulated is not None:
         # In a simulation, the seed also decides which updates come first, so the run can be repeated exactly.
         return ""
-    # These are the ``round.closed`` events, or None for a round that has not closed.
     closings = (round_.rules.closed for round_ in view.rounds.values())
     early = sum(closed is not None and closed.missing > 0 for closed in closings)
     # The sentence is only for runs whose examples and labels are on the server, and not at sites or with visitors.

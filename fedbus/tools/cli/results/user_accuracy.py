@@ -1,7 +1,7 @@
 """``fedbus users``: show how well a run's model serves each of its users.
 
-The server has the examples of simulated users, so this command measures their accuracy. Sites, such as hospitals, keep
-their examples, so for them it prints the scores that they have sent.
+The server has the examples of simulated users, so this command measures their accuracy. For sites, it prints the scores
+that they have sent.
 """
 
 from __future__ import annotations
@@ -59,7 +59,6 @@ def users(
         out.parent.mkdir(parents=True, exist_ok=True)
     results, measure = asyncio.run(_measure(run, alone, workers))
     if isinstance(results, RunView):
-        # The users are sites, and the run's state has their scores.
         print_sites(build_report(results, None), results)
         table = table_of(results, "user_results")
     else:

@@ -23,7 +23,6 @@ async def run_cancel(
     # Import it here, because it takes long and the other commands do not need it.
     from fedbus.tools.run_control.run_commands import cancel_run
 
-    # ``reached`` connects to the broker, or to the gateway if a researcher passes the --token of ``for_researchers``.
     async with reached("cli", writes=True) as bus:
         ended = await cancel_run(bus, run, reason)
     if ended.status == "cancelled":

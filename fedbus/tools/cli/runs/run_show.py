@@ -1,10 +1,10 @@
 """``fedbus run show``: print the settings and the progress of one run, as rows with a label and a text.
 
 The rows are first built for an ordinary run with simulated users. The flags in ``summary.has`` then adapt them to other
-kinds of runs. A function that needs more than the summary opens its own connection to the bus with ``reached``.
+kinds of runs.
 
-The ``summary`` is the run's entry in the list of runs, with its first and last event and its latest score. A row's
-label is also its key, by which the functions ``_for_…`` replace or drop it. So a new label must be changed there too.
+A row's label is also its key, by which the functions ``_for_…`` replace or drop it. So a new label must be changed
+there too.
 """
 
 from __future__ import annotations
@@ -89,21 +89,16 @@ def run_show(
 
 
 def _rows(summary: ListedRun) -> dict[str, str]:
-    """Return the texts by their labels: first those of an ordinary run, then changed for what this one has."""
     has = summary.has
     rows = _status_rows(summary) | _score_rows(summary) | _setting_rows(summary.started)
     if has.masks:
-        # The run masks its updates, and may spend a privacy budget.
         rows |= asyncio.run(_privacy_rows(summary.started.run))
     rows |= further_settings(summary.started.config, has_training=has.training_steps)
     if has.named_users:
-        # The users are sites, such as hospitals.
         rows = _for_sites(summary, rows)
     if has.places:
-        # The users are the visitors of a website, who take the free places of a round.
         rows = asyncio.run(_for_visitors(summary, rows))
     if not has.interim_models:
-        # The run is a statistical fit, whose rounds are only iterations towards one result.
         rows = _for_fit(summary, rows)
     if not has.training_steps:
         # Clients send sums over their examples, so no setting of the training applies.
@@ -125,7 +120,6 @@ def _status_rows(summary: ListedRun) -> dict[str, str]:
 
 
 def _score_rows(summary: ListedRun) -> dict[str, str]:
-    """Return the rows on the model's quality. The *metric* is its main measure, such as the accuracy."""
     metric = summary.has.worded(summary.has.metric)
     result = summary.result
     if result is None:
@@ -236,14 +230,13 @@ async def _labels_row(started: RunStarted) -> str:
     if isinstance(labelled, ImagesLabelled) and (name := own_labeller_of(labelled)):
         return f"your labeller {name}"
     labelling = started.config.labelling
-    # The provider "truth" takes the dataset's own labels.
     if labelling.provider == "truth" and labelling.error_rate:
         return f"truth, {100 * labelling.error_rate:.3g}% wrong on purpose"
     return labelling.provider
 
 
 async def _users_row(started: RunStarted) -> str:
-    """Count the simulated users, and those at edge sites, which keep their examples behind a broker of their own."""
+    """Count the simulated users, and those at edges."""
     async with reached("cli") as bus:
         at_edges = await users_at_edges(bus, started)
     simulated = started.config.users - at_edges
@@ -254,7 +247,7 @@ async def _users_row(started: RunStarted) -> str:
 
 
 async def _privacy_rows(run: str) -> dict[str, str]:
-    """Return the run's privacy figures, what they promise, and the key of each party that helps to unmask its sums."""
+    """Return the run's privacy figures, what they promise, and the key of each helper."""
     # Import them here, because they take long and plain runs do not need them.
     from fedbus.agents.core.views.privacy import privacy_of
     from fedbus.agents.core.views.run import RunView

@@ -1,10 +1,6 @@
 """Start work on a running fedbus: a run with ``fedbus run start``, or one of its rounds with ``fedbus round start``.
 
-The operator reaches the broker directly. A *researcher* reaches only the gateway, and may start runs at invited sites.
-``@for_researchers`` marks the commands that work for both, and ``reached`` opens whichever connection applies.
-
-A run trains with simulated users, with *sites* that keep their data (``--sites``), or with the *visitors* of a website.
-*Edge sites* (``--site``) are an older kind of site with a broker of their own, whose users join the simulated ones.
+``--sites`` names invited sites. ``--site`` names an edge, whose users join the simulated ones.
 """
 
 from __future__ import annotations
@@ -53,8 +49,7 @@ _QUORUM = all_settings()["quorum.fraction"]
 round_app = typer.Typer(no_args_is_help=True, help="Start rounds of a run.")
 
 
-# ``with_settings`` adds an option for each setting of a run, and passes their values in ``options``. ``has_sites``
-# includes those for invited sites. ``users`` overrides that option, so that a run of only edge sites can set it to 0.
+# ``users`` is overridden, so that a run of only edge sites can set it to 0.
 @for_researchers
 @with_settings(
     has_sites=True,
@@ -76,7 +71,6 @@ def run_start(
     Start its first round with fedbus round start, or add --start-round. Later rounds start automatically.
     """
     run = valid_token(name or new_run_name())
-    # With --from, the run is the successor of an earlier one, and ``choice`` is the round whose model it continues.
     choice = round_to_start_from(from_run, from_round, config_file)
     if is_recording_name(Path(from_run)):
         raise typer.BadParameter(
@@ -87,7 +81,6 @@ def run_start(
         return
     for edge in options["site"] or ():
         _check_is_edge_file(edge)
-    # The request's ``draft`` has only the chosen settings. Preparing it adds the defaults, the data and the model.
     request = request_of(options, config_file)
     has_sites = request.draft.is_on(fields.SITES)
     if researchers_address() and not has_sites:
@@ -112,7 +105,6 @@ async def _checked(run: str, request: RunRequest) -> RunRequest:
     """
     async with reached("cli", writes=True) as bus:
         await check_free(bus, run)
-        # A broker that was restored from a backup has lost the effect of later commands.
         await warn_of_restore(bus)
         return await request.at_invited(bus)
 
@@ -127,7 +119,6 @@ async def _start_from(
 ) -> None:
     async with reached("cli", writes=True) as bus:
         successor = await successor_of_options(bus, await find_run(bus, from_run), choice, options)
-        # ``file`` is the prepared run, with its settings and sources.
         await _begin(bus, run, successor.prepared, start_round, successor=successor)
 
 
@@ -142,7 +133,7 @@ async def _begin(
     started = await begin_run(bus, run, config, prepared.sources, first_round=start_round)
     if successor:
         await _print_origin(bus, run, successor)
-    # A fit is a linear or additive model that the server solves from sums, so it has no strategy.
+    # A fit has no strategy.
     method = f"{config.fit} model from sums" if config.fit else config.strategy
     console.print(f"{run}: {await _describe_users(bus, started)}, {config.rounds_in_words}, {method}")
     if config.population.shares_model:
@@ -235,8 +226,7 @@ async def round_start(
         has_settings = request != RoundStarted(run=run, round=1)
         # ``--without`` and ``--from`` repair a run with visitors, instead of starting a round in the usual way.
         if without:
-            # This needs a model that is solved from summed features (class sums). The examples that visitors have
-            # labelled (answers) can then be subtracted again.
+            # This needs a model that is solved from class sums, from which answers can be subtracted again.
             if has_settings or from_round is not None:
                 raise typer.BadParameter("--without takes no other option")
             rounds = [int(part) for part in without if part.isdecimal()]

@@ -1,8 +1,4 @@
-"""Draw one frame of ``fedbus top``: a head with warnings, and tables of agents, queues, open runs and clients.
-
-Each table is a ``Listing``: the number of lines that it wants, and a function that draws it in as many as it gets.
-``frame`` divides the terminal's height among them, in one column or two.
-"""
+"""Draw one frame of ``fedbus top``: a head with warnings, and tables of agents, queues, open runs and clients."""
 
 from __future__ import annotations
 
@@ -51,14 +47,12 @@ class BusPicture:
         rate = view.events_per_s()
         count = ""
         if view.counts:
-            # Each entry is a time, and the number of events until then.
             _, events_so_far = view.counts[-1]
             count = number_of(events_so_far, "events", commas=False)
         speed = "" if rate is None else f"{rate:.3g}/s"
         yield one_line((view.broker, "bold"), *(f"  {text}" for text in (count, speed) if text))
         if not view.connected:
             yield one_line(("not connected to the broker; this is the last known state", "bold red"))
-        # ``measured`` has the broker's own figures. Dead letters are the events that could not be handled.
         if letters := view.measured.dead_letters:
             yield one_line((f"{number_of(letters, 'dead letters')}: fedbus dlq list", "yellow"))
         # Labellers report in their heartbeats why labelling is delayed.
@@ -69,7 +63,6 @@ class BusPicture:
         """Return the tables of agents, queues, open runs and clients, in this order."""
         view = self.view
         now = self.now
-        # ``view.agents`` pairs each agent's latest heartbeat with its age in seconds.
         agents = [
             (beat.role, beat.id, clock(beat.uptime_s), f"{age:.0f} s ago", _state(beat.state))
             for beat, age in view.agents(now)
@@ -92,18 +85,15 @@ class BusPicture:
 
     def _runs(self) -> Listing:
         runs = self.view.open_runs()
-        # ``spent`` is the ε that a run has used, as text. It is empty for a run without a privacy budget.
         has_epsilon = any(run.spent for run in runs)
         rows = []
         for run in runs:
-            # The last two cells are the round, as in "3/10", and the newest score, as in "74.2%".
             cells = [run.started.run, run.status, run.of_rounds(run.rounds_started), run.quality]
             if has_epsilon:
                 cells.append(run.spent)
             age = clock(seconds_between(run.time, self.now) or 0)
             rows.append((*cells, age))
         notes = _note_if_empty(rows, "no open run; start one with: fedbus run start")
-        # The score's heading depends on the runs' task types, such as accuracy or R².
         figures = [list_heading(run.started.config.kind for run in runs)]
         if has_epsilon:
             figures.append("ε")
@@ -112,7 +102,6 @@ class BusPicture:
         return _listing(headings, sides, rows, notes)
 
     def _clients(self) -> Listing:
-        # This is the gateway's JSON list, or None if it does not answer. ``leases`` counts a client's current tasks.
         clients = self.view.clients
         rows = [
             (
@@ -134,7 +123,6 @@ class BusPicture:
 
 
 def _note_if_empty(rows: Sequence[object], note: str) -> Sequence[tuple[str, str]]:
-    """Return the note if there are no rows."""
     return () if rows else [(note, "dim")]
 
 

@@ -1,9 +1,4 @@
-"""The state of a bus as ``fedbus top`` has collected it, and its form in JSON.
-
-Agents are the server's processes, such as the gateway and the aggregator, and ``AGENTS`` lists their roles. Each sends
-*heartbeats*, and counts as missing after ``QUIET_S`` seconds without one. A *dead letter* is an event that an agent
-could not handle.
-"""
+"""The state of a bus as ``fedbus top`` has collected it, and its form in JSON."""
 
 from __future__ import annotations
 

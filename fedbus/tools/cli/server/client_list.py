@@ -1,7 +1,7 @@
-"""``fedbus clients``: ask the gateway which clients are connected. ``fedbus top`` does so too.
+"""``fedbus clients``: ask the gateway which clients are connected.
 
 The gateway answers only to an administrator's token. The operator need not have one, because the broker's login allows
-creating a temporary one. A client's *leases* are the tasks that it holds.
+creating a temporary one.
 """
 
 from __future__ import annotations
@@ -61,7 +61,6 @@ async def list_clients(
         for entry in clients:
             typer.echo(json.dumps(entry))
         return
-    # ``sides`` aligns each column to the left (<) or to the right (>).
     table = plain_table(("client", "engine", "GFLOP/s", "current tasks", "since"), sides="<<>><")
     # At this width, the heading "current tasks" wraps onto two lines, which keeps the table narrow.
     table.columns[3].max_width = len("current")

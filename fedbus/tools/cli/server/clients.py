@@ -2,7 +2,6 @@
 
 The command waits until the gateway accepts clients, starts them, and replaces them if the gateway moves. *Demands* are
 the conditions, such as masked updates, without which the clients refuse a run.
-A *helper* is a party of secure aggregation. ``InstanceInfo`` has a gateway's address and the token for it.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""Parse the option ``--clients`` for the commands that start training clients on this machine.
-
-The result, a ``ClientMix``, says how many browser clients and how many native ones to start.
-"""
+"""Parse the option ``--clients`` for the commands that start training clients on this machine."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``fedbus dlq``: manage the dead letters, which are the events that an agent could not process.
+"""``fedbus dlq``: manage the dead letters.
 
 A letter is named by the stream sequence of its event. To *settle* one is to remove it from the list for good.
 """

@@ -1,8 +1,4 @@
-"""Prepare your own nats-server: ``fedbus nats-config`` writes its logins, and ``fedbus streams`` creates streams.
-
-A *role* is a kind of fedbus process, such as the gateway, and has one login with its own permissions. ``check_output``
-refuses to replace a file unless its content matches the pattern of a file that fedbus has written.
-"""
+"""Prepare your own nats-server: ``fedbus nats-config`` writes its logins, and ``fedbus streams`` creates streams."""
 
 from __future__ import annotations
 
@@ -38,7 +34,7 @@ NO_FIRST_ACCOUNT = (
 )
 """nats-server (2.15) enables JetStream for applications without an account only as long as no account is configured."""
 HELPER_FILE = "helper.env"
-"""File with the token of the operator's own helper, a process that takes part in secure aggregation."""
+"""File with the token of the operator's own helper."""
 
 
 class ConfigExistsError(FedbusError):

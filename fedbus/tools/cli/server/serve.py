@@ -1,7 +1,6 @@
 """Run the server until Ctrl-C: all of it with ``fedbus up``, or only its broker with ``fedbus broker``.
 
-The *store* is the folder with the broker's data. Both commands write their addresses and logins into it, where other
-commands find them. An *edge* site has a broker of its own, which connects to this one.
+Both commands write their addresses and logins into the store, where other commands find them.
 """
 
 from __future__ import annotations
@@ -230,7 +229,7 @@ def _print_addresses(system: System) -> None:
     left_out = [name for name in AGENTS if name not in system.agents]
     if left_out:
         console.print(f"left out   {', '.join(left_out)}; runs wait until you start your own", soft_wrap=True)
-    # ``hub`` is the address to which the brokers of edge sites connect. It is set only with --sites.
+    # ``hub`` is set only with --sites.
     if system.connection.hub:
         where = without_login(system.connection.hub)
         option = _store_option(system.store)

@@ -1,11 +1,4 @@
-"""``fedbus token``: create, list and revoke tokens, which give clients and browsers access to the gateway.
-
-A token's *role* decides what it allows. One for a public web page is limited to one run, and to the *origins* of the
-websites that may use it. The bus keeps a *record* of each token, with its hash.
-
-A *helper* is a party that unmasks the sums of secure aggregation. ``valid_token`` has nothing to do with access: it
-checks that a name can be one token of a NATS subject.
-"""
+"""``fedbus token``: create, list and revoke tokens, which give clients and browsers access to the gateway."""
 
 from __future__ import annotations
 
@@ -186,7 +179,7 @@ def _explain(token: str, record: TokenRecord, first_of_run: object) -> None:
         errors.print(f"{researcher} sets these variables, and then begins with fedbus site list:", soft_wrap=True)
         errors.print(f"export FEDBUS_GATEWAY_URL={public_url()} FEDBUS_GATEWAY_JOIN_TOKEN=TOKEN", soft_wrap=True)
     if run is not None:
-        # Only a run with a website's visitors has places. Visitors keep their examples, so the token cannot read any.
+        # Visitors keep their examples, so the token cannot read any.
         visible = "events" if started and contents_of(started).places else "examples"
         for line in _how_to_use(token, record, visible):
             errors.print(line, soft_wrap=True)

@@ -1,7 +1,4 @@
-"""``fedbus top``: show the agents, queues, clients and open runs of a bus, in a terminal of any size or as JSON.
-
-This module collects the state in a ``BusView`` (``bus_view.py``), which ``bus_picture.py`` draws.
-"""
+"""``fedbus top``: show the agents, queues, clients and open runs of a bus, in a terminal of any size or as JSON."""
 
 from __future__ import annotations
 
@@ -41,14 +38,14 @@ from fedbus.tools.system import AGENTS
 POLL_S = 2.0
 """Seconds between two requests to the broker, and to the gateway."""
 REPLY_S = 1.0
-"""Seconds to wait for an answer of the broker."""
+"""Seconds to wait for a reply of the broker."""
 TOKEN_S = 600.0
 """Seconds until the token for the gateway is replaced. Each token leaves a record on the bus, so tokens
 are not replaced more often."""
 LISTEN_S = HEARTBEAT_S + 0.5
 """Seconds in which every running agent sends at least one heartbeat."""
 CHECK_S = 0.1
-"""Seconds between two checks whether all answers have arrived."""
+"""Seconds between two checks whether all replies have arrived."""
 PLAIN_LINES = 1_000
 """Maximum number of lines that are printed without a terminal. This is enough for almost every bus."""
 
@@ -88,7 +85,6 @@ async def _show(monitor: _BusMonitor, as_json: bool) -> None:
 
 
 async def _until(condition: Callable[[], bool], *, within_s: float) -> None:
-    """Wait until the condition holds, at most ``within_s`` seconds."""
     end = time.monotonic() + within_s
     while time.monotonic() < end:
         if condition():
@@ -106,10 +102,10 @@ class _BusMonitor:
         self._gateway = gateway
         self._token = token
         self._pending = {"runs", "clients", "queues"}
-        """The parts of ``view`` whose first answer has not arrived."""
+        """The parts of ``view`` whose first reply has not arrived."""
 
     async def complete(self) -> None:
-        """Wait for the first answers of broker and gateway, and for heartbeats of all agents.
+        """Wait for the first replies of broker and gateway, and for heartbeats of all agents.
 
         This listens for at least ``LISTEN_S`` seconds, because one role can have several processes. If a role sends no
         heartbeat, it ends after ``QUIET_S`` seconds, when that agent counts as missing.
@@ -123,7 +119,7 @@ class _BusMonitor:
         await _until(has_all, within_s=QUIET_S + CHECK_S)
 
     async def first_replies(self) -> None:
-        """Wait for the first answers of broker and gateway, so that the first frame does not show missing data."""
+        """Wait for the first replies of broker and gateway, so that the first frame does not show missing data."""
         await _until(lambda: not self._pending, within_s=2 * REPLY_S)
 
     async def collect(self) -> None:
@@ -136,7 +132,7 @@ class _BusMonitor:
                 self.view.beats[beat.role, beat.id] = beat, datetime.now(UTC)
 
     async def _follow(self) -> None:
-        """Keep the summary of each run up to date. ``CaughtUp`` marks the end of the stored events."""
+        """Keep the summary of each run up to date."""
         subjects = [events_of_type(event.TYPE) for event in (*SUMMARISED_EVENTS, *BEFORE_TRAINING)]
         async with self._bus.follow(subjects) as items:
             async for item in items:

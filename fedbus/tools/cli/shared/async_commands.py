@@ -1,7 +1,4 @@
-"""Let a coroutine function be a command.
-
-Typer calls only plain functions, so the decorator runs the coroutine in an event loop of its own.
-"""
+"""Let a coroutine function be a command."""
 
 from __future__ import annotations
 

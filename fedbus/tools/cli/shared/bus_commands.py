@@ -1,8 +1,6 @@
 """Connect a command to a running fedbus.
 
-The *operator*, whom sites know as the coordinator, has a login for the broker. A *researcher* has only a token, and
-works through the gateway. Commands for the operator alone use ``connected``, and those for both use ``reached``.
-Once connected, ``warn_of_restore`` tells the operator if the broker has gone back to a backup.
+Commands for the operator alone use ``connected``, and those that researchers may run too use ``reached``.
 """
 
 from __future__ import annotations
@@ -60,7 +58,6 @@ def reached(command: str, *, writes: bool = False) -> AbstractAsyncContextManage
 
 def researchers_address() -> Address | None:
     """Return the gateway and the token of a researcher, from options or variables. Return None for the operator."""
-    # `given_login` holds the running command's --gateway and --token.
     given_url, given_token = given_login.get()
     token = (given_token or os.environ.get(_TOKEN, "")).strip()
     if not (is_of_researcher(token) and token.isascii() and token.isprintable()):

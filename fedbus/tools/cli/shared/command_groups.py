@@ -5,8 +5,8 @@
 - ``--help`` fits on a screen, and ``--help-all`` has everything (``help_screens.py``).
 - An error names a setting by its key in backticks, which is replaced by the running command's option (``spelled``).
 
-Typer calls the overridden methods while it parses and runs a command line. A command's function can carry two
-attributes, which decorators such as ``with_settings`` set: ``main_options`` for the short help, and ``option_aliases``.
+A command's function can carry two attributes, which decorators such as ``with_settings`` set: ``main_options`` for the
+short help, and ``option_aliases``.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""Tell the user what a prepared dataset contains, and what was skipped.
-
-``PreparedData`` is the result of ``fedbus data prepare``: the users' dataset and, if some examples are held out, a
-second one. A *quantity* is a numeric label, as in a regression.
-"""
+"""Tell the user what a prepared dataset contains, and what was skipped."""
 
 from __future__ import annotations
 

@@ -1,8 +1,4 @@
-"""Suggest the commands to run after ``fedbus data prepare``.
-
-A ``Preparation`` has the options of that command, and ``PreparedData`` its result: the training dataset and, if some
-examples are held out, a second one.
-"""
+"""Suggest the commands to run after ``fedbus data prepare``."""
 
 from __future__ import annotations
 

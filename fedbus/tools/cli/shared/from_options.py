@@ -1,10 +1,4 @@
-"""Handle the options ``--from`` and ``--round``, which start a new run from a model of an earlier one.
-
-The new run is called a *successor*. Its field ``file`` has its complete config with its data and model. ``options``
-maps the command's parameters to their values, and a ``Draft`` holds only the settings that the user gave.
-
-*Sites* are invited institutions that train on their own data. *Edge sites* are remote locations that add their users.
-"""
+"""Handle the options ``--from`` and ``--round``, which start a new run from a model of an earlier one."""
 
 from __future__ import annotations
 
@@ -60,7 +54,6 @@ async def successor_of_options(
     changes = await with_sites_of(bus, earlier, Draft(given_settings(options)))
     # Add the users of edge sites to ``--users``, and turn a quorum that counts updates into a fraction.
     changes = convert_counts(changes, earlier.config.users)
-    # ``--masked`` is short for several settings of secure aggregation.
     successor = await successor_with(bus, earlier, choice, with_masks_expanded(changes))
     print_defaults(successor.prepared)
     return successor

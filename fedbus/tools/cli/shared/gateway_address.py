@@ -1,7 +1,4 @@
-"""Find the gateway that a command means: the one of ``--gateway``, or that of the fedbus started in this folder.
-
-The gateway is the server to which clients, helpers and browsers connect.
-"""
+"""Find the gateway that a command means: the one of ``--gateway``, or that of the fedbus started in this folder."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Read short summaries of runs from the bus, for ``fedbus run list``, ``fedbus run show`` and ``fedbus top``.
+"""Read short summaries of runs from the bus.
 
 They need only the events of runs and rounds, and not the many events of single tasks.
 """
@@ -36,7 +36,7 @@ SUMMARISED_EVENTS = (RunStarted, RoundStarted, RoundPlanned, RoundFailed, ModelP
 
 @dataclass
 class ListedRun(RunSummary):
-    """The state of a run, for ``fedbus run list`` and ``fedbus run show``.
+    """The state of a run as the commands list it.
 
     ``RunSummary.fold`` keeps the status, the number of ``models`` and the newest ``score``. ``update_summaries`` keeps
     the attributes below.

@@ -1,9 +1,4 @@
-"""Offer the settings of a run as options of commands.
-
-Each setting is declared once, as a ``Setting`` with a *path* such as ``training.epochs``. The decorator
-``with_settings`` adds an option for each to a command's signature, from which typer builds the command line.
-``given_settings`` turns the parsed values back into nested settings.
-"""
+"""Offer the settings of a run as options of commands."""
 
 from __future__ import annotations
 

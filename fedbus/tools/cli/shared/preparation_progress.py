@@ -1,8 +1,4 @@
-"""Show the progress of preparing a dataset in the terminal, with one bar at a time.
-
-The preparation calls a ``Progress`` function with the name of its present step, the number of finished items, and the
-number of all, if that is known. A new name closes the previous bar.
-"""
+"""Show the progress of preparing a dataset in the terminal, with one bar at a time."""
 
 from __future__ import annotations
 

@@ -1,12 +1,4 @@
-"""Prepare a run from the command line, in the same way for ``run start``, ``simulate``, ``demo`` and others.
-
-The settings come from options or from the run file of ``--config``. A ``Draft`` holds only those that the user gave.
-The preparation fills in the others, and this module prints its choices.
-
-So a run passes through three forms: ``options`` maps the command's parameters to their values, a ``RunRequest`` wraps
-the draft, and a ``PreparedRun`` contains the complete config with its data and model. The *labeller* supplies the
-labels of the users' examples.
-"""
+"""Prepare a run from a command's options or from the run file of ``--config``, and print what was chosen."""
 
 from __future__ import annotations
 
@@ -48,8 +40,6 @@ def request_of(
     options: Mapping[str, Any], config_file: Path | None = None, conventions: Conventions = OPTIONS
 ) -> RunRequest:
     """Return the request in the options of a command, or in its run file.
-
-    ``conventions`` selects the defaults that differ between the ways to start a run, such as options and the demo.
 
     Raises:
         typer.BadParameter: an option has an invalid value, or is given together with a run file.

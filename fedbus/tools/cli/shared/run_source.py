@@ -1,7 +1,4 @@
-"""Open the run that a command's argument names, on the bus or in a recording.
-
-A recording is a file with a run's events and objects. The commands also share the notices on updates that it lacks.
-"""
+"""Open the run that a command's argument names, on the bus or in a recording."""
 
 from __future__ import annotations
 

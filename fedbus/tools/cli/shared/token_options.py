@@ -1,9 +1,7 @@
 """Add the options that name a token to commands: ``--token-file``, and ``--gateway`` and ``--token`` of researchers.
 
-A *researcher* runs commands from another machine, through the gateway and with a token instead of a broker's login.
-
-``command_groups.py`` calls ``added_options`` when it builds a command, and ``applied_options`` when it runs one. So the
-functions of the commands do not get these as arguments. This module loads fast, because every command needs it.
+The functions of the commands do not get these options as arguments. This module loads fast, because every command needs
+it.
 """
 
 from __future__ import annotations
@@ -92,7 +90,6 @@ def applied_options(context: Any) -> Iterator[None]:
 
 
 def _token_option(command: Any) -> Any:
-    """Return the command's option ``--token``, or None."""
     return next((option for option in command.params if "--token" in option.opts), None)
 
 

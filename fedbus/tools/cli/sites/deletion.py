@@ -1,8 +1,7 @@
 """Erase data from the server, after a confirmation: ``fedbus site withdraw`` and ``fedbus run delete``.
 
-A site is an institution that trains on its own data. Its influence cannot be removed from a model, so a withdrawal
-lists the models that contain it, each with a command that trains it again without the site. A run can start from
-another run's model, and the *lineage* follows these links back to the untrained model.
+A site's influence cannot be removed from a model, so a withdrawal lists the models that contain the site, each with a
+command that trains the model again without the site.
 """
 
 from __future__ import annotations
@@ -126,7 +125,7 @@ async def _withdraw(site: str) -> None:
 
 
 def _rounds_with(site: str, run: RunHistory) -> str:
-    """Say which models of a run contain the site. All do if its base model, that of round 0, already does."""
+    """Say which models of a run contain the site. All do if its base model already does."""
     if site in run.sites_in(0):
         return f"all its models, through {run.parent.started.run if run.parent else 'a deleted run'}"
     return f"from round {run.first_rounds[site]} on"
@@ -134,7 +133,6 @@ def _rounds_with(site: str, run: RunHistory) -> str:
 
 def how_to_repeat(run: RunHistory, invited: Collection[str]) -> str:
     """Return the command that repeats a run with its invited sites, from an untrained model. Or say why none can."""
-    # The ancestry leads from this run back to the first one, each with the rounds that it has added to the model.
     ancestry = run.ancestry(run.started.config.rounds)
     first, _ = ancestry[-1]
     config = first.started.config
@@ -150,7 +148,7 @@ def how_to_repeat(run: RunHistory, invited: Collection[str]) -> str:
     if len(sites) < fewest_users(config):
         return "Too few of its sites are left for masks. Start a new run, with more sites or without masks."
     words = ["fedbus run start --from", first.started.run]
-    # Round 0 is the untrained model. A statistical fit has no interim models to choose from, and always begins anew.
+    # A fit has no interim models to choose from, and always begins anew.
     if contents_of(first.started).interim_models:
         words.append("--round 0")
     if first is not run:

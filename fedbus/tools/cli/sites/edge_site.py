@@ -1,7 +1,6 @@
 """Set up and run an edge site: ``fedbus site prepare`` and ``fedbus site up``.
 
-An *edge* keeps its users' examples, and runs its own broker, labeller and gateway. Its broker is a NATS leaf node of
-the *hub*, the main fedbus. Edges are superseded by ``fedbus site join``, whose sites need no broker and send no labels.
+Edges are superseded by ``fedbus site join``, whose sites need no broker and send no labels.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""``fedbus helper``: run a helper of protected runs until Ctrl-C.
-
-In a protected run, clients mask their updates, and the server needs every helper to unmask their sum. The operator
-runs one helper, and other parties can run more. A client *pins* a helper by demanding its name and public key.
-"""
+"""``fedbus helper``: run a helper of protected runs until Ctrl-C."""
 
 from __future__ import annotations
 
@@ -63,7 +59,6 @@ def helper(
 
     The helper holds the seeds of the clients' masks. Once a round, it reveals their sum with noise.
     """
-    # ``valid_token`` checks the spelling of a name. It has nothing to do with the access token.
     stored = HelperFolder(folder or DEFAULT_STORE / HELPERS / to_file_name(valid_token(name)), valid_token(name))
     if print_key:
         if stored.is_new:

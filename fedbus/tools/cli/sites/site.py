@@ -1,7 +1,6 @@
 """``fedbus site``: list the commands for sites, and those by which the coordinator decides who may take part.
 
-A site is an institution that keeps its data and trains on them. The *coordinator* runs the server. A site's install
-lacks the packages of the coordinator's commands, so the help of this group imports no command.
+A site's install lacks the packages of the coordinator's commands, so the help of this group imports no command.
 """
 
 from __future__ import annotations
@@ -10,7 +9,6 @@ import typer
 
 from fedbus.tools.cli.shared.command_groups import lazy
 
-# Edge sites are the older way to take part, in which each site runs a broker of its own.
 _EDGES = "Edge sites, which join replaces"
 COMMANDS = {
     "Commands": {

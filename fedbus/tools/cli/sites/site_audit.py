@@ -1,7 +1,6 @@
 """``fedbus site audit``: print who did what with the data of sites, at the coordinator or at a site.
 
-A site is an institution that trains on its own data, and the coordinator runs the server. The coordinator's audit trail
-is stored in the broker. A site reads its own log of sent messages (``SENT_LOG``) instead.
+The coordinator's audit trail is stored in the broker. A site reads its own log of sent messages (``SENT_LOG``) instead.
 """
 
 from __future__ import annotations

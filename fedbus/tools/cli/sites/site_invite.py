@@ -1,8 +1,4 @@
-"""``fedbus site invite``: let sites take part.
-
-A site is an institution that keeps its data and trains on them. The *coordinator* runs the server. An *invitation* is a
-token for one site.
-"""
+"""``fedbus site invite``: let sites take part."""
 
 from __future__ import annotations
 

@@ -1,10 +1,4 @@
-"""``fedbus site join``: run a site, which trains on its own data for a coordinator's runs, until Ctrl-C.
-
-This module checks the options and collects them in a ``SiteSetup``. ``site_start.py`` runs the site. The site's
-*summary* describes its data to the coordinator. Its *budget* is an ε for all runs (*studies*), which a *ledger* in its
-folder tracks. *Helpers* are the parties of secure aggregation whose masks hide each update from the coordinator. To
-*pin* one with ``--helper`` is to take part only in runs that use it.
-"""
+"""``fedbus site join``: check the options of a site, which ``site_start.py`` then runs until Ctrl-C."""
 
 from __future__ import annotations
 

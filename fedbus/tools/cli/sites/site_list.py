@@ -1,4 +1,4 @@
-"""``fedbus site list``: show the invited sites, which are institutions that train on their own data."""
+"""``fedbus site list``: show the invited sites."""
 
 from __future__ import annotations
 

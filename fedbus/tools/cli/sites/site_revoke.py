@@ -1,4 +1,4 @@
-"""``fedbus site revoke``: end the invitation of a site, which is an institution that trains on its own data."""
+"""``fedbus site revoke``: end the invitation of a site."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Read the values of the options of ``fedbus site join``, and run the site. ``site_join.py`` defines the terms."""
+"""Read the values of the options of ``fedbus site join``, and run the site."""
 
 from __future__ import annotations
 

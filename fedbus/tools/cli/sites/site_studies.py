@@ -1,12 +1,8 @@
-"""Let the owner of a site decide what it takes part in: ``fedbus site studies``, ``approve`` and ``refuse``.
+"""Let a site's operator decide what it takes part in: ``fedbus site studies``, ``approve`` and ``refuse``.
 
-A *study* is a request of the coordinator: a run, or the summary of the site's data. The running site writes requests
-into the ``StudyBook`` in its folder, and reads the decisions from there, so these commands need no connection. An
-approval holds for one exact content. The ``Ledger`` has the privacy budget that each study has spent.
-
-A *site* is an institution with its own data, and the *coordinator* runs the server. A request's *verdict* begins as
-"undecided", or as "unasked" if the site needs no approvals. The owner's ``Decision`` makes it "approved" or "declined".
-An approved request needs another approval if its content, which ``digest`` identifies, is replaced.
+The running site writes the coordinator's requests, for a run or for its summary, into the ``StudyBook`` in its folder.
+It reads the decisions from there, so these commands need no connection. An approval holds for one exact content, so a
+request whose content is replaced needs another.
 """
 
 from __future__ import annotations
@@ -65,7 +61,8 @@ def approve(
     request = book.named(name)
     if request.is_over:
         raise WrongUsageError(f"{name} is over ({request.progress})", hint="ask the coordinator for a new run")
-    # The coordinator could replace a request after the owner has read it. ``_print_study`` records what was shown.
+    # The coordinator could replace a request after the site's operator has read it. ``_print_study`` records what was
+    # shown.
     if book.may_be_mistaken(request):
         message = f"{name} has changed, and you have not seen it since then, so nothing was approved"
         raise WrongUsageError(message, hint=f"read it first: {book.command('studies', name)}")
@@ -130,7 +127,7 @@ def _print_table(book: StudyBook) -> None:
 
 
 def _decision(book: StudyBook, request: Request) -> str:
-    """Describe the owner's decision. The verdict "unasked" means that the site takes part without an approval."""
+    """Describe the decision of the site's operator. With "unasked", the site takes part without an approval."""
     verdict = book.verdict(request)
     # A stored decision can be about earlier content, so it is shown only if the verdict rests on it.
     decision = book.load(request.name, Decision)
@@ -145,7 +142,7 @@ def _decision(book: StudyBook, request: Request) -> str:
 
 
 def _print_study(book: StudyBook, request: Request) -> None:
-    """Print a request in full, and record that the owner has seen this content."""
+    """Print a request in full, and record that the site's operator has seen this content."""
     name = request.name
     state = "; ".join(filter(None, (f"decision: {_decision(book, request)}", request.progress)))
     _print(f"{name} of {request.time:%Y-%m-%d %H:%M} UTC (content {request.digest[:SHOWN_DIGEST]}); {state}")
@@ -157,10 +154,8 @@ def _print_study(book: StudyBook, request: Request) -> None:
         _print("note: the site has paid for a summary before, and studies work without a new one")
     elif request.renewals:
         _print("note: it has had all the answers that you approved, and a new approval allows as many again")
-    # These lines describe what the coordinator asks for.
     for line in request.lines:
         _print(line)
-    # Misfits are sentences on the cells of the site's table that the study does not expect.
     for misfit in request.misfits:
         _print(f"only you see this: {misfit}")
     for cell in request.small_cells or ():

@@ -1,12 +1,4 @@
-"""Describe an event of a run in one line, for ``fedbus watch`` and ``fedbus demo``.
-
-``log_line`` has the few lines that a log needs, and ``detailed_line`` adds those of a live display. Both get the run's
-*view*, which is its state after the event.
-
-A run starts, and labels its examples if the server has them. Each round is then requested (started), planned, and
-closed once it has its updates. Its model is published and evaluated. Round 0 is the base model. The users are
-simulated, or *sites* (institutions that keep their data, ``view.real_users``), or the *visitors* of a website.
-"""
+"""Describe an event of a run in one line, given the run's view after that event."""
 
 from __future__ import annotations
 
@@ -62,16 +54,13 @@ def log_line(stored: Stored, view: RunView) -> str | None:
     match stored.event.data:
         case RunStarted() as data:
             return _start_line(data, view)
-        # A helper is a party that removes the masks from the sum of the updates in secure aggregation.
         case HelperJoined() as data:
             return f"helper {data.helper} joined, with the key {data.signed.key}"
-        # A site has accepted the run, or has named the ``problem`` that keeps it out.
         case UserJoined() as data:
             examples = (
                 "" if data.examples is None else f" with {number_of(data.examples, 'training examples', commas=False)}"
             )
             return f"{data.user} does not take part: {data.reason}" if data.problem else f"{data.user} joined{examples}"
-        # A site has scored a model on its own held-out examples.
         case UserEvaluated() as data if data.user in view.real_users:
             return _real_user_line(data, view)
         # This special rejection concerns no update. It gives up the task of an absent site.
@@ -103,7 +92,6 @@ def log_line(stored: Stored, view: RunView) -> str | None:
             return f"round {data.round} goes back to {name_of(view.visitors.shared_round)}"
         case ModelPublished() as data if view.visitors:
             return _visitors_model_line(data, view.visitors, has_classes=view.has.classes)
-        # A fit is a statistical model, whose solver takes one iteration in each round.
         case ModelPublished(fit=FitProgress(begins_again=True)) as data:
             return f"round {data.round}: the fit begins again, because a site has left, returned or changed its rows"
         case ModelPublished() as data:
@@ -128,7 +116,6 @@ def log_line(stored: Stored, view: RunView) -> str | None:
 
 
 def _start_line(data: RunStarted, view: RunView) -> str:
-    """Describe a new run. ``view.wording`` has the phrases that differ between simulated users, sites and visitors."""
     participants = view.wording.participants.format(
         count=number_of(data.users, view.wording.users), names=first_of(list(view.real_users), SHOWN_USERS)
     )
@@ -143,9 +130,6 @@ def _start_line(data: RunStarted, view: RunView) -> str:
 
 
 def _visitors_model_line(data: ModelPublished, visitors: VisitorsView, *, has_classes: bool) -> str:
-    """Describe a model of a run with visitors. Their *answers* are the examples that they have labelled."""
-    # A removal is a round without training, in which the operator takes earlier answers out of the model.
-    # ``parts_in`` names the rounds and visitors that these came from.
     removal = visitors.choice.taken_out.get(data.round)
     source = f"without {parts_in(removal)}" if removal else f"of {number_of(data.updates, 'visitors')}"
     line = f"round {data.round}: new model {source}"
@@ -154,7 +138,6 @@ def _visitors_model_line(data: ModelPublished, visitors: VisitorsView, *, has_cl
         if has_classes:
             line += f" and {number_of(visitors.corrections[data.round], 'corrections', commas=False)}"
     if data.head:
-        # The model is a linear head, solved from sums over the answers. The trusted examples are the operator's.
         line += f"; it rests on {number_of(data.head.answers, 'answers', commas=False)}"
         if data.head.doubted:
             line += f", without {data.head.doubted:,} that the trusted examples contradict"
@@ -186,7 +169,7 @@ def detailed_line(stored: Stored, view: RunView) -> str | None:
     match stored.event.data:
         case RoundStarted() as data:
             return f"round {data.round} started"
-        # With visitors, tasks are *places* that anybody may take, so their number does not show who will take part.
+        # Anybody may take a place, so the number of places does not show who will take part.
         case RoundPlanned() as data if not view.has.places:
             # An asynchronous round may assign no new tasks, and wait for those that are carried over.
             earlier = "" if data.users else f"; {data.carried} of earlier rounds can count"
@@ -195,15 +178,13 @@ def detailed_line(stored: Stored, view: RunView) -> str | None:
         # The ``user`` of a visitor's update only names the place, so the line shows the client.
         case UpdateSubmitted() as data if not view.has.labels:
             return f"round {data.round}: update of {data.client if view.has.places else data.user}"
-        # With secure aggregation, updates are masked and report no counts (``user_figures``).
+        # Masked updates report no counts.
         case UpdateSubmitted() as data:
             trained = f"{data.metrics.trained_images} {noun_of(view)} trained" if view.has.user_figures else "masked"
             return f"round {data.round}: {marked_user(view, data.user)} by {data.client}, {trained}"
         case RoundClosed() as data if data.reason != "deadline":
             updates = number_of(data.accepted, "updates", commas=False)
             return f"round {data.round} closed: {updates} accepted, {data.missing} missing"
-        # After a masked round has closed, each helper checks that it can open the seals, the encrypted seeds of the
-        # masks. It then sends the sum of the masks.
         case SealsChecked() as data:
             bad = f", and leaves out {first_of(data.bad, SHOWN_REJECTIONS)}" if data.bad else ""
             reply = f"refuses: {data.refusal}" if data.refusal else f"checked the seals{bad}"
@@ -290,21 +271,18 @@ def _evaluation_line(data: ModelEvaluated, view: RunView) -> str:
     # ``users`` lists the sites whose scores were pooled. It is empty if the server has evaluated the model.
     if data.users:
         examples += f" of {number_of(len(data.users), 'sites')}"
-    # A *criterion* is a measure such as F1, or the recall of one class. The line adds the one that selects the best
-    # round, or the mean recall if the accuracy hides missed classes.
     criterion = further_of(view, data.updated)
     further = f", {criterion_text(criterion, data.updated)}" if criterion else ""
     if data.round == 0:
         return f"base model: {metric.named(before)} on {data.images} {examples}{further}"
 
     line = f"round {data.round}: {metric.named(after)} on {examples}"
-    # The gain means something only if the same sites have scored the base model, which is round 0.
+    # The gain means something only if the same sites have scored the base model.
     is_comparable = not data.users or data.users == view.scored[0].users
     if is_comparable and not view.has.untrained_base and before is not None and after is not None:
         line += f" ({change_text(metric, before, after, data.images)})"
     line += further
     shown = {metric.name, criterion.name} if criterion else {metric.name}
-    # Side measures are those that cannot select a best round, such as the mean error.
     others = {**data.updated.side_measures(), LOSS: LOSS.of(data.updated)}
     for measure, value in others.items():
         if value is not None and measure.name not in shown:
@@ -325,7 +303,6 @@ def _round_figures(round_: RoundView, view: RunView) -> str:
     seconds = seconds_between(round_.planned_at, round_.published_at) if round_.number == 1 else round_.seconds
     if seconds is not None:
         text += f", {seconds:.1f} s"
-    # ``rules`` is the aggregator's state of the round, which has the event that published its model.
     published = round_.rules.published
     if published and published.negative_variances:
         variances = number_of(published.negative_variances, "variances")

@@ -1,8 +1,4 @@
-"""Phrases about a run that the log and the live display of ``fedbus watch`` share, so that both use the same words.
-
-A run's *criterion* is the measure that selects its best round. A run with a *stop rule* decides on one half of the
-held-out examples when to end, and reports its result on the other half. *Hostile* users simulate an attack.
-"""
+"""Phrases about a run that the log and the live display of ``fedbus watch`` share, so that both use the same words."""
 
 from __future__ import annotations
 

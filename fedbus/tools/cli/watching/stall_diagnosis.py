@@ -98,8 +98,7 @@ def _has_started(view: RunView, pulse: Pulse) -> bool:
         has_joined = not any(user.problem for user in view.real_users.values()) and not view.absent_helpers
         return has_joined or view.finished is not None
     if view.has.places:
-        # This run offers its tasks (places) to a website's visitors. They come when they like, so the offer is
-        # enough.
+        # Visitors come when they like, so it is enough that the run offers its places.
         return view.finished is not None or any(round_.tasks for round_ in view.rounds.values())
     if not view.rounds:
         # Before the first round, the run needs only its labels.

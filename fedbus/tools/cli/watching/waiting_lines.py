@@ -1,11 +1,6 @@
 """Describe in one line what an open run is waiting for, as far as its events tell.
 
-``fedbus watch`` shows this line. ``tools/status`` finds out why the wait is long. A ``RunView`` is the state of a
-run after its events so far, and ``view.has`` contains flags for the kind of run.
-
-A round goes through the phases "asked" (requested), "open" (planned, and collecting updates), "closed", "published" (it
-has a model) and "evaluated", unless it has "failed". Each of its ``users`` has one task, and it can close once the
-number of ``counted`` updates has reached its ``quorum``.
+``fedbus.tools.status`` finds out why a wait is long.
 """
 
 from __future__ import annotations
@@ -30,11 +25,11 @@ def progress_line(view: RunView, now: datetime) -> str:
     planned = [number for number, round_ in view.rounds.items() if round_.planned_at is not None]
     round_ = view.rounds[max(planned)] if planned else None
     left = time_left(view, now)  # The expected seconds to the end of the round and of the run, each None if unknown.
-    # ``named_users`` are sites, such as hospitals. They get no forecast, as one's speed says nothing about another's.
+    # Sites get no forecast, because the speed of one says nothing about that of another.
     if round_ is None or left.round is None or view.has.named_users:
         return waiting_line(view)
     line = f"round {round_.number}: {round_.counted} of {round_.quorum} updates"
-    # ``user_figures`` is false if updates are masked, because they then report no counts or times.
+    # Masked updates report no counts or times.
     if view.has.user_figures:
         task_s = fmean(task.predict_s + task.train_s for task in round_.tasks.values() if task.counts)
         line += f", {task_s:.1f} s a user"
@@ -63,7 +58,6 @@ def waiting_line(view: RunView) -> str:
 
 def _phase_line(view: RunView, round_: RoundView, *, has_stop_rule: bool) -> str:
     """Return a line about what follows the present phase of the newest round."""
-    # This is the event that has reported the round's failure, or None.
     failure = round_.rules.failed
     # A run with website visitors goes on after some kinds of failure.
     if failure and not view.has.survives(failure.code):
@@ -74,7 +68,6 @@ def _phase_line(view: RunView, round_: RoundView, *, has_stop_rule: bool) -> str
         case "asked":
             return f"waiting for the plan of round {round_.number}"
         case "open" if view.has.places and round_.counted < round_.users:
-            # The round has a fixed number of places, which any visitors of the website can fill.
             return f"round {round_.number}: waiting for {view.wording.users}: {round_.counted} of {round_.users}"
         case "open" if not round_.counted and not view.has.named_users:
             # Until the first update arrives, only the clients' progress shows that they work.
@@ -97,7 +90,6 @@ def _phase_line(view: RunView, round_: RoundView, *, has_stop_rule: bool) -> str
 
 def awaited_users(view: RunView) -> dict[str, str]:
     """Return a line for each awaited site, by name. It names the site's problem, or else what the site has to send."""
-    # ``real_users`` has the state of each site.
     return {
         name: f"waiting for {name}: {view.real_users[name].problem or what}"
         for name, what in view.awaited_users.items()

@@ -1,9 +1,4 @@
-"""``fedbus watch``: follow a run as a live display in a terminal, and elsewhere as lines of text or JSON.
-
-``follow_to_the_end`` reads the run's events, the clients' progress and the reasons for a stall from the bus. It passes
-them to a ``RunDisplay``, which keeps the run's *view*: its state so far. ``fedbus demo`` shows its run in the same way.
-Output that goes to no terminal is called a *log* here. A *researcher* has no login at the broker, and uses the gateway.
-"""
+"""``fedbus watch``: follow a run as a live display in a terminal, and elsewhere as lines of text or JSON."""
 
 from __future__ import annotations
 
@@ -140,7 +135,6 @@ async def follow_to_the_end(
         bus.follow(events_of(run)) as items,
     ):
         async for item in items:
-            # ``CaughtUp`` is no event. It separates the stored events from new ones.
             if isinstance(item, CaughtUp):
                 caught_up.set()
             else:
@@ -193,7 +187,6 @@ class RunDisplay:
     def add_event(self, stored: Stored) -> None:
         """Apply the run's next event, and show its line."""
         self._news_at = time.monotonic()
-        # ``fold`` returns False for an event that the view ignores, such as a repeated one.
         if not self.view.fold(stored) or stored.sequence <= self._since:
             return
         line = log_line(stored, self.view) if self._live is None else detailed_line(stored, self.view)

@@ -1,8 +1,6 @@
 """Draw how a run's scores have developed, as the charts of one line each that ``fedbus watch`` shows.
 
-``width`` is the most columns for a curve, and ``plain`` means that the terminal has no block characters. *Own* examples
-are those on which the users train, and *held-out* ones are the test set. Round 0 is the base model. A *criterion* is a
-measure that can select the best round.
+``width`` is the most columns for a curve. *Own* examples are those on which the users train.
 """
 
 from __future__ import annotations
@@ -38,7 +36,6 @@ def score_rows(view: RunView, width: int, *, plain: bool) -> Iterator[Renderable
     """Yield charts of the accuracy on own and on held-out examples and of the loss, and the best round."""
     if accuracies := view.own_accuracy:
         yield _own_examples_row(view, accuracies, width, plain=plain)
-    # ``base`` is the base model's held-out score, which comes with the first evaluation.
     if view.base is not None:
         yield from _held_out_rows(view, width, plain=plain)
 
@@ -48,8 +45,6 @@ def _own_examples_row(view: RunView, accuracies: dict[int, float], width: int, *
 
     Clients measure a model before they train it. So a model's value arrives a round later, and the last model has none.
     """
-    # The metric is the run's main measure, usually the accuracy. It formats a value alone (``text``), with its name
-    # (``named``), or as a difference (``change``).
     metric = view.has.worded_on_own(view.has.metric)
     newest = max(accuracies)
     if newest == 0 or 0 not in accuracies:
@@ -69,8 +64,8 @@ def _change_clause(view: RunView, metric: Measure, values: Sequence[float], exam
 
 def _held_out_rows(view: RunView, width: int, *, plain: bool) -> Iterator[RenderableType]:
     """Yield the charts of the held-out scores, and rows with the result, the best round and an attack's success."""
-    # Each score has all measured values of one round's model. A curve leaves out discarded models. If sites evaluate
-    # on their own data, it also leaves out rounds that other sites have scored than the newest one.
+    # A curve leaves out discarded models. If sites evaluate on their own data, it also leaves out rounds that other
+    # sites have scored than the newest one.
     scores = [scored.score for scored in comparable_rounds(view.scored.values()) if view.is_kept(scored.round)]
     first = scores[0]
     last = scores[-1]
@@ -79,7 +74,7 @@ def _held_out_rows(view: RunView, width: int, *, plain: bool) -> Iterator[Render
     if not values:
         return
     losses = _values(scores, LOSS.of)
-    # The loss gets its own chart, unless it is the main measure already. ``LOSS.of`` is None for a score without it.
+    # The loss gets its own chart, unless it is the main measure already.
     has_loss = metric is not LOSS and LOSS.of(last) is not None
     if len(scores) == 1:
         # One score makes no curve. It is the base model's, unless trained models have been scored too.
@@ -87,10 +82,9 @@ def _held_out_rows(view: RunView, width: int, *, plain: bool) -> Iterator[Render
         has_trained_model = max(view.scored) > 0
         yield labelled_row("held-out" if has_trained_model else "base", metric.named(values[0]), loss_text)
         return
-    # A further measure is the run's criterion, such as F1, or the mean recall if the accuracy hides weak classes.
     if further := further_of(view, last):
         yield from _chart_of(further, scores, width, plain=plain)
-    # A model of a quantity (regression) is measured by R². One very negative value would flatten its curve.
+    # One very negative R² would flatten the curve.
     heights = [max(0, value) for value in values] if view.has.quantity else values
     label = "held-out" if metric.is_percentage else metric.name
     examples = view.scored[max(view.scored)].examples
@@ -103,12 +97,10 @@ def _held_out_rows(view: RunView, width: int, *, plain: bool) -> Iterator[Render
     # While a run is open, the chart ends with its result, unless that is measured on one half of the examples.
     if result and (view.finished or result.is_independent):
         yield labelled_row("result" if view.finished else "so far", result.headline(view.criterion, noun_of(view)))
-    # This is the best round, or None unless it beats the newest one on all held-out examples.
     better = view.best_before_newest
     # If web pages use the run's model (``shared_model``), the run itself decides which round they get.
     if better and not view.has.shared_model and not view.finished:
         yield labelled_row("best", f"{better.name}, {best_text(view, better)}")
-    # In a simulated backdoor attack, this is the share of marked examples that get the attacker's class.
     if first.backdoor is not None and last.backdoor is not None:
         yield labelled_row("backdoor", f"{first.backdoor:.1%} ", ("→", "dim"), (f" {last.backdoor:.1%}", "red"))
 

@@ -1,11 +1,4 @@
-"""Build the tables of ``fedbus watch``: rounds, sites, working clients and latest events.
-
-Each is a ``Listing``: the number of lines that it wants, and a function that draws it in as many as the terminal has
-left, but never in fewer than ``least``. ``columns`` aligns rows of cells to lines. In its ``sides``, ``<`` aligns a
-column on the left and ``>`` on the right.
-
-A ``RunView`` is the state that follows from a run's events, and ``view.has`` contains flags for the kind of run.
-"""
+"""Build the tables of ``fedbus watch``: rounds, sites, working clients and latest events."""
 
 from __future__ import annotations
 
@@ -45,10 +38,8 @@ def rounds_listing(view: RunView) -> Listing:
     A word marks the run's result, or the best model so far.
     """
     if view.has.places:
-        # The visitors of a website train this run, and have a table of their own.
         latest = [round_report(view, round_) for round_ in list(view.rounds.values())[-MAX_ROUNDS:]]
         return _last_rows(visitor_rounds(latest, view.has.metric, view.users))
-    # This is the score of the model before round 1, or None until it is evaluated.
     base = view.base
     # Only the last two rounds can be unfinished: the next one may be requested while one is running.
     ended = len(view.rounds) - sum(not round_.ended for round_ in islice(reversed(view.rounds.values()), 2))
@@ -73,9 +64,8 @@ def rounds_listing(view: RunView) -> Listing:
 class _ScoreColumns:
     """The columns with a model's scores.
 
-    The first ones show the run's *metric*: the accuracy, or R² for a regression. The last one shows its *criterion*,
-    the measure by which it chooses its best model, such as F1. The default ``Criterion()`` chooses by the metric. That
-    has a column already, so the last one then shows the loss.
+    The first ones show the run's metric, and the last one its criterion. If the criterion is the metric, the last one
+    shows the loss.
     """
 
     def __init__(self, view: RunView) -> None:
@@ -109,14 +99,13 @@ class _ScoreColumns:
     def of_round(self, round_: RoundView) -> tuple[str, ...]:
         """Return the cells of a round, which are mostly empty if it has failed or has no evaluation."""
         if round_.evaluation:
-            # ``updated`` is the score of this round's model.
             return self.of_model(round_.number, round_.evaluation.updated)
         held_out = "failed" if round_.phase == "failed" else ""
         return *self._first_columns.cells(self._own_accuracy.get(round_.number), held_out, None), ""
 
 
 def site_listings(view: RunView) -> tuple[Listing, Listing]:
-    """Return two tables for a run at sites, which are institutions that train and score on their own data.
+    """Return two tables for a run at sites.
 
     The first has the newest rounds with their scores over all sites. The second has a row for each site, followed by
     lines on why sites are absent. Both come from the run's report, which needs no ``details`` for them.
@@ -159,7 +148,6 @@ def work_listing(view: RunView) -> Listing:
         rows = [
             (
                 progress.client,
-                # This adds "(hostile)" to the name of a simulated attacker.
                 marked_user(view, progress.user),
                 WORK[progress.phase],
                 str(progress.images_seen),
@@ -188,7 +176,6 @@ def _active_progress(view: RunView) -> Iterator[Progress]:
         round_ = view.rounds[progress.round]
         task = round_.tasks.get(progress.user)
         holds_task = task is not None and task.state == "working" and task.client == client.client
-        # ``rules.open`` is true while the round accepts updates.
         if round_.rules.open and holds_task:
             yield progress
 

@@ -1,8 +1,7 @@
 """Draw one frame of ``fedbus watch``, for a terminal of any size.
 
 The *head* of a frame has the run's status, its progress and the charts of ``watch_charts.py``. The tables of
-``watch_tables.py`` share the remaining lines. Everything comes from the run's *view*, the state that follows from its
-events. ``plain`` means that the terminal has no block characters.
+``watch_tables.py`` share the remaining lines.
 """
 
 from __future__ import annotations
@@ -98,7 +97,6 @@ class RunPicture:
         head = self._head(options.max_width, plain=is_plain(options))
         latest = latest_listing(self.latest)
         if self.view.has.named_users:
-            # The users are sites, such as hospitals, which get tables of their own.
             return frame(console, options, self.height, head, [*site_listings(self.view), latest])
         rounds = rounds_listing(self.view)
         # The table about the clients' work goes below that of the rounds, or with the events into a right column.
@@ -126,10 +124,9 @@ class RunPicture:
             yield one_line((" ".join(notes), "dim"), wraps=True)
         if view.started is not None and view.finished is None:
             newest = view.newest_round
-            # A run has a ``pace`` if its rounds take a foreseeable time. An open round is collecting updates.
             if view.has.pace and newest is not None and newest.phase == "open":
                 yield self._progress(newest, width, plain=plain)
-            # With ``places``, any visitor of a website can take a task, so there is no fixed list of users to draw.
+            # Any visitor can take a place, so there is no fixed list of users to draw.
             if not view.has.places:
                 yield from _users(view, newest, width - LABEL_WIDTH, plain=plain, drawn=is_tall)
         if speed := self._pace():
@@ -162,7 +159,6 @@ class RunPicture:
             reason = view.finished.reason
             # Append the error code of the round that ended the run, but not of failures that the run survived.
             for round_ in view.rounds.values():
-                # This is the round's event ``round.failed``, or None.
                 failure = round_.rules.failed
                 if failure and failure.code and not view.has.survives(failure.code):
                     reason += f" [{failure.code}]"
@@ -195,7 +191,6 @@ class RunPicture:
             text = number_of(sum(round_.submitted for round_ in with_updates), "updates", commas=False)
             if rejected := sum(round_.rejections for round_ in view.rounds.values()):
                 text += f", {rejected} rejected"
-            # With ``user_counts``, the server learns how many examples each task has trained on.
             if view.has.user_counts:
                 text += f", {sum(round_.trained_examples for round_ in with_updates)} {trained}"
             return text
@@ -239,13 +234,11 @@ def _users(
     characters = {state: look.plain_character if plain else look.block_character for state, look in STATES.items()}
     rows: list[list[str | tuple[str, str]]] = []
     if drawn:
-        # Each user gets one character. If they do not fit, ``cells`` divides the width in proportion to the counts.
         rows.append([(characters[state] * size, STATES[state].style) for state, size in cells(counts, width).items()])
     legend = []
     for state, count in counts.items():
         sign = characters[state], STATES[state].style
         text = f" {count} {STATES[state].label}"
-        # `packed` takes each entry with its width, and wraps the legend without breaking an entry.
         legend.append((1 + len(text), (sign, f"{text}  ")))
     for line in packed(legend, width, gap=2):
         rows.append([part for entry in line for part in entry])

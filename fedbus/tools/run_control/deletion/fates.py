@@ -1,11 +1,4 @@
-"""Decide what becomes of each event after sites were withdrawn and runs deleted.
-
-An event has one of three fates. It is *kept* with its objects, it is *erased*, or it is *released*: the event stays,
-but no longer protects the stored objects that it refers to from deletion.
-
-A *site* is an institution that trains on its own data, and events name it as their ``user``. Withdrawing it erases what
-it has sent, and whatever would allow computing that again. The models stay.
-"""
+"""Decide what becomes of each event after sites were withdrawn and runs deleted."""
 
 from __future__ import annotations
 
@@ -46,10 +39,8 @@ def described_site(data: Payload) -> str | None:
     An event that only says that a site was absent or has refused a task reveals nothing about its data.
     """
     match data:
-        # These are the numbers of its training and test examples, and codes that warn of flaws in its data.
         case UserJoined() if data.examples or data.held_out or data.doubts or data.fit:
             return data.user
-        # ``alone`` is the score of a model that the site has trained by itself. ``description`` summarises its rows.
         case UserEvaluated() if data.score or data.alone or data.description:
             return data.user
         case UpdateRejected() if data.attempt != EXCUSED and data.code != "refused":
@@ -102,8 +93,8 @@ class Fates:
     def released_by(self, data: Payload) -> list[str]:
         """Return the digests of the objects that an event releases although it is kept.
 
-        In a run with *class sums*, sites send the summed features of each class, and the server state stores these
-        updates themselves. So that state is released. Such a run's models have a ``head``, and its plans have ``sums``.
+        In a run with class sums, the server state stores the sites' updates themselves. So that state is released. Such
+        a run's models have a ``head``, and its plans have ``sums``.
         """
         if data.run not in self._without_updates:
             return []

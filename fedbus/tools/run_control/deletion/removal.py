@@ -1,10 +1,7 @@
 """Erase data from the broker for good, when the operator withdraws a site or deletes a run.
 
-Both commands first publish an event, ``site.withdrawn`` or ``run.deleted``. ``Fates`` derives from these events what
-has to go, and an ``Eraser`` removes it. So an interrupted command is safe to repeat.
-
-A *site* is an institution that trains on its own data. The broker stores events, larger *objects* to which events
-refer, and *dead letters*, which are copies of events that could not be processed.
+What has to go follows from the events ``site.withdrawn`` and ``run.deleted``, so an interrupted command is safe to
+repeat.
 """
 
 from __future__ import annotations
@@ -56,7 +53,6 @@ class Erased:
 
 async def open_runs(bus: Bus) -> set[str]:
     """Return the runs that have not ended."""
-    # The run name "*" matches all runs.
     started = {stored.event.data.run for stored in await events_so_far(bus, "*", RunStarted)}
     return started - {stored.event.data.run for stored in await events_so_far(bus, "*", RunFinished)}
 
@@ -64,7 +60,6 @@ async def open_runs(bus: Bus) -> set[str]:
 async def runs_with_data_of(bus: Bus, site: str) -> list[str]:
     """Return the runs to which the site has sent anything about its data, oldest first. Declining a run is not data."""
     events = stored_events(bus, [filter_of(kind, user=site) for kind in EVENTS_OF_SITES])
-    # ``described_site`` is None unless an event has counts, warnings, scores or an update of the site.
     runs = {stored.event.data.run async for stored in events if described_site(stored.event.data)}
     with_data = []
     for stored in await events_so_far(bus, "*", RunStarted):
@@ -95,9 +90,8 @@ async def withdraw_site(bus: Bus, site: str, progress: Progress) -> Erased:
     await _announce(bus, site, runs)
     eraser = await _eraser(bus, f"the site {site} was withdrawn", progress)
     now = await bus.objects.bucket.now()
-    # An object that no event names (a *stray*) may be an upload of this site, so strays are erased too. The other
-    # sites' summaries of their data have no event either, and must stay. While a run is open, very new strays also
-    # stay, because their event may still come.
+    # A stray may be an upload of this site, so strays are erased too. The other sites' summaries of their data have no
+    # event either, and must stay. While a run is open, very new strays also stay, because their event may still come.
     without_event = await eraser.survey()
     other_sites = [state for state in await site_states(bus) if state.site != site]
     in_use = {state.summary.sha256 for state in other_sites if state.summary}
@@ -122,11 +116,8 @@ async def _shut_out(bus: Bus, site: str) -> None:
 
 async def _announce(bus: Bus, site: str, runs: list[str]) -> None:
     """Publish ``site.withdrawn`` in these runs, and in deleted ones whose models live on in others."""
-    # A run can start from another run's model. The lineage records from which sites each run's models have learned.
     histories = (await read_lineage(bus)).runs
-    # ``first_round`` is the round of the site's first update, or 0 if it has sent none.
     events = [SiteWithdrawn(run=run, user=site, first_round=histories[run].first_rounds.get(site, 0)) for run in runs]
-    # ``inherited`` names, by site, the deleted run through which a base model has learned from that site.
     deleted = {history.inherited[site] for history in histories.values() if site in history.inherited}
     events += [SiteWithdrawn(run=run, user=site) for run in deleted]
     for event in events:
@@ -149,7 +140,6 @@ async def delete_run(bus: Bus, run: str, progress: Progress) -> Erased:
     """Erase the events of a finished run, and the objects that no other run uses."""
     if not await is_deleted(bus, run):
         await record_deletion(bus, run)
-        # This ``run.deleted`` preserves which sites the run's models have learned from, for runs that continue them.
         await bus.publish((await read_lineage(bus)).record_of_deletion(run))
     eraser = await _eraser(bus, f"the run {run} was deleted", progress)
     await eraser.survey()
@@ -167,5 +157,4 @@ async def _eraser(bus: Bus, reason: str, progress: Progress) -> Eraser:
     """Return an eraser for all withdrawals and deletions so far. Call its ``survey`` before ``erase``."""
     removals = await events_so_far(bus, "*", SiteWithdrawn, RunDeleted)
     fates = Fates(stored.event.data for stored in removals)
-    # ``of`` decides whether an event is erased. ``released_by`` lists objects to erase although their event stays.
     return Eraser(bus.objects, fates.of, reason, progress, fates.released_by)

@@ -1,8 +1,6 @@
 """Erase what a withdrawn site may have sent, although no event refers to it.
 
-A *site* is an institution that trains on its own data. A *stray* is a stored object that no event names, such as a
-repeated update, or a site's *summary*, which has the counts and sums of its data. An *upload* is the chunks of one
-object in the store. After an interruption, it belongs to no object.
+An *upload* is the chunks of one object in the store. After an interruption, it belongs to no object.
 
 The store does not record which site has sent a stray. So those of all sites are erased, unless they are still in use.
 """

@@ -1,4 +1,4 @@
-"""Refuse to compute a run again after a site, an institution that took part with its own data, was withdrawn.
+"""Refuse to compute a run again after a site was withdrawn.
 
 A withdrawal deletes what the site has sent, so the run's models no longer follow from the remaining events.
 """
