@@ -1,9 +1,9 @@
 """Decide when a run goes on without a site.
 
-A *site* is an institution that trains and evaluates on its own data. Nobody else can do its work, so its rounds and
-evaluations do not time out. The gateway *excuses* a site instead: it abandons the site's task, or publishes in the
-site's name that there are no scores. It does so only if the other sites have reached the quorum, and the site's token
-is revoked, the site has reported a problem, or it has been away for the run's ``deadline_s``.
+Nobody else can do a site's work, so its rounds and evaluations do not time out. The gateway excuses a site instead: it
+abandons the site's task, or publishes in the site's name that there are no scores. It does so only if the other sites
+have reached the quorum, and the site's token is revoked, the site has reported a problem, or it has been away for the
+run's ``deadline_s``.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ class Attendance:
         self._plan: RoundPlanned | None = None
         self._updates = _Awaited(0)
         self._scores: dict[tuple[int, str], _Awaited] = {}
-        """The open evaluations by round and digest of the model, oldest first. The base model has round 0."""
+        """The open evaluations by round and digest of the model, oldest first."""
         self._await_scores(0, started.base_model.sha256)
 
     def _await_scores(self, number: int, model: str) -> None:
@@ -71,12 +71,12 @@ class Attendance:
         """Apply the run's next event. Events call a site a ``user``."""
         match data:
             case UserJoined():
-                # The site reports whether it can take part. Once it can, a later problem gets a new waiting time.
+                # Once the site can take part, a later problem gets a new waiting time.
                 self.problems[data.user] = data.problem
                 if data.problem is None:
                     self._waiting_since.pop(data.user, None)
             case RoundPlanned():
-                # A new round begins. Its tasks follow, and name the sites that owe an update.
+                # The round's tasks follow, and name the sites that owe an update.
                 self._plan = data
                 self._updates = _Awaited(data.quorum)
             case TaskAssigned() if data.user in self._config.sites:

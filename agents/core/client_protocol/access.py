@@ -1,12 +1,7 @@
 """Check the tokens that clients present to the gateway, and end their grants when they expire or are revoked.
 
-A ``TokenRecord`` is what the broker stores about a token, with a digest in place of its secret. A ``Grant`` contains
-the rights of a valid token, and is shared by all connections that use it. Besides the stored tokens, there are up to
-three fixed ones from the gateway's settings.
-
-A token's *role* limits what it may do: ``train`` is for ordinary clients, ``admin`` for the operator of the server,
-``site`` for an institution that trains on its own data, and ``help`` for a party that unmasks sums in secure
-aggregation. A site's *invitation* is its token. The text of a stored token contains its ID, which ``id_of`` extracts.
+Besides the stored tokens, there are up to three fixed ones from the gateway's settings. A site's *invitation* is its
+token.
 
 An IP address that sends wrong tokens is not locked out, because honest clients can share it, such as behind a proxy.
 """

@@ -1,8 +1,4 @@
-"""Decide which clients may be connected to the gateway: one for each name, within the limits, and none that is banned.
-
-A client is banned for a while after too many of its updates were rejected. A ``Grant`` holds the rights and limits of
-one access token, and all connections with that token share it. Its ``enter`` and ``leave`` count these connections.
-"""
+"""Decide which clients may connect to the gateway: one for each name, within the limits, and none that is banned."""
 
 from __future__ import annotations
 

@@ -1,7 +1,4 @@
-"""Hold the gateway's state of one client's WebSocket connection, including its unfinished uploads.
-
-A client works on a task under a *lease*, which is its right to submit that task's update.
-"""
+"""Hold the gateway's state of one client's WebSocket connection, including its unfinished uploads."""
 
 from __future__ import annotations
 
@@ -66,12 +63,12 @@ class ClientSession:
 
     @property
     def site(self) -> str | None:
-        """The institution, such as a hospital, whose token the client uses. None for other clients."""
+        """The site whose token the client uses. None for other clients."""
         return self.grant.site if self.grant is not None else None
 
     @property
     def is_visitor(self) -> bool:
-        """True if the client is the browser of a website's visitor, which trains only on its own examples."""
+        """True if the client is a visitor."""
         return self.hello is not None and self.hello.visitor and self.site is None
 
     @property
@@ -86,12 +83,12 @@ class ClientSession:
 
     @property
     def can_mask(self) -> bool:
-        """True if the client can mask its updates for secure aggregation, as protected runs require."""
+        """True if the client can mask its updates, as protected runs require."""
         return self.hello is not None and self.hello.protection
 
     @property
     def can_sum_classes(self) -> bool:
-        """True if the client can send its summed embeddings for each class, which some runs use in place of weights."""
+        """True if the client can send class sums."""
         return self.hello is not None and self.hello.class_sums
 
     def is_barred_from(self, run: str) -> bool:
@@ -125,8 +122,7 @@ class ClientSession:
 class Upload:
     """One update on its way to the gateway.
 
-    If it comes in chunks, its bytes are in a file of the spool, the folder for unfinished uploads. If it came in one
-    frame, they are in ``data``.
+    If it comes in chunks, its bytes are in a file of the spool. If it came in one frame, they are in ``data``.
 
     Attributes:
         connection: the connection that sends it.

@@ -70,7 +70,7 @@ class DeclinedTasks:
         Return the seconds until the task is delivered again, or None if it is to be abandoned.
 
         Args:
-            able: the clients that can probably do the task, as returned by ``TaskScheduler.able``.
+            able: the clients that can probably do the task.
         """
         task = self._tasks.setdefault(key, _DeclinedTask(now))
         if len(task.clients) < MAX_NAMES:

@@ -1,7 +1,4 @@
-"""Rate how slow a client's device is, compared with those that have recently delivered updates.
-
-Each client may report its speed when it connects to the gateway. ``TaskScheduler`` uses the rating to distribute tasks.
-"""
+"""Rate how slow a client's device is, compared with those that have recently delivered updates."""
 
 from __future__ import annotations
 

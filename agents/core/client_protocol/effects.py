@@ -1,15 +1,11 @@
 """Effects: objects that describe the I/O that the gateway's core requests.
 
-The core decides about clients, tasks and updates, and does no I/O itself. The gateway performs the effects, and starts
-them in the order in which the core added them. It reports the result of each ``FrameEffect`` to
-``GatewayCore.take_result``. ``CheckToken`` and ``FetchTasks`` name their own methods for that. The core needs
-no result of the other effects.
+The gateway performs the effects, and starts them in the order in which the core added them. It reports the result of
+each ``FrameEffect`` to ``GatewayCore.take_result``. ``CheckToken`` and ``FetchTasks`` name their own methods for that.
+The core needs no result of the other effects.
 
 Results may arrive in any order, and also after the connection has closed. If the gateway stops, some effects get no
 result. ``CheckToken`` may also get none if its connection has closed.
-
-A *lease* is the right of one client to work on one task. A *sequence* is an event's position in the broker's stream.
-A *frame* is one WebSocket message. A *helper* is a party of secure aggregation, which unmasks the sum of a round.
 """
 
 from __future__ import annotations
@@ -149,7 +145,7 @@ class CommitUpdate:
     Attributes:
         cause: the event that assigned the task; None if the broker has not delivered it to this process.
         expected: the size, limits and base model that the update is checked against.
-        seals: for a masked update, the seed of each mask, encrypted for the helper that will remove it.
+        seals: for a masked update, one for each helper.
     """
 
     upload: Upload
@@ -196,7 +192,7 @@ class PublishRejection:
     written: bool = True
 
 
-# To the spool, the folder of unfinished uploads
+# To the spool
 
 
 @dataclass(frozen=True)

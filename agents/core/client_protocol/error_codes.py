@@ -2,9 +2,6 @@
 
 The tables in docs/protocol.md are generated from this module. Programs rely on the codes, including the reasons of
 closed connections, so codes never change. The explanations are for people and may change.
-
-A *lease* is a client's right to submit the update of one task. The *spool* is the folder for unfinished uploads. In a
-protected run, a *seal* is the seed of an update's mask, encrypted for one of the *helpers* that unmask the round's sum.
 """
 
 from __future__ import annotations
@@ -105,7 +102,7 @@ ERRORS: dict[str, ErrorCode] = {
     # A new upload has the number of one that is still in progress.
     "upload_number": ErrorCode("Send `upload.begin` with another number."),
     "incomplete": ErrorCode("Send the missing chunks, then `upload.commit` again."),
-    # The folder for unfinished uploads is full, or cannot be written.
+    # The spool is full, or cannot be written.
     "spool": ErrorCode("Wait some seconds, then send `upload.begin` again with another number."),
     # The gateway has not yet read the plan of the task's round.
     "busy": ErrorCode("Wait some seconds, then send `upload.begin` again with another number.", counts=False),

@@ -6,8 +6,8 @@ A text frame has JSON: one message, or from the gateway also an array of them. A
 - a *chunk* of a large update: the upload's number, the offset in bytes, and then the chunk's bytes;
 - a *whole* small update: ``WHOLE_UPDATE_NUMBER``, the size of the JSON, and then the JSON and the update's bytes.
 
-A binary frame of the gateway is an *object*, such as a model, without a header. Clients are not trusted, so sizes are
-checked before anything is parsed.
+A binary frame of the gateway is an object without a header. Clients are not trusted, so sizes are checked before
+anything is parsed.
 """
 
 from __future__ import annotations
@@ -76,8 +76,7 @@ def frames_of(messages: Iterable[Frozen | bytes], *, several: bool) -> Iterator[
     """Encode messages and the bytes of objects as WebSocket frames, in order.
 
     Each object is a binary frame. If the client accepts ``several`` messages in one frame, consecutive messages share
-    one. No message follows ``welcome`` in its frame, because clients expect a single message as the answer to
-    ``hello``.
+    one. No message follows ``welcome`` in its frame, because clients expect a single message as the reply to ``hello``.
     """
     frame: list[str] = []
     size = 0

@@ -1,14 +1,13 @@
-"""The entry point of the gateway's core, which decides about clients, tasks and updates without doing I/O.
+"""The entry point of the gateway's core.
 
-If I/O is necessary, the core queues an *effect*: an object that describes it, such as ``PublishProgress``. The gateway
-performs the effects. It passes each frame of a client to ``frame_received``, and the result of each effect that the
-frame causes to ``take_result``. It also passes on the events of the stream and the tasks of the broker, and calls
-``tick`` when ``next_tick_at`` is reached. No method blocks. Times are seconds of any monotonic clock.
+The gateway passes each frame of a client to ``frame_received``, and the result of each effect that the frame causes to
+``take_result``. It also passes on the events of the stream and the tasks of the broker, and calls ``tick`` when
+``next_tick_at`` is reached. No method blocks.
 
 A connection goes through these steps:
 
 1. The client sends ``Hello``. Once that is accepted, the connection is ``welcomed``.
-2. It asks for tasks with ``Ready``. With each task it gets a *lease*, the right to submit that task's update.
+2. It asks for tasks with ``Ready``, and gets a lease with each.
 3. It reports its progress, and sends the update. That is either one binary frame, or a numbered upload:
    ``UploadBegin``, binary chunks, and ``UploadCommit``.
 
@@ -139,8 +138,7 @@ class GatewayCore:
     def lease_fetched(self, deliveries: Sequence[TaskDelivery], now: float) -> None:
         """Lease tasks that were fetched from the broker to waiting clients.
 
-        ``with_methods`` are the runs with a training method that earlier versions of the client lack. If a task belongs
-        to such a run, the clients of those versions are disconnected first.
+        If a task's run has a method that earlier versions of the client lack, those clients are disconnected first.
         """
         fetched_runs = (delivery.stored.event.data.run for delivery in deliveries)
         if not self.runs.with_methods.isdisjoint(fetched_runs):
@@ -175,18 +173,14 @@ class GatewayCore:
             self.presence.refuse(connection, error, now, lease, upload)
 
     def _handle(self, connection: ClientSession, message: ClientMessage, now: float) -> None:
-        """Pass a client's JSON message to the part of the core that is responsible for it."""
         match message:
             case Hello():
-                # The client introduces itself. If an open run has a method such as FedProx, it must support that.
                 self.presence.handshake(connection, message, has_methods=bool(self.runs.with_methods))
             case _ if not connection.welcomed:
                 raise _no_hello()
             case UploadBegin():
-                # The client announces an update. No bytes come with this message, because they follow in chunks.
                 self.updates.begin(connection, message, None, now)
             case UploadCommit():
-                # The client has sent all chunks, so the update can be checked and stored.
                 self.updates.complete(connection, message, now)
             case Ping():
                 self.effects.send(connection, Pong())
@@ -194,7 +188,6 @@ class GatewayCore:
                 # The client is too old for all runs that it could join, so it would wait in vain.
                 self.presence.refuse_for_setting(connection, setting, now)
             case Ready(tasks=tasks):
-                # The client asks for this number of further tasks.
                 self.pool.request(connection.client, now, tasks)
             case ProgressMessage():
                 self._publish_progress(connection, message, now)
@@ -203,43 +196,33 @@ class GatewayCore:
                 self.presence.close(connection, GOODBYE, now)
                 self.pool.take_back(connection.client)
             case TaskFailed():
-                # The client returns a task that it cannot do, or refuses to do.
                 self.updates.task_failed(connection, message, now)
 
     def _publish_progress(self, connection: ClientSession, message: ProgressMessage, now: float) -> None:
         """Give the client more time for its task and publish its progress, unless it reports too often."""
         lease = self.pool.lease_of(connection.client, message.lease)
         phase = PHASES.index(message.phase)
-        # ``lease.phase`` is the index of the furthest phase that the client has reported for this task.
         if now - connection.progress_at < PROGRESS_INTERVAL_S and phase <= lease.phase:
             return
         lease.phase = max(phase, lease.phase)
         self.pool.advance(lease, now)
         connection.progress_at = now
-        # The gateway reads no further frame of a busy connection. ``take_result`` clears the flag.
+        # ``take_result`` clears the flag.
         connection.busy = True
-        # ``lease.about`` has the task's run, round and user.
         fields = lease.about | {"client": connection.client, "phase": message.phase, "images_seen": 0}
         details = message.model_dump(exclude={"type", "lease"})
-        # With secure aggregation, ``public`` returns None, because counts and losses describe one user's examples.
+        # A protected run publishes neither counts nor losses, because they describe one user's examples.
         fields |= self.runs.protection_of(lease.record.task.run).public(details) or {}
         self.effects.add(PublishProgress(connection, Progress.model_validate(fields)))
 
     def take_result(self, effect: FrameEffect, result: Result, now: float) -> ClientSession | None:
-        """Continue with a frame after an effect that it caused. Return the connection that may have waited for it.
-
-        Args:
-            result: the exception if the effect failed. After a success, it is the size of the upload's file for an
-                effect on that file, and None for any other.
-        """
+        """Continue with a frame after an effect that it caused. Return the connection that may have waited for it."""
         try:
             match effect:
                 case CommitUpdate(upload):
-                    # The gateway has tried to check, store and publish a complete update.
                     self.updates.finish_commit(upload, result)
                     return upload.connection
                 case PublishRejection():
-                    # ``asker`` is a client that waits for this verdict although its lease has ended, or else None.
                     self.updates.finish_rejection(effect, now, published=result is None)
                     return effect.asker
                 case OpenUpload(upload) | WriteChunk(upload):
@@ -249,11 +232,9 @@ class GatewayCore:
                         self.pool.advance(upload.lease, now)
                     self.uploads.take_result(effect, result)
                 case PublishProgress(connection):
-                    # A failure to publish it is ignored, because the next report replaces this one.
+                    # A failure to publish progress is ignored, because the next report replaces this one.
                     connection.busy = False
                 case AwaitSequence(connection, _, begin, data):
-                    # The update arrived before this gateway had read its round's plan, and has waited for that event.
-                    # ``begin`` is its announcement. ``data`` has its bytes if it came in one frame, and else is None.
                     connection.busy = False
                     if result is not None:
                         raise ProtocolError("busy", "the gateway has not read the round's plan yet; try again later")

@@ -1,10 +1,7 @@
 """Define what the holder of a token may do and see at the gateway.
 
-``AccessTable`` turns a valid token into a ``Grant``. Routes and connections then ask the grant for their rights.
-
-The roles ``watch``, ``train`` and ``admin`` are ranked. Three further roles stand apart: ``help`` is for a *helper* (a
-party of secure aggregation), ``site`` for an institution that trains on its own data, and ``research`` for a person
-who starts runs at such sites.
+The roles ``watch``, ``train`` (ordinary clients) and ``admin`` (the operator) are ranked. Three further roles stand
+apart: ``help`` is for a helper, ``site`` for a site, and ``research`` for a researcher.
 """
 
 from __future__ import annotations

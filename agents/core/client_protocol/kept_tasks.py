@@ -25,7 +25,7 @@ The gateway fetches many more between two returns, so it still reaches the wante
 
 
 class KeptTasks:
-    """The kept tasks of each run, oldest first. A task's key is its run, round and user."""
+    """The kept tasks of each run, oldest first."""
 
     def __init__(self) -> None:
         self._of_runs: dict[str, OrderedDict[TaskKey, TaskDelivery]] = {}

@@ -1,8 +1,4 @@
-"""Record which client works on which task.
-
-A *lease* is one client's right to submit the update of one task. ``TaskPool`` grants and ends leases, and
-``TaskDeadlines`` sets their times, which are seconds of a monotonic clock.
-"""
+"""Record which client works on which task."""
 
 from __future__ import annotations
 
@@ -61,9 +57,9 @@ class Lease:
     Attributes:
         record: the task, its client, and which delivery of the task this is.
         expires_at: when the lease ends unless its client reconnects; None while the client is connected.
-        phase: the client's latest reported phase: 0 for predicting, 1 for training, 2 for uploading; -1 for none.
+        phase: the client's furthest reported phase: 0 for predicting, 1 for training, 2 for uploading; -1 for none.
         committing: the update is being stored and published, or rejected. Nothing else may end the lease meanwhile.
-        upload: the client's latest upload number for this lease, which the gateway's answer repeats.
+        upload: the client's latest upload number for this lease, which the gateway's reply repeats.
         address: the client's IP address; empty if another process granted the lease.
         granted_at: when this process granted the lease; None if another process did.
         since: when this process granted the lease, or its client first returned with it.

@@ -1,7 +1,4 @@
-"""Declare the limits that protect the gateway, the server to which training clients connect by WebSocket.
-
-``GatewaySettings`` reads them from the environment. A *token* is an access key, which many clients can share.
-"""
+"""Declare the limits that protect the gateway. ``GatewaySettings`` reads them from the environment."""
 
 from __future__ import annotations
 
@@ -18,8 +15,8 @@ class Limits(BaseModel):
 
     model_config = ConfigDict(frozen=True)
 
-    # A lease is a client's right to submit the update of one task. With the defaults, a silent client is disconnected
-    # after 15 s. Another client may get its task 3 s later, but the first one can resume its lease for 75 s.
+    # With the defaults, a silent client is disconnected after 15 s. Another client may get its task 3 s later, but the
+    # first one can resume its lease for 75 s.
     lease_s: float = Field(
         default=75.0,
         gt=0,
@@ -38,8 +35,7 @@ class Limits(BaseModel):
     max_address_clients: int = Field(
         default=32, ge=1, le=100_000, description="connected clients at one IP address that share a token for one run"
     )
-    # A large update arrives in chunks, which the gateway collects in a folder (the spool). All uploads share that
-    # folder, so ``max_spool_bytes`` needs room for at least one update.
+    # All uploads share the spool, so ``max_spool_bytes`` needs room for at least one update.
     max_upload_bytes: int = Field(default=1 << 30, ge=1, description="size of an update")
     chunk_bytes: int = Field(
         default=MAX_CHUNK_BYTES,

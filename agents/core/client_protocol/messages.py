@@ -1,19 +1,11 @@
 """The messages between gateway and clients: JSON text frames, and binary frames for the bytes of updates.
 
 A client first sends ``hello``, and the gateway answers ``welcome``. Each ``ready`` requests one or more tasks, also
-while the client still works on another. A client sends a finished task in one frame if its update is small
-(``update``). Otherwise it sends ``upload.begin``, chunks from the offset in ``upload.offset``, and ``upload.commit``.
-The gateway answers ``upload.accepted`` or ``upload.rejected``. After a lost connection the client sends ``hello`` with
-its leases and ``upload.begin`` again, and continues at the offset in the answer. A client that will not return sends
-``leave``.
-
-A *lease* is a client's right to do one task, and messages name the task by it. An *object* is a stored file, such as a
-model. A task trains on the examples of one *user*, which are its *shard*. The descriptions name three special runs:
-
-- In a *protected* run, the client adds one random mask to its update for each *helper*, a party that later helps to
-  remove the masks from the round's sum. A *seal* is a mask's seed, encrypted for its helper.
-- In a run of *visitors*, the browsers on a website train on their own examples. A *place* is a task for any of them.
-- In a run with *class sums*, the update is the sum of each class's feature vectors, and the client does not train.
+while the client still works on another. Messages name a task by its lease. A client sends a finished task in one frame
+if its update is small (``update``). Otherwise it sends ``upload.begin``, chunks from the offset in ``upload.offset``,
+and ``upload.commit``. The gateway answers ``upload.accepted`` or ``upload.rejected``. After a lost connection the
+client sends ``hello`` with its leases and ``upload.begin`` again, and continues at the offset in the reply. A client
+that will not return sends ``leave``.
 
 The docstrings and descriptions of the messages are part of the published protocol.
 """

@@ -1,11 +1,4 @@
-"""Follow the events of one open run, to know for which of its tasks the gateway still accepts an update.
-
-A task belongs to a *user*, the owner of some examples, and any suitable *client* trains it. In a run with *visitors*,
-the clients are the browsers of a website's anonymous visitors. Its tasks are *places* that any visitor may fill with an
-update, so the gateway limits how many of them one visitor or one network gets.
-
-In an *asynchronous* run, a task outlives its round, and its update may be up to ``max_staleness`` rounds old.
-"""
+"""Follow the events of one open run, to know for which of its tasks the gateway still accepts an update."""
 
 from __future__ import annotations
 
@@ -46,7 +39,7 @@ class RoundUpdates:
         networks: the visitors who have filled a place at this gateway, by IP network. ``places.py`` adds them.
         per_address: the most visitors that may come from one network.
         refused: users whose task was abandoned, because no client can do it.
-        rejections: the attempts whose rejection was published, by user. An attempt is one client's try at a task.
+        rejections: the attempts whose rejection was published, by user.
     """
 
     plan: RoundPlanned | None = None
@@ -79,7 +72,7 @@ class OpenRunState:
         needed: the digests of the objects that its clients download.
         artifacts: the manifest of the model's files.
         planned: the number of its latest round with a plan.
-        joined: the signed statement of each helper that has joined. Helpers remove the masks from a round's sum.
+        joined: the signed statement of each helper that has joined.
     """
 
     config: RunConfig
@@ -130,8 +123,8 @@ class OpenRunState:
         round_ = self.rounds[plan.round]
         round_.plan = round_.plan or plan
         if visitors := self.config.visitors:
-            # The quorum is the number of updates that the round needs. By default, one address supplies fewer than half
-            # as many visitors, so that one person with many browsers cannot dominate the round.
+            # By default, one address supplies less than half of the quorum, so that one person with many browsers
+            # cannot dominate the round.
             minority = max(1, (plan.quorum - 1) // 2)
             round_.per_address = visitors.per_address or minority
             round_.per_visitor = most_updates_of_visitor(self.config)

@@ -40,8 +40,8 @@ def why_outdated(hello: Hello) -> str | None:
 def why_unable(hello: Hello) -> str | None:
     """Return the reason and the remedy if a client is too old for runs with methods or stragglers, or else None.
 
-    *Methods* are changes to plain SGD, such as FedProx. A client that applies them sets ``hello.methods``. Pages of
-    earlier versions would silently train without them, and native clients of earlier versions fail every such task.
+    A client that applies methods sets ``hello.methods``. Pages of earlier versions would silently train without them,
+    and native clients of earlier versions fail every such task.
     """
     if hello.methods:
         return None

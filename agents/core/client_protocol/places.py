@@ -1,7 +1,5 @@
 """Decide which visitor may take a place of a round.
 
-A *place* is a task that any visitor of a website may take, and fill with an update from its own examples.
-
 A visitor chooses its own name, so one person could fill a round under many names. A round therefore limits both the
 places of one visitor (``per_visitor``) and the visitors of one network (``per_address``). Events contain no addresses,
 so each gateway counts the visitors of a network alone, and forgets them when it restarts.
@@ -51,7 +49,7 @@ class PlaceRules:
         round_ = self._runs.visitor_round(run, number)
         if round_ is None or round_.plan is None or round_.over:
             return False
-        # A visitor works on one place of a round at a time. A lease is its right to submit that place's update.
+        # A visitor works on one place of a round at a time.
         held = self._leases.within((run, round_.plan.round))
         if any(lease.record.client == visitor.client for lease in held):
             return False

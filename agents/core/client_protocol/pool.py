@@ -1,14 +1,7 @@
-"""Distribute tasks from the broker to clients, each under a *lease*: the client's right to submit the task's update.
+"""Distribute tasks from the broker to clients, each under a lease.
 
-If a client is slow or away, its lease becomes *shareable*: a second client may do the task as well. The pool then
-*offers* the task by returning it to the broker. The broker delivers it again as a new attempt, which has a separate
-lease. The first accepted update counts. The *holders* of a task are its current leases, and its *key* is its run, round
-and user. A lease is ``committing`` while its update is being stored, and nothing else may end it then.
-
-The broker has one queue for all runs, but some clients take only certain runs. To reach their tasks, the pool has to
-fetch the tasks in front. It *keeps* those for a while, because the broker would deliver them first again.
-
-This module does no I/O itself. It queues *effects*, such as ``FetchTasks``, which the gateway performs.
+If a second client may do a task as well, the pool *offers* the task by returning it to the broker. The broker delivers
+it again as a new attempt, which has a separate lease. The first accepted update counts.
 """
 
 from __future__ import annotations
@@ -86,7 +79,7 @@ class TaskPool:
     3. After the task's timeout, or a short absence of its client, it is *overdue* and shareable with any client.
     4. If its client stays disconnected, the lease expires. Without another holder, the task goes back to the broker.
 
-    The broker waits for an answer to each delivery in ``_deliveries`` and ``_kept``. So the pool keeps reporting these
+    The broker waits for a reply to each delivery in ``_deliveries`` and ``_kept``. So the pool keeps reporting these
     tasks as in progress, except those in ``_offered``, which it has already returned.
 
     Attributes:
@@ -175,9 +168,7 @@ class TaskPool:
         """
         if self.leases.get(lease, client) is not None or self.leases.outcome(lease, client) is not None:
             return False
-        # ``why_over`` returns why a task needs no update any more, or None. It takes the task's *sequence*, the
-        # position of its event in the stream, because a task can arrive before the gateway has read that far.
-        # The sequence is not known here. Passing an unread one makes the task of an unknown run count as open.
+        # The task's sequence is not known here. Passing an unread one makes the task of an unknown run count as open.
         key = key_in(lease)
         return key is None or self._runs.why_over(key, self._runs.sequence + 1) is None
 
@@ -213,8 +204,7 @@ class TaskPool:
             return
         connection = self._clients.get(client)
         if connection and self._runs.visitor_round(task.run, task.round):
-            # A round of website visitors limits the tasks (places) of each visitor and network address. These limits
-            # can be checked only once the gateway has read the task's event.
+            # The limits on places can be checked only once the gateway has read the task's event.
             lease.address = connection.address
             is_read = record.sequence <= self._runs.sequence
             if is_read and not self.scheduler.place_rules.allows(connection, task.run, task.round):
@@ -287,7 +277,6 @@ class TaskPool:
         ``outcome`` is "accepted" if this lease's update counts, and "revoked" if the task has ended without it.
         """
         if outcome == "accepted":
-            # In a round of visitors, count the update towards the limits of its visitor and its network address.
             self.scheduler.place_rules.fill(lease)
         self._end(lease, outcome)
         self._forget_task(lease.key)
@@ -308,7 +297,6 @@ class TaskPool:
 
     def credit(self, lease: Lease) -> None:
         """Learn from an accepted update: the task's duration, the device's speed and the client's reputation."""
-        # ``done_at`` is when the complete update arrived. A lease from another gateway has no ``granted_at``.
         if lease.done_at is None:
             return
         if lease.granted_at is not None:
@@ -365,10 +353,7 @@ class TaskPool:
             if not waiting:
                 break
             delivery = self._deliveries.get(key)
-            # This is the lowest rank that a further client needs. ``ANY`` client may join if all leases are overdue.
-            # A task that is merely slow needs at least an ``IDLE`` client, which has waited in vain for other work.
             required = self.scheduler.required(key)
-            # Skip a task that this process cannot return, that is already offered, or that admits no second client.
             if delivery is None or key in self._offered or required is Eligibility.NONE:
                 continue
             suitable = (
@@ -417,7 +402,6 @@ class TaskPool:
     def _keep_or_return(self, unassigned: Sequence[TaskDelivery], now: float) -> None:
         """Keep tasks without a client while others are awaited behind them, and return the rest to the broker."""
         # If clients still wait although these tasks are free, the tasks that they can take must be further back.
-        # ``fetch_count`` is 0 if no waiting client may get a task now.
         needs_later_tasks = self._kept or self.scheduler.fetch_count()
         for delivery in unassigned:
             task = _task_in(delivery)
@@ -476,7 +460,6 @@ class TaskPool:
             attempt=delivery.attempt,
             seal=self._sign_lease(client, connection.token, name_of(task, delivery.attempt)),
         )
-        # For a slow device, the time until its lease becomes shareable is halved ``halvings`` times.
         lease = self.leases.grant(record, granted_at=now, halvings=self._speeds.halvings(connection.speed))
         self._deadlines.start(lease, now)
         lease.address = connection.address
@@ -497,7 +480,6 @@ class TaskPool:
 
     def tick(self, now: float) -> None:
         """Handle the deadlines that have passed, and report the clients' tasks to the broker as in progress."""
-        # A lease that takes a while may be backed up by an idle client, and an overdue one by any client.
         for lease in self._deadlines.pass_backups(now):
             self._shareable[lease.id] = lease
         for lease in self._deadlines.pass_timeouts(now):

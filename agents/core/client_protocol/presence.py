@@ -1,10 +1,4 @@
-"""Follow a client's connection from its handshake to its end.
-
-A client works on each task under a *lease*, which outlasts a lost connection so that the client can resume it.
-
-This module does no I/O itself. It queues *effects*, such as ``CheckToken``, which the gateway performs. Meanwhile a
-connection can be marked ``busy``, so that the gateway does not read its next frame.
-"""
+"""Follow a client's connection from its handshake to its end."""
 
 from __future__ import annotations
 
@@ -109,7 +103,6 @@ class Presence:
     def refuse_unable(self, now: float) -> None:
         """Disconnect the clients that are too old for a run's training method, and give their tasks to others."""
         for name, connection in self._clients:
-            # ``why_unable`` gives a reason if the ``hello`` shows that the client lacks methods such as FedProx.
             reason = why_unable(connection.hello) if connection.hello else None
             if reason is not None:
                 self.refuse(connection, self._outdated(name, reason), now)
@@ -136,7 +129,7 @@ class Presence:
         The gateway then calls ``admit`` or ``turned_away``.
 
         Args:
-            has_methods: whether an open run has a training method, such as FedProx, that earlier clients lack.
+            has_methods: whether an open run has a method that earlier clients lack.
 
         Raises:
             ProtocolError: ``twice`` for a second ``hello``, ``version`` for an incompatible client.
@@ -148,7 +141,6 @@ class Presence:
             raise ProtocolError(
                 "version", f"this gateway supports protocol version {PROTOCOL_VERSION}: upgrade {older}"
             )
-        # An *outdated* client is too old for every task, and an *unable* one only for those with such a method.
         reason = why_outdated(hello)
         if reason is None and has_methods:
             reason = why_unable(hello)
@@ -170,8 +162,6 @@ class Presence:
         If it is welcomed, it replaces an older connection with its name.
 
         Args:
-            grant: the rights of the client's checked token. ``grant.name`` identifies the token, and ``grant.site``
-                names the institution, such as a hospital, if the token was issued to one.
             brought: verified leases in ``hello`` that another gateway or an earlier process granted.
         """
         connection.busy = False
@@ -234,7 +224,6 @@ class Presence:
         Close the connection if the error is fatal, or if the client has reached ``Limits.max_errors``.
         """
         meaning = ERRORS[error.code]
-        # Only some kinds of errors count towards the limit.
         if meaning.counts:
             connection.errors += 1
         message = ErrorMessage(code=error.code, message=error.message[:MAX_SHORT_TEXT], lease=lease, upload=upload)

@@ -1,7 +1,4 @@
-"""Compute how long a client has to wait because it sends too much, or too many wrong access tokens.
-
-The gateway does the waiting. Times are seconds of any monotonic clock.
-"""
+"""Compute how long a client has to wait because it sends too much, or too many wrong access tokens."""
 
 from __future__ import annotations
 

@@ -1,8 +1,4 @@
-"""Count the faults of clients and of their access tokens, and limit how many tasks they may hold.
-
-``TaskScheduler`` gives a client fewer tasks, and later ones, the more faults it has. A client is *proven* if it has had
-an accepted update since it last exceeded a timeout.
-"""
+"""Count the faults of clients and of their access tokens, and limit how many tasks they may hold."""
 
 from __future__ import annotations
 

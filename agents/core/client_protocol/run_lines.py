@@ -1,4 +1,4 @@
-"""Describe a run in one line of ``GET /runs``. The dashboard lists these lines, and clients choose a run from them."""
+"""Describe a run in one line of ``GET /runs``."""
 
 from __future__ import annotations
 
@@ -89,12 +89,12 @@ class RunLine:
     best_accuracy: float | None
     best_is_independent: bool | None
     best_by: str = DEFAULT_CRITERION
-    """The criterion, which is the measure that has selected ``best_round``."""
+    """The criterion that has selected ``best_round``."""
     further: str = ""
     """A measure to show beside the accuracy, such as the mean recall if the accuracy hides failing classes."""
     further_value: float | None = None
     is_protected: bool = False
-    """Whether clients mask their updates. Other parties, the helpers, then unmask only each round's sum."""
+    """Whether clients mask their updates."""
     helpers: dict[str, SignedStatement | None] | None = None
     """Only for an open protected run: the signed promises of each helper, or null until it has joined."""
     artifacts: Ref | None = None
@@ -103,7 +103,7 @@ class RunLine:
     """The first names of the ``class_count`` classes. Every token that lists the run can read them in its manifest."""
     class_count: int = 0
     is_at_sites: bool = False
-    """Whether only sites, which are invited institutions, train the run. Other clients ignore it."""
+    """Whether only sites train the run. Other clients ignore it."""
     is_fit: bool = False
     """Whether the model is solved from the sums of a table, like a linear regression."""
     has_visitors: bool = False
@@ -119,15 +119,8 @@ _LINE = TypeAdapter(RunLine)
 def line_as_json(
     name: str, run: RunSummary, started_at: datetime, facts: StartFacts, opened: OpenRunState | None
 ) -> dict[str, Any]:
-    """Return a run's ``RunLine`` without the fields that have their default.
-
-    Args:
-        run: the run's state after its events so far. ``models`` counts the rounds with a model, and ``evaluated`` is
-            the newest evaluated round. ``score`` belongs to that round, and ``base`` to the model before round 1.
-        opened: what the gateway keeps only while the run is open, or None after its end.
-    """
+    """Return a run's ``RunLine`` without the fields that have their default. ``opened`` is None after its end."""
     best: dict[str, Any] = best_json(run.best)
-    # Until a round is evaluated, assume the default criterion, which is the accuracy.
     criterion = run.best.criterion if run.best else Criterion()
     score = run.score
     further = _further(criterion, run.kind, score) if score else None

@@ -1,7 +1,7 @@
 """Answer the gateway's questions about runs from the event stream.
 
 ``Runs`` knows which runs a client may join, which tasks are still open, and which objects are *secret*: those that
-clients may not download, such as held-out examples. A *sequence* is the position of an event in the stream.
+clients may not download, such as held-out examples.
 
 The gateway fills it in this order:
 
@@ -61,12 +61,11 @@ class Runs:
         sequence: stream sequence of the latest event.
         after: the gateway started to read the stream after this sequence. All runs that started up to it are finished.
         knows_all: True once finished runs have been read, too.
-        of_sites: the open and finished runs of each *site*, an invited institution that keeps its own examples.
+        of_sites: the open and finished runs of each site.
         site_data: which events and objects have data of sites.
-        secret_sums: which objects have *class sums*, the summed features of each class. In some runs, clients send
-            these instead of training.
+        secret_sums: which objects have class sums.
         attendance: for each open run with sites, which messages of the sites are still missing.
-        models: for each open run, the model that web pages get for their predictions.
+        models: for each open run, its shared model.
     """
 
     def __init__(self) -> None:
@@ -75,7 +74,6 @@ class Runs:
         """The status and scores of each run, for the list of runs.
 
         A run's end may be read before ``recall`` adds its start. Until then, its summary is not listed."""
-        # The settings of each unfinished run, and the plan and the updates of each of its rounds.
         self._open: dict[str, OpenRunState] = {}
         self.of_sites = defaultdict[str, list[str]](list)
         self.site_data = SiteDataIndex()
@@ -85,7 +83,6 @@ class Runs:
         self.attendance: dict[str, Attendance] = {}
         self.models: dict[str, ModelInUse] = {}
         self._deleted: set[str] = set()
-        # What never changes about a run, such as whether it takes visitors. It stays after the run's end.
         self._facts: dict[str, StartFacts] = {}
         self._secret: set[str] = set()
         """Digests that at least one run keeps from clients. Clients of another run may still need them."""
@@ -102,9 +99,7 @@ class Runs:
     def fold(
         self, stored: Stored, dataset: RunDataset | None = None, manifest: ManifestFiles | None = None
     ) -> Ended | None:
-        """Process the next event of the stream, and return the task, round or run that it ended.
-
-        The result is (run, round, user), (run, round) or (run,), or None if the event ends nothing.
+        """Process the next event of the stream, and return the task, round or run that it ended, if any.
 
         Args:
             dataset, manifest: the documents that a ``run.started`` names, if they can be read.
@@ -135,7 +130,6 @@ class Runs:
         return run.fold(data)
 
     def _start_run(self, started: RunStarted, dataset: RunDataset | None, manifest: ManifestFiles | None) -> None:
-        """Begin to track an open run."""
         config = started.config
         self._open[started.run] = OpenRunState(
             config=config,
@@ -240,9 +234,7 @@ class Runs:
     def _is_meant_for(self, client: ClientSession, run: str) -> bool:
         """Return whether a client is of the kind that a run takes.
 
-        It must be able to mask if the run needs that. *Visitors*, the browsers on a website, get only runs for
-        visitors, and other clients never do. A client is barred from a run that it has refused, or that its token does
-        not open.
+        It must be able to mask if the run needs that. Visitors get only runs for visitors, and other clients never do.
         """
         is_able = self.protection_of(run).admits(can_mask=client.can_mask)
         if client.is_visitor != self._facts_of(run).has_visitors:
@@ -263,7 +255,7 @@ class Runs:
         return bool(closed) and not any(run.has_open_round for run in others)
 
     def with_helper(self, helper: str) -> tuple[str, ...]:
-        """Return the open runs, oldest first, in which this party helps to unmask the sum of masked updates."""
+        """Return the open runs that name this helper, oldest first."""
         return tuple(name for name, run in self._open.items() if helper in run.protection.helpers)
 
     def with_site(self, site: str) -> tuple[str, ...]:
@@ -281,7 +273,7 @@ class Runs:
             # The run's start may not have been read yet.
             return True
         config = self._open[run].config
-        # A user is the owner of a task's examples. Each site is one, so only further users leave tasks for others.
+        # Each site is one user, so only further users leave tasks for others.
         return site in config.sites if site else config.users > len(config.sites)
 
     # Secret objects
@@ -300,7 +292,7 @@ class Runs:
         return True if secret else None
 
     def _mark_secret(self, started: RunStarted, dataset: RunDataset | None) -> None:
-        """Hide the held-out examples, the operator's own (``trusted``) ones, the true labels and the dataset document.
+        """Hide the held-out examples, the trusted ones, the true labels and the dataset document.
 
         The document contains the digests of the others, with which a client could confirm a guess of their content.
         """
@@ -340,7 +332,6 @@ class Runs:
             # A task from before ``after`` belongs to a finished run. A later one may be of a run that is not read yet.
             return "the run is over" if sequence <= self.after else None
         round_ = self._round(name, number)
-        # ``over`` is the reason why the round has ended, if it has.
         if round_.over:
             return round_.over
         if user in round_.refused:
@@ -371,8 +362,8 @@ class Runs:
     def may_reject(self, key: TaskKey, attempt: str) -> bool:
         """Return whether to publish a rejection, and count it if so.
 
-        An *attempt* is one client's try at the task. One rejection is published for each attempt, and at most
-        ``MAX_REJECTIONS`` for each task. None is published for runs that are over or unknown.
+        One rejection is published for each attempt, and at most ``MAX_REJECTIONS`` for each task. None is published for
+        runs that are over or unknown.
         """
         name, number, user = key
         if name not in self._open:
@@ -413,7 +404,6 @@ class Runs:
 
 def needs_new_clients(config: RunConfig) -> bool:
     """Return whether clients of earlier versions cannot do the tasks of a run with these settings."""
-    # ``uses_methods`` covers changes to local training, such as FedProx. Stragglers train only some of the epochs.
     return uses_methods(config) or config.training.stragglers is not None
 
 

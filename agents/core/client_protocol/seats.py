@@ -1,8 +1,7 @@
 """Track which process uses the token of each site, so that the gateway can refuse a second one.
 
-A *site* is an institution that trains on its own data. The operator invites it with an access token, whose rights are a
-``Grant``. A process has the token's *seat* while it is connected to any gateway. It names itself with a random ID.
-Sites of earlier versions send none, so their ID is empty.
+A process has the token's seat while it is connected to any gateway. It names itself with a random ID. Sites of earlier
+versions send none, so their ID is empty.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Track which stored objects contain class sums, so that the gateway can keep them from other clients.
 
-*Class sums* are the summed embeddings of a user's examples for each class. If a user has only one example of a class,
-the sum is that example's embedding, from which the example may be reconstructed. Updates and the server's state
-contain such sums. The sum of a round's masks is secret too, because it unmasks the total of the round's updates.
+If a user has only one example of a class, the sum is that example's embedding, from which the example may be
+reconstructed. Updates and the server's state contain such sums. The sum of a round's masks is secret too, because it
+unmasks the total of the round's updates.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Build the response to ``GET /runs/{run}/model``, which tells web pages the model that they should predict with.
 
 That need not be the newest model: ``ModelChoice`` can withhold one that scores worse, and the operator can go back to
-an earlier one. If the visitors of the pages train the run, the response also counts the *places* of the open round. A
-place is a task that any visitor may take.
+an earlier one.
 """
 
 from __future__ import annotations
@@ -37,7 +36,6 @@ class ModelInUse:
         """Return the response for a page. ``is_open`` is false once the run has ended."""
         config = self._started.config
         choice = self._choice
-        # ``choice.round`` is the round of the model for pages, and ``choice.weights`` refers to its stored weights.
         model = choice.models[choice.round]
         places = Places(
             round=choice.planned, count=config.users, taken=len(self._visitors), max_examples=config.images_per_user
@@ -48,8 +46,6 @@ class ModelInUse:
             round=choice.round,
             is_open=is_open,
             places=places if is_open and config.population.takes_places else None,
-            # The model has learned from ``answers`` examples that visitors have labelled, and from ``trusted`` ones of
-            # the operator. The latter exist only if the server solves for a linear classifier (``model.head``).
             answers=model.answers if config.population.shares_model else None,
             trusted=model.head.trusted if model.head else 0,
         )

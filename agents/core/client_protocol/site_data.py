@@ -1,8 +1,4 @@
-"""Track which events and objects contain data of a single site, so that the audit trail can record who reads them.
-
-A *site* is an institution, such as a hospital, that trains on its own examples. Events name it as their ``user``, and
-refer to larger data, such as an update, as *objects* in the broker's store.
-"""
+"""Track which events and objects contain data of a single site, so that the audit trail can record who reads them."""
 
 from __future__ import annotations
 

@@ -1,16 +1,12 @@
-"""Decide when another client may do a task, although a first one still has its *lease*, the right to submit it.
+"""Decide when another client may do a task, although a first one still has its lease.
 
-If a task takes long, its lease becomes *shareable*: a second client may do the task as well, as a *backup*. At first
-only an *idle* client may, which waits while no task without a client exists. After the task's timeout, or when its
-client has been disconnected for some seconds, the lease is *overdue*, and any waiting client may do the task.
-
-These deadlines follow from the run's task durations, the round's deadline and earlier timeouts of the task. Progress of
-the client postpones them, up to a limit. So a long task that advances is not repeated. A client still cannot keep a
-task forever by reporting progress.
+The deadlines of a ``Lease`` follow from the run's task durations, the round's deadline and earlier timeouts of the
+task. Progress of the client postpones them, up to a limit. So a long task that advances is not repeated. A client still
+cannot keep a task forever by reporting progress.
 
 The gateway's pool of tasks calls ``start`` for a new lease, and then ``advance``, ``disconnect`` and ``reconnect`` as
 its client acts. To handle the deadlines that have passed, it calls ``pass_backups``, ``pass_timeouts`` and ``expired``,
-and finally ``reschedule``. A ``TaskKey`` is a task's run, round and user.
+and finally ``reschedule``.
 """
 
 from __future__ import annotations
@@ -67,8 +63,6 @@ class TaskDeadlines:
     A report usually only sets ``active_at``. When a deadline comes, ``_extend`` first checks whether it has to move.
 
     Args:
-        runs: the open runs. Its ``deadline_s`` is the length of a task's round, from the plan to the first deadline.
-        declined: the clients that have given each task back because they cannot do it.
         lease_s: seconds after which a disconnected client's lease expires.
 
     Attributes:
@@ -152,8 +146,7 @@ class TaskDeadlines:
         """Return the seconds until an idle client may back the task up.
 
         Args:
-            halvings: how often to halve the wait, so that a slow device is backed up sooner. It is 1 for at most half
-                the usual speed, and 2 for a quarter.
+            halvings: how often to halve the wait, so that a slow device is backed up sooner.
             advances: whether the client makes progress with this task. Only then may the wait exceed the task's first
                 timeout. While no duration is known, the wait is then based on the length of the round.
         """
@@ -208,7 +201,6 @@ class TaskDeadlines:
 
     def _schedule(self, lease: Lease) -> None:
         """Bring ``next_at`` forward to the lease's earliest deadline."""
-        # ``overdue_at`` is the earlier of ``due_at`` and ``away_at``.
         self.next_at = min(self.next_at, lease.overdue_at, lease.backup_at, lease.expires_at or inf)
 
     # Deadlines that have passed
@@ -269,7 +261,7 @@ class TaskDeadlines:
             silent_at = lease.active_at + self.silence_s(lease.key)
             lease.due_at = max(lease.due_at, min(silent_at, lease.since + self.longest_s(lease.key)))
             # The backup is postponed only for a task that the client has begun, and not for one in its queue.
-            has_begun = lease.phase >= 0  # The phase is -1 until the client reports progress with this task.
+            has_begun = lease.phase >= 0
             if has_begun:
                 latest_at = lease.since + self.backup_s(lease.key, lease.halvings, advances=True)
                 lease.backup_at = max(lease.backup_at, min(silent_at, latest_at))

@@ -1,19 +1,17 @@
 """Choose which of the waiting clients gets a task.
 
-A *lease* is a client's right to do a task. A task has at most two leases (``MOST_HOLDERS``), which the code calls its
-``holders``. The state of these leases decides who else may get the task:
+A task has at most two leases (``MOST_HOLDERS``). The state of these leases decides who else may get the task:
 
 1. An *open* task has no lease. Any client with free capacity may get it.
 2. While a lease is new, nobody else gets the task.
-3. After a while, the lease becomes ``shareable``. An *idle* client, which has found no open task for ``IDLE_S``, may
-   then do the task too, as a backup (Dean and Ghemawat, MapReduce, OSDI 2004).
+3. After a while, the lease becomes ``shareable``. An idle client may then do the task too, as a backup (Dean and
+   Ghemawat, MapReduce, OSDI 2004).
 4. After its timeout, or some seconds without a connection, the lease is also ``overdue``. If all leases are, any client
    with free capacity may get the task again.
 5. While the gateway stores a lease's update, the lease is ``committing``, and nobody else gets the task.
 
 Clients queue up through ``request``. The gateway pulls ``fetch_count`` tasks from the broker in one *fetch*, makes a
-``ranked_queue`` for each run, and calls ``choose`` for each task. That prefers *proven* clients, which have had an
-accepted update since they last exceeded a timeout.
+``ranked_queue`` for each run, and calls ``choose`` for each task.
 """
 
 from __future__ import annotations
@@ -182,13 +180,12 @@ class TaskScheduler:
         """Return how many tasks the waiting clients may get now. After ``MAX_FETCH``, no further client is counted.
 
         Three limits apply to each client: the tasks that it has asked for, its own free capacity, and that of its
-        token. A token is the credential with which clients join, and all clients with one token share its capacity.
+        token. All clients with one token share its capacity.
         """
         count = 0
         free_of_token = dict[str, int]()
         for client, tickets in self._tickets.items():
             connection = self._clients.get(client)
-            # Fetch nothing for a client that could use no task at present.
             if not connection or self._runs.has_nothing_for(connection):
                 continue
             if connection.is_visitor and not self.place_rules.has_any_for(connection):
@@ -251,7 +248,6 @@ class TaskScheduler:
         return self._leases.count_of_token(connection.token) < self._reputation.token_capacity(connection.token)
 
     def _is_site(self, client: str) -> bool:
-        """Return whether the client is an institution that trains only on its own data."""
         connection = self._clients.get(client)
         return connection is not None and bool(connection.site)
 
@@ -287,14 +283,14 @@ class TaskScheduler:
         connection = self._clients.get(client)
         if connection is None or not self._takes(client, task.run):
             return False
-        # ``task.holder`` is unrelated to the holders of leases. If the examples stay with their owner, it names the
-        # only token that may get the task.
+        # ``task.holder`` is unrelated to the holders of leases. If the examples stay with their user, it names the only
+        # token that may get the task.
         if connection.is_visitor:
-            # A website's visitor brings its own examples. ``place_rules`` limits which tasks (places) it may fill.
+            # A visitor brings its own examples.
             return task.holder in (None, connection.token) and self.place_rules.allows(connection, task.run, task.round)
         if task.holder:
             return task.holder == connection.token
-        # ``task.shard`` refers to examples that the server stores. Any client but a site can download them.
+        # Any client but a site can download a shard.
         return connection.site is None and task.shard is not None
 
     def may_join(self, task: TaskAssigned, client: str, required: Eligibility) -> bool:
@@ -397,7 +393,6 @@ class TaskScheduler:
         return able
 
     def _is_proven(self, client: str) -> bool:
-        """Return whether the client has had an accepted update since it last exceeded a timeout."""
         return self._reputation.last_accepted_at(client) > -inf
 
     def _replaceable(self, holders: Sequence[Lease]) -> Lease | None:

@@ -1,7 +1,4 @@
-"""Follow an update from its first frame to the gateway's answer, which ends the client's lease of the task.
-
-A *lease* is one client's right to do one task. Its ``record`` names the task and the client, and its ``key`` is the
-task's run, round and user. An ``Upload`` is one attempt to send the update, under a number that the client chooses.
+"""Follow an update from its first frame to the gateway's reply, which ends the client's lease of the task.
 
 1. ``begin`` finds the lease and checks the size. It may wait until the gateway has read the round's plan.
 2. If the first frame does not contain the bytes, ``Uploads`` receives them in chunks, and ``complete`` follows.
@@ -9,9 +6,6 @@ task's run, round and user. An ``Upload`` is one attempt to send the update, und
 4. ``finish_commit`` accepts the update. At any step it may be rejected instead, which ends in ``finish_rejection``.
 
 A lease also ends without an update if its client reports that it has failed, or declines the task (``task_failed``).
-
-This module does no I/O itself. It queues *effects*, such as ``CommitUpdate``, which the gateway performs.
-While a connection is ``busy``, the gateway reads no further frames from it.
 """
 
 from __future__ import annotations
@@ -58,15 +52,7 @@ connection to the broker or a full disk, which an immediate retry would meet aga
 class Updates:
     """Receives updates. Ends each lease with the result of its update, even if the connection is lost meanwhile.
 
-    While an update is being committed or rejected its lease is ``committing``, and nothing else may end it. The answer
-    goes to the connection that the client has by then.
-
-    Args:
-        clients: the connected clients, and the counts of rejections that lead to a ban.
-        presence: closes connections.
-        pool: owns the leases. ``finish`` ends a lease whose task needs no more work, and ``give_back`` ends one whose
-            task the broker has to deliver again. Both can record an outcome, which ``_reply_to_late`` reads later.
-        runs: the state of all runs, from the events up to the position ``runs.sequence`` in the broker's stream.
+    The reply goes to the connection that the client has by then.
 
     Attributes:
         accepted: number of updates accepted so far.
@@ -109,10 +95,10 @@ class Updates:
         if self._reply_to_late(connection, message):
             return
         lease = self._pool.lease_of(connection.client, message.lease, may_be_committing=True)
-        # The final answer names the client's latest upload number.
+        # The final reply names the client's latest upload number.
         lease.upload = message.upload
         if lease.committing:
-            # The client has reconnected while its update is being committed. It gets the answer soon.
+            # The client has reconnected while its update is being committed. It gets the reply soon.
             return
         same_number = connection.uploads.get(message.upload)
         # The number of a ``void`` upload is free again, because that upload was stopped or its lease has ended.
@@ -172,7 +158,6 @@ class Updates:
         elif self._start(upload, message):
             self._bytes_in_commit += len(upload.data)
             if self._bytes_in_commit > MAX_WHOLE_BYTES:
-                # ``at_work`` marks the upload that has paused the connection, so that ``finish_commit`` resumes it.
                 upload.at_work = upload.connection.busy = True
 
     def _start_waiting(self) -> None:
@@ -216,7 +201,6 @@ class Updates:
         else:
             self.accepted += 1
             self._pool.finish(lease, "accepted")
-            # An accepted update improves the client's reputation, and clears its count of rejections towards a ban.
             self._pool.credit(lease)
             self._clients.forgive(lease.record.client, lease.record.token, lease.address)
             self._pool.send(lease, UploadAccepted(lease=lease.id, upload=lease.upload))
@@ -254,15 +238,14 @@ class Updates:
         self._pool.reputation.record_fault(lease.record.client, lease.record.token)
         declined = self._pool.declined
         able_clients = self._pool.able(lease.record.task, now)
-        # This gives the seconds until the task's next delivery, or None if the task is to be abandoned.
         delay_s = declined.decline(lease.key, lease.record.client, able_clients, now, reason)
         if delay_s is None and self._runs.visitor_round(lease.record.task.run, lease.record.task.round):
-            # Any visitor of a website may take this task, and the next one may succeed. So it is never abandoned.
+            # Any visitor may take this task, and the next one may succeed. So it is never abandoned.
             delay_s = MAX_DELAY_S
         if delay_s is None:
             clients = number_of(declined.client_count(lease.key), "clients", commas=False)
             reason = f"{clients} cannot do the task, and no other client does: {reason}"
-            # Among the codes of ``UpdateRefusedError``, "refused" means that the task is abandoned.
+            # The code "refused" abandons the task.
             self._reject(lease, UpdateRefusedError("refused", reason))
         else:
             self._pool.give_back(lease, delay_s=delay_s, outcome="returned")
@@ -291,12 +274,6 @@ class Updates:
         return True
 
     def _publish_rejection(self, lease: Lease, error: UpdateRefusedError, asker: ClientSession | None) -> None:
-        """Publish a rejection.
-
-        Args:
-            asker: the connection that sent a message for a lease that had already ended. If it is None, the rejection
-                ends the lease.
-        """
         task = lease.record.task
         # A lease can have two rejections: one of its invalid update, and then one that abandons the task (sets it
         # aside). Each rejection of a task needs its own ``attempt``, so the two get different prefixes.
@@ -312,7 +289,6 @@ class Updates:
             client=lease.record.client,
         )
         log.info("update rejected: %s, %s", error.code, error.message, extra=lease.about)
-        # ``may_reject`` counts the event against the task's limit. Without ``written``, only the client is informed.
         written = abandons_task or self._runs.may_reject(lease.key, event.attempt)
         if not written:
             self.unrecorded += 1
@@ -329,13 +305,13 @@ class Updates:
         if not published:
             self._runs.undo_rejection(lease.key, event.attempt)
         if effect.asker is not None:
-            # The lease had ended before, so only the answer is missing.
+            # The lease had ended before, so only the reply is missing.
             effect.asker.busy = False
             self._effects.send(effect.asker, message)
         elif not published:
             self._fail(lease)
         elif event.code == "refused":
-            # The task is abandoned. Its client has declined it, and awaits no further answer.
+            # The task is abandoned. Its client has declined it, and awaits no further reply.
             self._pool.finish(lease, "revoked")
         elif not REJECTIONS[event.code].counts:
             # The code does not count against the client, as with an update that came too late.
@@ -349,11 +325,7 @@ class Updates:
             self._count_rejection(lease, now)
 
     def _count_rejection(self, lease: Lease, now: float) -> None:
-        """Count a rejected update, and ban the client after too many.
-
-        The update only counts if the round has accepted updates of other clients, but none of this one. Otherwise the
-        cause may be the run's settings and not the client.
-        """
+        """Count a rejected update, and ban the client after too many."""
         if not self._runs.is_done_by_others(lease.key, lease.record.client):
             return
         client = lease.record.client

@@ -1,10 +1,6 @@
-"""Check what a client uploads for a task.
+"""Check what a client uploads for a task: its update, which in some runs is followed by the user state.
 
-``Progression`` applies to each chunk of an upload, and ``validate_upload`` to the complete upload. The run's
-``Protection`` decides what can be checked, because the values of a masked update are hidden. Such an update comes with
-*seals*: the seeds of its masks, encrypted for the helpers that remove the masks from the round's sum.
-
-In some runs, the update is followed by the user's *state*, a vector for the next task, such as a personal model.
+The run's ``Protection`` decides what can be checked, because the values of a masked update are hidden.
 """
 
 from __future__ import annotations
@@ -103,7 +99,7 @@ def submission(
     state: Ref | None = None,
     seals: tuple[str, ...] = (),
 ) -> UpdateSubmitted:
-    """Return the event that submits a checked update. ``engine`` is the software that trained it."""
+    """Return the event that submits a checked update."""
     return UpdateSubmitted(
         run=task.run,
         round=task.round,

@@ -1,8 +1,4 @@
-"""Receive updates in chunks: check and acknowledge each chunk, and let only one upload at a time write to a file.
-
-This module does no I/O itself. It queues *effects*, such as ``WriteChunk``, which the gateway performs. Their results
-come back through ``Uploads.take_result``. Each upload belongs to a *lease*, a client's right to submit one update.
-"""
+"""Receive updates in chunks: check and acknowledge each chunk, and let only one upload at a time write to a file."""
 
 from __future__ import annotations
 
@@ -16,9 +12,8 @@ from fedbus.agents.core.client_protocol.messages import ProtocolError, UploadCom
 class Uploads:
     """All unfinished uploads of the gateway.
 
-    A lease has one file in the spool, the folder for unfinished uploads. The gateway may write to the file in a thread.
-    If a client reconnects while a chunk of its lost connection is still being written, its new upload waits until the
-    file is closed.
+    A lease has one file in the spool. The gateway may write to the file in a thread. If a client reconnects while a
+    chunk of its lost connection is still being written, its new upload waits until the file is closed.
 
     The steps are ``begin``, one ``chunk`` after the other, and ``take`` when the client commits. ``begin`` and
     ``chunk`` each queue one operation on the file, and ``take_result`` answers the client. Three flags track this:
@@ -76,7 +71,7 @@ class Uploads:
             raise ProtocolError("unknown_upload", "no upload with this number is in progress")
         upload.progress.check(offset, len(data))
         if upload.void:
-            # The task is over, but the client still expects an answer to each chunk that it has already sent.
+            # The task is over, but the client still expects a reply to each chunk that it has already sent.
             upload.progress.offset += len(data)
             self._acknowledge(upload)
             return

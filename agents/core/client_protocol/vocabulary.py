@@ -1,10 +1,10 @@
 """Reduce a message to what another version of fedbus can read, so that sites and their gateway upgrade separately.
 
-A *vocabulary* is the JSON Schema of all messages that one version exchanges with sites (institutions with their own
-data) and helpers (the parties that unmask sums). Versions up to the commit 09d6d0dc, called revision 1, reject every
-unknown type, field and value. ``first_vocabulary.json`` has their schemas, and never changes. A sender reduces each
-message for revision 1 to those schemas, so adding a field to a message needs no change here. Later versions announce
-their revision, get whole messages, and reduce those to their own vocabulary.
+A *vocabulary* is the JSON Schema of all messages that one version exchanges with sites and helpers. Versions up to the
+commit 09d6d0dc, called revision 1, reject every unknown type, field and value. ``first_vocabulary.json`` has their
+schemas, and never changes. A sender reduces each message for revision 1 to those schemas, so adding a field to a
+message needs no change here. Later versions announce their revision, get whole messages, and reduce those to their own
+vocabulary.
 
 For example, ``{"run": "heart", "problem": "new_kind", "new_field": 3}`` becomes ``{"run": "heart", "problem":
 "failed"}``.

@@ -1,13 +1,9 @@
 """Solve a linear discriminant analysis with shrinkage, and scale its scores to calibrated logits.
 
-The result is a *head*: a linear classifier on the features of a frozen encoder. It needs no single examples, only the
-count and the summed features of each class, and the Gram matrix, which is the sum of the features' outer products.
-
 The score of a class is the projection of an example onto the direction of that class, after both are centred and
-whitened by the scatter within the classes. The results have the same bits on every processor, so that a replay gives
-the recorded model. ``python -m benchmarks.heads`` measures their accuracy and calibration.
-That is why the code avoids BLAS: ``product`` multiplies two matrices, ``applied`` a matrix and a vector, and ``dot``
-adds the products of all entries of two arrays.
+whitened by the scatter within the classes. The code avoids BLAS, so that the results have the same bits on every
+processor, and a replay gives the recorded model. ``python -m benchmarks.heads`` measures their accuracy and
+calibration.
 """
 
 from __future__ import annotations

@@ -1,10 +1,7 @@
-"""Protect a linear classifier (a *head*) from poisoning by the anonymous visitors of a website.
+"""Protect a head from poisoning by anonymous visitors.
 
-Visitors contribute *answers*, which are examples that they have labelled. An update is split into *parts*, one for each
-class, with the mean features, the ``count`` and the ``weight`` of its answers.
-
-The operator supplies some *trusted examples*, from which alone the *trusted head* is computed. The *gate* (``doubted``)
-leaves out the parts whose label that head finds implausible. Besides, the weight of each update is limited.
+The *trusted head* is computed from the trusted examples alone. The *gate* (``doubted``) leaves out the parts whose
+label that head finds implausible. Besides, the weight of each update is limited.
 """
 
 from __future__ import annotations

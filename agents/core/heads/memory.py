@@ -1,11 +1,7 @@
 """Remember all class sums of a run. This is its server state, from which each model follows.
 
-*Class sums* are the counts and the summed features of examples for each class, from which the server solves for a
-linear head. A *part* has those of one class in one update. If the operator has supplied *trusted examples*, their head
-serves as a *gate*: a part whose label it finds implausible is *doubted*, and does not count.
-
-Recent parts are stored separately, so that the operator can take a round or a website's visitor out again. Older ones
-are *merged* into one total. The solver also needs the Gram matrix of the features, to which a part adds its mean.
+Recent parts are stored separately, so that the operator can take a round or a visitor out again. Older ones are
+*merged* into one total. The solver also needs the Gram matrix of the features, to which a part adds its mean.
 """
 
 from __future__ import annotations
@@ -39,8 +35,7 @@ class HeadMemory:
         names: the features of the class names, if the encoder reads texts. Each counts as an example of its class.
         gate: the weights of the head that the trusted examples alone give, if there are any.
         trusted: the number of trusted examples.
-        parts: a structured array with a record for each recent part, in the order of their rounds. A record has its
-            ``round``, ``sender``, class ``label``, ``count`` of examples, mean features, and ``is_doubted``.
+        parts: a structured array with a record for each recent part, in the order of their rounds.
         merged: the total of all other sums that count, with its Gram matrix.
         merged_vectors: the number of vectors in that matrix, each an example or the mean of a part.
         merged_examples: the number of examples in ``merged``. Its own counts add the parts' weights, which can be less.
@@ -92,7 +87,6 @@ class HeadMemory:
 
     def without(self, removal: Removal) -> HeadMemory:
         """Return the memory without the parts of some rounds or visitors."""
-        # A part stores its visitor as a 64-bit number instead of a name.
         senders = np.array([sender_of(visitor) for visitor in removal.visitors], np.uint64)
         is_named = np.isin(self.parts["round"], removal.rounds) | np.isin(self.parts["sender"], senders)
         is_trusted = self.parts["round"] == _TRUSTED_ROUND
@@ -112,7 +106,7 @@ class HeadMemory:
 
     @property
     def counts(self) -> HeadCounts:
-        """The numbers of examples for events. ``answers`` are the accepted examples that came from users."""
+        """The numbers of examples for events."""
         examples = _examples_in(_accepted(self.parts)) + self.merged_examples
         return HeadCounts(
             answers=examples - self.trusted,

@@ -1,9 +1,7 @@
-"""Keep class sums as parts that can be taken out again. A part is one class of one update, or of one masked round.
+"""Keep class sums as parts that can be taken out again.
 
-*Class sums* are the counts and the summed features of examples for each class, from which the server solves for a
-linear classifier. The anonymous visitors of a website send them. With the round and the sender of each part, the
-operator can remove what a hostile visitor has sent. If updates are masked, the server sees only a round's total, so its
-parts have no sender.
+With the round and the sender of each part, the operator can remove what a hostile visitor has sent. If updates are
+masked, the server sees only a round's total, so its parts have no sender.
 """
 
 from __future__ import annotations
@@ -30,7 +28,7 @@ def part_type(features: int) -> np.dtype[np.void]:
     scaled to length 1, in fixed point. ``length`` is the update's mean length of these vectors before the scaling.
 
     The defences in ``gate.py`` can lower the part's ``weight`` below its count. They also decide whether it
-    ``is_doubted``, and so left out, because the operator's own examples contradict its label.
+    ``is_doubted``, and so left out, because the trusted examples contradict its label.
     """
     return np.dtype(
         [

@@ -1,1 +1,5 @@
-"""Labels without I/O: match answers to classes, read label files, and simulate a labeller."""
+"""Labels without I/O: match raw labels to classes, read label files, and simulate a labeller.
+
+A *label* is the index of a class. An image is *dropped*, and so not trained on, if its raw label does not match exactly
+one class. Start with ``labels``, which makes a user's labels by the rules in ``matching``.
+"""

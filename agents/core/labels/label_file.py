@@ -1,6 +1,5 @@
 """The label file of a dataset: a class for each image, or the reason why it has none.
 
-The *labeller* is a model that looks at an image and gives an *answer* in free text, which is matched to the classes.
 ``fedbus data labels review`` sets classes by hand. In this module, such classes are called "settled".
 """
 
@@ -21,11 +20,11 @@ class SetAside(BaseModel):
     """An image without a class.
 
     Attributes:
-        answer: the labeller's answer, if any.
-        reason: ``unknown``: the labeller could not tell; ``not_a_class``: its answer matches no class; ``ambiguous``:
-            its answer matches several classes; ``refused``: the labeller declined to answer; ``failed``: there is no
-            usable answer.
-        candidates: the classes that the answer may mean.
+        answer: the raw label, if any.
+        reason: ``unknown``: the labeller could not tell; ``not_a_class``: the raw label matches no class;
+            ``ambiguous``: it matches several classes; ``refused``: the labeller declined to answer; ``failed``: there
+            is no usable raw label.
+        candidates: the classes that the raw label may mean.
     """
 
     model_config = ConfigDict(extra="forbid")
@@ -40,8 +39,8 @@ class LabelFile(BaseModel):
 
     Attributes:
         matched: the class of each labelled image.
-        ambiguous: images whose answer fits several classes.
-        rejected: images without an answer that fits a class.
+        ambiguous: images whose raw label fits several classes.
+        rejected: images without a raw label that fits a class.
         images: the SHA-256 of the pixels for each id, if known. A labeller that takes its labels from this file
             finds an image by it.
         settled: the ids whose class was chosen by hand, or None in files of versions that did not record this.
@@ -58,11 +57,11 @@ class LabelFile(BaseModel):
 
     @property
     def set_aside(self) -> dict[str, SetAside]:
-        """All images without a class. Those with ambiguous answers come first."""
+        """All images without a class. Those with ambiguous raw labels come first."""
         return {**self.ambiguous, **self.rejected}
 
     def by_image(self) -> dict[str, RawLabel]:
-        """Return the answer for each image, by the SHA-256 of its pixels, or by its id if the SHA-256 is not known.
+        """Return the raw label of each image, by the SHA-256 of its pixels, or by its id if that is not known.
 
         Raises:
             LabelsFileError: equal images have different labels.
@@ -146,10 +145,10 @@ class LabelFile(BaseModel):
 
 
 def raw_labels_of(ids: Sequence[str], raw_labels: Mapping[str, str | None]) -> dict[str, str | None]:
-    """Return the answer about each of these images, or None if there is none.
+    """Return the raw label of each of these images, or None if there is none.
 
     Raises:
-        LabelsFileError: all answers are about other images.
+        LabelsFileError: all raw labels are about other images.
     """
     if raw_labels and raw_labels.keys().isdisjoint(ids):
         raise LabelsFileError(
@@ -161,9 +160,9 @@ def raw_labels_of(ids: Sequence[str], raw_labels: Mapping[str, str | None]) -> d
 
 
 def match_raw_labels(raw_labels: Mapping[str, str | None], classes: Sequence[str], *, threshold: float) -> LabelFile:
-    """Match answers, given by image id, to the classes.
+    """Match raw labels, given by image id, to the classes.
 
-    An answer with another spelling matches if its similarity, from 0 to 100, is at least ``threshold``.
+    A raw label with another spelling matches if its similarity, from 0 to 100, is at least ``threshold``.
     """
     matcher = LabelMatcher(classes, threshold=threshold)
     file = LabelFile(matched={}, ambiguous={}, rejected={}, classes=tuple(classes), settled=[])

@@ -1,8 +1,4 @@
-"""Convert a labeller's answers about a user's images to labels and to the event ``images.labelled``, and back.
-
-An *answer* is the free text with which a labeller, such as a vision model, names what an image shows. An image is
-*dropped*, and so not trained on, if its answer does not match exactly one class.
-"""
+"""Convert the raw labels of a user's images to labels and to the event ``images.labelled``, and back."""
 
 from __future__ import annotations
 
@@ -17,16 +13,16 @@ from fedbus.agents.core.schemas.run_config import OWN_LABELLER
 from fedbus.agents.core.schemas.run_dataset import UserShard
 
 _MAX_RAW_LABEL = 500
-"""Most characters of an answer that ``images.labelled`` can hold."""
+"""Most characters of a raw label that ``images.labelled`` can hold."""
 MAX_DATA_BYTES = 318 * 1024
 """Maximum size of the data of ``images.labelled`` as JSON. Events may be larger, to have room for the envelope."""
 MAX_DROPPED = 1_000
-"""Dropped images that ``images.labelled`` lists. Each takes up to 60 bytes without its answer."""
+"""Dropped images that ``images.labelled`` lists. Each takes up to 60 bytes without its raw label."""
 
 
 @dataclass(frozen=True)
 class RawLabel:
-    """A labeller's answer about one image.
+    """A labeller's text for one image.
 
     ``failure`` is empty, or the reason why the image gets no label, whatever the text. An example is ``refused``.
     """
@@ -48,7 +44,7 @@ class UserLabels:
 
 
 def settle(raw_labels: Sequence[RawLabel], matcher: LabelMatcher) -> UserLabels:
-    """Convert one answer per image to labels. Images whose answer does not match exactly one class are dropped."""
+    """Convert one raw label per image to labels. Drop the images that do not match exactly one class."""
     labels: list[int | None] = []
     dropped: list[DroppedImage] = []
     for index, raw_label in enumerate(raw_labels):
@@ -71,10 +67,10 @@ def settle(raw_labels: Sequence[RawLabel], matcher: LabelMatcher) -> UserLabels:
 
 
 def fitting(labelled: ImagesLabelled) -> ImagesLabelled:
-    """List at most ``MAX_DROPPED`` dropped images, and truncate their answers to a common length if they are too long.
+    """List at most ``MAX_DROPPED`` dropped images, and truncate their raw labels to a common length if necessary.
 
-    The event then does not exceed the maximum size: all labels and reasons fit without the answers. An event that fits
-    is returned unchanged. So a replay, which starts from the truncated answers, gives the same event.
+    The event then does not exceed the maximum size: all labels and reasons fit without the raw labels. An event that
+    fits is returned unchanged. So a replay, which starts from the truncated raw labels, gives the same event.
     """
     if len(labelled.dropped) > MAX_DROPPED:
         labelled = labelled.model_copy(update={"dropped": labelled.dropped[:MAX_DROPPED]})
@@ -95,10 +91,10 @@ def fitting(labelled: ImagesLabelled) -> ImagesLabelled:
 
 
 def reconstruct_raw_labels(labelled: ImagesLabelled, classes: Sequence[str]) -> list[RawLabel]:
-    """Reconstruct the answers behind an event, so that a replay can pass them to ``settle`` again.
+    """Reconstruct the raw labels behind an event, so that a replay can pass them to ``settle`` again.
 
-    The answer for a label is the name of its class. For a dropped image, the recorded reason becomes the failure. It
-    cannot be recomputed, because the threshold for similar spellings is a setting of the labeller.
+    The raw label of a labelled image is the name of its class. For a dropped image, the recorded reason becomes the
+    failure. It cannot be recomputed, because the threshold for similar spellings is a setting of the labeller.
     """
     dropped = {image.index: image for image in labelled.dropped}
     raw_labels = []
@@ -110,7 +106,7 @@ def reconstruct_raw_labels(labelled: ImagesLabelled, classes: Sequence[str]) -> 
         else:
             raw_labels.append(RawLabel(None))
     if raw_labels:
-        # The event has only the total number of tokens, so the first answer gets all of them.
+        # The event has only the total number of tokens, so the first raw label gets all of them.
         raw_labels[0] = replace(
             raw_labels[0], prompt_tokens=labelled.prompt_tokens, completion_tokens=labelled.completion_tokens
         )

@@ -1,7 +1,6 @@
-"""Match the answers of a labeller to the classes of a model, without guessing between two classes.
+"""Match raw labels to the classes of a model, without guessing between two classes.
 
-A *labeller*, such as a language model, names the content of an image in free text. A class name may list synonyms
-("tabby, tabby cat"). An answer is compared in this order:
+A class name may list synonyms ("tabby, tabby cat"). A raw label is compared in this order:
 
 1. with the class names,
 2. with synonyms, ignoring case, punctuation and articles,
@@ -9,14 +8,14 @@ A *labeller*, such as a language model, names the content of an image in free te
 4. part by part, if it lists several names ("cat or dog"),
 5. with similar spellings of synonyms (``rapidfuzz``).
 
-If a step finds several classes, the answer is ambiguous. Steps 4 and 5 are skipped for answers such as "unknown" or
-"not a cat". A name does not match if it is only part of the other one ("boot" and "ankle boot", or "sea lion" and
+If a step finds several classes, the raw label is ambiguous. Steps 4 and 5 are skipped for raw labels such as "unknown"
+or "not a cat". A name does not match if it is only part of the other one ("boot" and "ankle boot", or "sea lion" and
 "lion"). Such classes are only returned as candidates.
 
-Plurals are derived from class names, and not by removing endings from answers: "skis" is a plural of "ski", but "lens"
-and "news" are not plurals. ``PLURAL_ONLY`` lists words whose singular means something else, such as "glasses".
+Plurals are derived from class names, and not by removing endings from raw labels: "skis" is a plural of "ski", but
+"lens" and "news" are not plurals. ``PLURAL_ONLY`` lists words whose singular means something else, such as "glasses".
 
-A *key* is a text after ``normalise``. If the labeller is a classifier, its possible answers are its own class names,
+A *key* is a text after ``normalise``. If the labeller is a classifier, its possible raw labels are its own class names,
 and ``match_classes`` matches all of them at once.
 """
 
@@ -40,7 +39,7 @@ DEFAULT_THRESHOLD = 88.0
 _CANDIDATE_SCORE = 60.0
 """Minimum similarity of a class that is offered as a candidate, 0 to 100."""
 _MAX_CANDIDATES = 5
-"""Most classes that are offered for one answer."""
+"""Most classes that are offered for one raw label."""
 _SEPARATORS = re.compile(r"[,;/|()\n]| or | and ")
 _LEAD_IN = re.compile(
     r"^(?:(?:i think |i believe |probably |maybe )?(?:this|it|that|(?:the|this) (?:image|picture|photo|object))"
@@ -55,7 +54,7 @@ _WORDS_FOR_UNKNOWN = frozenset({"", "n a", "na", "idk", "null", "other", "others
 
 @dataclass(frozen=True)
 class Matched:
-    """The answer matches exactly one class."""
+    """The raw label matches exactly one class."""
 
     index: int
     how: Literal["exact", "synonym", "fuzzy"]
@@ -63,7 +62,7 @@ class Matched:
 
 @dataclass(frozen=True)
 class Ambiguous:
-    """The answer matches several classes.
+    """The raw label matches several classes.
 
     ``candidates`` are their indices. After a match by similar spelling, the best is first.
     """
@@ -74,7 +73,7 @@ class Ambiguous:
 
 @dataclass(frozen=True)
 class Rejected:
-    """The answer matches no class: the labeller does not know, or names something else."""
+    """The raw label matches no class: the labeller does not know, or names something else."""
 
     reason: Literal["unknown", "not_a_class"]
     candidates: tuple[int, ...] = ()
@@ -85,7 +84,7 @@ MatchResult = Matched | Ambiguous | Rejected
 
 
 class LabelMatcher:
-    """Matches answers to ``classes``. ``threshold`` is the minimum similarity of a spelling, 0 to 100."""
+    """Matches raw labels to ``classes``. ``threshold`` is the minimum similarity of a spelling, 0 to 100."""
 
     def __init__(self, classes: Sequence[str], *, threshold: float = DEFAULT_THRESHOLD) -> None:
         self.classes = tuple(classes)
@@ -94,7 +93,8 @@ class LabelMatcher:
         self._by_name: defaultdict[str, set[int]] = defaultdict(set)
         self._by_synonym: defaultdict[str, set[int]] = defaultdict(set)
         self._by_plural: defaultdict[str, set[int]] = defaultdict(set)
-        # If classes share a name, a number tells them apart, as in "crane (134)". Answers usually have the plain name.
+        # If classes share a name, a number tells them apart, as in "crane (134)". Raw labels usually have the plain
+        # name.
         for index, (name, plain) in enumerate(zip(self.classes, as_given(self.classes), strict=True)):
             for full in (name, plain):
                 self._by_name[full.strip()].add(index)
@@ -162,7 +162,7 @@ class LabelMatcher:
         return _classes(self._by_sorted_words, (name for name in names if key not in _plurals_of_name(name)))
 
     def _candidates(self, key: str) -> tuple[int, ...]:
-        """Return the classes to suggest for a rejected answer, best first. Sharing some words is enough."""
+        """Return the classes to suggest for a rejected raw label, best first. Sharing some words is enough."""
         if not key:
             return ()
         similar = process.extract(

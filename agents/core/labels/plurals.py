@@ -1,4 +1,4 @@
-"""Form the English plurals of a word, so that a vision model's answer can match a class name in either number."""
+"""Form the English plurals of a word, so that a raw label can match a class name in either number."""
 
 from __future__ import annotations
 

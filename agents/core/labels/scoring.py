@@ -1,4 +1,4 @@
-"""Score a labeller's answers against the true classes of the photos."""
+"""Score a labeller's guesses against the true classes of the photos."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def labeller_name(spec: LabellingSpec) -> str:
 def score_labeller(
     spec: LabellingSpec, truth: Mapping[str, str], *, guesses: Mapping[str, str], labels: Mapping[str, str]
 ) -> LabellerScore:
-    """Count the right answers. All mappings have classes by id, and ``labels`` are the guesses that were sure."""
+    """Count the right guesses. All mappings have classes by id, and ``labels`` are the guesses that were sure."""
     return LabellerScore(
         labeller=labeller_name(spec),
         images=len(truth),

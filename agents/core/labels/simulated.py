@@ -1,7 +1,6 @@
 """Simulate an imperfect labeller: take a dataset's true labels, and make a random share of them wrong.
 
-A *user* is a simulated participant with some examples, and a *label* is the index of a class. The errors follow from
-the run's seed and the user's name, so a replay gets the same labels.
+The errors follow from the run's seed and the user's name, so a replay gets the same labels.
 """
 
 from __future__ import annotations

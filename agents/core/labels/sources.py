@@ -1,8 +1,4 @@
-"""Label images from a file of recorded answers, without asking a model again.
-
-An *answer* is the text that a model or a person gave for an image. ``settle`` turns it into a *label*, the index of a
-class, if it matches exactly one class name. A file of answers identifies each image by its ``image_digest``.
-"""
+"""Label images from a file of recorded raw labels, without asking a model again."""
 
 from __future__ import annotations
 
@@ -26,10 +22,10 @@ _RAW_LABELS = TypeAdapter(dict[str, list[str | None] | str | None])
 
 
 class RecordedLabels:
-    """Answers from a JSON file, which must cover every image of every user.
+    """Raw labels from a JSON file, which must cover every image of every user.
 
-    The file is a ``LabelFile``, or maps users to lists of answers, or maps images (by ``image_digest``) to answers.
-    An image gets no label if its answer is null, or if it has no class in the ``LabelFile``.
+    The file is a ``LabelFile``, or maps users to lists of raw labels, or maps images (by ``image_digest``) to raw
+    labels. An image gets no label if its raw label is null, or if it has no class in the ``LabelFile``.
 
     Args:
         content: the content of the file.
@@ -82,10 +78,10 @@ class RecordedLabels:
 
         Args:
             images: the user's images.
-            to: matches the answers to the classes.
+            to: matches the raw labels to the classes.
 
         Raises:
-            LabelsFileError: the file lacks one of the images, or has another number of answers for this user.
+            LabelsFileError: the file lacks one of the images, or has another number of raw labels for this user.
         """
         raw_labels = self._by_user.get(user)
         if raw_labels is None:
@@ -95,7 +91,7 @@ class RecordedLabels:
         return settle(raw_labels, to)
 
     def about(self, images: Images, described: str) -> list[RawLabel]:
-        """Return the answer about each image, from a file that names images.
+        """Return the raw label of each image, from a file that names images.
 
         ``described`` is a phrase for the error message, such as "the 20 images of user-1".
 

@@ -1,16 +1,13 @@
 """Compute the ε of a protected run, and the noise that a budget needs.
 
-In a protected run, clients clip and mask their updates. *Helpers*, the parties that remove the masks from each round's
-sum, add Gaussian noise to it.
-
 Neighbouring runs differ in one user: in one of them, all of this user's uploads are zeros. Each sum with this user is a
 Gaussian mechanism. k of them with the noise multiplier z are exactly one with the multiplier ``z / sqrt(k)`` (Dong et
 al. 2019, arXiv 1905.02383), whose ε follows from Balle and Wang 2018 (arXiv 1805.06530), theorem 8. The noise is
 discrete, but its standard deviation is at least 4,000 integer units, so this matters far less than the rounding of ε.
 
 If the user's uploads are replaced by any others, they differ by up to twice the clip norm. The ε for that is the one of
-half the noise. The browser client states it for a person's own examples. It is also the ε of a run that the *visitors*
-of a website train, because an absent visitor's upload is replaced by that of another visitor, and not by zeros.
+half the noise. The browser client states it for a person's own examples. It is also the ε of a run that visitors train,
+because an absent visitor's upload is replaced by that of another visitor, and not by zeros.
 
 Only one helper's noise counts, because the others may cheat. There is no amplification by sampling, because the log
 names the users of each round. Results are rounded to the safe side, which also hides differences between CPUs.
@@ -95,7 +92,6 @@ def _terms(spec: ProtectionSpec, rounds: int, needed: int, sensitivity: int = 1)
     """
     most = spec.max_participations or (rounds if spec.noise == 0 else needed)
     if spec.noise is None:
-        # If there is a budget, choose the smallest noise with which ``most`` participations stay within it.
         noise = DEFAULT_NOISE if spec.epsilon is None else sensitivity * noise_for(spec.epsilon, most, spec.delta)
     else:
         noise = spec.noise

@@ -1,12 +1,10 @@
 """Attack one user's update and the sums of its round, and describe what came out.
 
 The attack tries to rebuild the user's images from the change of the first linear layer, and to guess the user's classes
-from the bias of the last layer (the *head*). ``METHOD_NOTES`` explains how a picture is judged. In a *protected* run,
-the server has only masked updates and their sum. In a *plain* run, it has each update.
+from the bias of the head. ``METHOD_NOTES`` explains how a picture is judged.
 
-The attack yields one *candidate* picture for each neuron. A ``Match`` is the candidate that is closest to a true image,
-with their correlation and a finding: ``rebuilt``, ``traces`` or ``no match``. Each attacked ``AuditTarget`` becomes one
-*column* of the audit's table of pictures, whose rows are the user's images.
+The attack yields one *candidate* picture for each neuron. Each attacked ``AuditTarget`` becomes one *column* of the
+audit's table of pictures, whose rows are the user's images.
 
 The command ``fedbus audit-privacy`` and the dashboard show the same ``Audit``, with the same words.
 """

@@ -1,9 +1,7 @@
 """Decide whether a run protects updates well enough for a client to train for it.
 
-In a *plain* run, the server sees every update. In a protected run, clients mask their updates, and separate parties,
-the *helpers*, remove the masks from each round's sum and add noise. Each helper signs a *statement*, in which it
-promises the noise, the fewest users in a sum, and the most sums that contain one user. The client believes only these
-statements and its own ``ClientPolicy``, because the server may lie. The browser client has the same rules.
+The client believes only the helpers' signed statements and its own ``ClientPolicy``, because the server may lie. The
+browser client has the same rules.
 """
 
 from __future__ import annotations
@@ -74,7 +72,6 @@ def check_task(task: TaskAssigned, spec: TaskSpec, policy: ClientPolicy) -> tupl
     if spec.keeps_user_state:
         # That state, such as a personal model, is uploaded beside the masked update.
         raise ProtectionRefusedError(f"the run {task.run} asks for the user's state, which no mask would hide")
-    # Each helper has its own name, and its own key with which clients encrypt the seeds of their masks.
     may_differ = {"helper": True, "seal_key": True}
     for statement in statements:
         if (statement.run, statement.config) != (task.run, protection.config):

@@ -1,12 +1,4 @@
-"""Choose what leaves a client for its tasks: plain updates with their details, or only masked updates.
-
-In a *protected* run, the server may learn only the sum of a round. A client adds one random mask for each *helper*, a
-party that later supplies the sum of its masks. The client encrypts the mask's seed for that helper as a *seal*. A
-helper's signed ``Statement`` contains its key for seals, and the noise that it promises to add.
-
-A task's result is either a delta of weights, or ``sums`` over the examples from which the server solves for the model.
-The native client and the simulation call the object that ``uploads_for`` returns.
-"""
+"""Choose what leaves a client or a site for its tasks: plain updates with their details, or only masked updates."""
 
 from __future__ import annotations
 
@@ -55,7 +47,7 @@ class RoundUploads:
 
     Attributes:
         spec: the settings of the round's tasks.
-        allows_states: whether a user's state, such as a personal model, may leave the client.
+        allows_states: whether a user state may leave the client.
     """
 
     allows_states = True
@@ -145,7 +137,6 @@ def uploads_for(spec: TaskSpec, statements: Sequence[Statement] = ()) -> RoundUp
 
 def masked_bytes(delta: NDArray[np.float32], metrics: UpdateMetrics, clip_norm: float, seeds: Sequence[bytes]) -> bytes:
     """Clip a delta, append a report with the user's accuracy and loss, and return both as masked integers."""
-    # An example is mismatched if the model's prediction differs from its label.
     accuracy = 1 - metrics.mismatched_images / max(1, metrics.examples)
     relative_loss = (metrics.loss_last or 0.0) / LARGEST_REPORTED_LOSS
     values = to_integers(delta, clip_norm, accuracy, relative_loss)

@@ -1,15 +1,10 @@
 """Convert an update to integers, and hide them with masks that cancel only in the sum of a round.
 
-This is secure aggregation. A client adds one pseudorandom mask for each *helper*, a party that gets the mask's seed.
-Each helper sends the sum of its masks with Gaussian noise, and the server subtracts that from the sum of the uploads.
-
 An upload in the encoding ``masked`` is ``n + 3`` little-endian 64-bit integers: the ``n`` values of the clipped update
 as ``round(value * 2**32)``, and three numbers of a ``UserReport``. Masks are added to them modulo 2**64. The integers
 are those of ``FixedPointSum`` for the weight 1, so a sum without noise has the bits of a plain run.
 
-A run with masks is *protected*, and one without is *plain*. Its clients send ``blank_metrics`` openly, because real
-metrics would bypass the masks. The last functions give the size of the noise in the units of this encoding. There,
-``noise`` is the noise multiplier of differential privacy, and ``clip_norm`` the largest L2 norm of an update.
+Clients send ``blank_metrics`` openly, because real metrics would bypass the masks.
 """
 
 from __future__ import annotations

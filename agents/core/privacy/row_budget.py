@@ -1,11 +1,10 @@
 """Account for the differential privacy of a site's rows, and add Gaussian noise to what the site sends.
 
-An *answer* is a vector of sums over the rows, which the site sends in a round of a regression. A *summary* describes
-the site's columns before any run, including the names of their categories. Both spend the same budget.
+A site's summary and its sums in the rounds of a fit spend the same budget.
 
-Neighbouring tables differ in one row that is added or removed. That row moves an answer by at most 1 in the L2 norm.
-The *cost* of an answer is one over the variance of its noise. Costs add up, even if each request depends on the earlier
-answers (Smith and Thakurta 2022, arXiv 2210.17520). Several answers therefore have the ε of a single one with their
+Neighbouring tables differ in one row that is added or removed. That row moves a release by at most 1 in the L2 norm.
+The *cost* of a release is one over the variance of its noise. Costs add up, even if each request depends on the earlier
+releases (Smith and Thakurta 2022, arXiv 2210.17520). Several releases therefore have the ε of a single one with their
 total cost, which is why the calls of ``accounting.py`` count 1 release. Adding their ε instead would overstate it.
 """
 
@@ -28,7 +27,7 @@ WORDS_DELTA = DEFAULT_DELTA / 10
 NOISE_DELTA = DEFAULT_DELTA - WORDS_DELTA
 """The rest of δ, which belongs to the Gaussian noise."""
 SUMMARY_SHARE = 0.1
-"""The part of a site's whole budget that a summary costs. With the remaining 90 %, answers have 5 % more noise."""
+"""The part of a site's whole budget that a summary costs. With the remaining 90 %, a fit's sums have 5 % more noise."""
 ROUNDING_MARGIN = 1.001
 """Factor on the noise. The sums are rounded to fixed point, so one row can move them by slightly more than 1."""
 _HUNDREDTHS = 100
@@ -42,7 +41,7 @@ def cost_of(epsilon: float) -> float:
 
 
 def epsilon_spent(cost: float) -> float:
-    """Return the ε of answers with this total cost, rounded up."""
+    """Return the ε of releases with this total cost, rounded up."""
     return epsilon_of(1 / math.sqrt(cost), 1, NOISE_DELTA) if cost > 0 else 0.0
 
 
@@ -55,17 +54,17 @@ def epsilon_affordable(cost: float) -> float:
 
 
 def best_guess(cost: float) -> float:
-    """Return the probability that an attacker guesses a yes/no value of one row from answers with this total cost.
+    """Return the probability that an attacker guesses a yes/no value of one row from releases with this total cost.
 
     The attacker knows everything else, and starts from even odds. Changing the value removes one row and adds another,
-    so the two possible answers are up to 2 apart. The best guess takes the nearer one, and is right if the noise
+    so the two possible releases are up to 2 apart. The best guess takes the nearer one, and is right if the noise
     towards the other one is below 1. The probability of that is Φ(√cost).
     """
     return math.erfc(-math.sqrt(cost / 2)) / 2
 
 
 def deviation_for(cost: float) -> float:
-    """Return the standard deviation of the noise in an answer with this cost."""
+    """Return the standard deviation of the noise in a release with this cost."""
     return ROUNDING_MARGIN / math.sqrt(cost)
 
 

@@ -1,10 +1,8 @@
 """Encrypt the seed of a mask for one helper, and decrypt it there.
 
-In secure aggregation, a client masks its update once for each *helper*, a party that later helps to unmask the round's
-sum. The helper publishes its key for the seeds in a signed *statement*. Keys and seals travel as base64url.
-
-A *seal* is a seed that is encrypted with HPKE (RFC 9180). It opens only for the same run, round, user, helper and task
-specification. So the operator can neither count one update under several names, nor give each user another model.
+A seal is encrypted with HPKE (RFC 9180). It opens only for the same run, round, user, helper and task specification. So
+the operator can neither count one update under several names, nor give each user another model. Keys and seals travel
+as base64url.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""Sign and verify the statements of helpers.
-
-In secure aggregation, a *helper* is a party that helps to unmask each round's sum. Its *statement* contains what it
-promises for a run, such as the noise. The signature keeps the server from changing that on its way to the clients.
-"""
+"""Sign and verify the statements of helpers, so that the server cannot change them on their way to the clients."""
 
 from __future__ import annotations
 

@@ -1,11 +1,7 @@
 """Aggregate the rounds of a run: decide which updates to add and which events to publish, and compute each model.
 
 ``RoundAggregation`` joins two parts. ``RoundState`` decides from the events which updates count, and ``RoundSum`` holds
-the values of those updates. This module does no I/O. A ``Driver`` loads the objects and publishes the results.
-``RunAggregation`` passes each event of a run to its round.
-
-A round is planned, collects updates, closes, and ends with a model or a failure. The *strategy*, such as FedAvg, turns
-the added updates into that model.
+the values of those updates. ``RunAggregation`` passes each event of a run to its round.
 """
 
 from __future__ import annotations
@@ -72,8 +68,7 @@ class RoundAggregation:
     ``sum``, and then call ``decide``. Pass errors of the sum and of ``made`` to ``rejection_of`` or ``fail``.
 
     Attributes:
-        state: which updates count, and when the round closes. It keeps the event of each step in ``plan``, ``closed``,
-            ``published`` and ``failed``, which are None before. ``counted`` has the valid updates so far, by user.
+        state: which updates count, and when the round closes.
     """
 
     def __init__(self, started: RunStarted, number: int) -> None:
@@ -88,16 +83,11 @@ class RoundAggregation:
     def sum(self) -> RoundSum:
         """The updates that were added. It is created on first use, so that mere readers of events load no strategy."""
         if self._sum is None:
-            # The class of the sum depends on whether the run masks its updates, or sends statistics in their place.
             self._sum = protection_of(self._config).new_sum(self._started, self.state, self._strategy_or_error)
         return self._sum
 
     def fold(self, stored: Stored) -> PendingUpdate | Rejection | None:
-        """Apply one event. Return an update as ``PendingUpdate`` if it counts so far, else as ``Rejection``.
-
-        A ``PendingUpdate`` has the submitted event (``update``) and its ``weight`` in the mean. Its ``sequence``, the
-        event's position in the broker's stream, identifies it.
-        """
+        """Apply one event. Return an update as ``PendingUpdate`` if it counts so far, else as ``Rejection``."""
         verdict = self.state.fold(stored)
         # The state keeps the very object that closed the round, so identity shows whether this event did.
         has_just_closed = stored.event.data is self.state.closed
@@ -169,8 +159,6 @@ class RoundAggregation:
     def _can_make_model(self) -> bool:
         if not self.state.closed or self._strategy_problem:
             return False
-        # If clients mask their updates, separate parties (helpers) each send the sum of their masks after the round has
-        # closed. ``helper_sums`` is None only while one of these is missing.
         return self.sum.helper_sums is not None
 
     def _failed_event(self, error: RoundError) -> RoundFailed:
@@ -218,8 +206,7 @@ class RoundAggregation:
 
         Args:
             parent: the bytes of the plan's base model.
-            before: the bytes of the plan's server state, if it has one. These are the vectors that the strategy keeps
-                between rounds, such as momentum.
+            before: the bytes of the plan's server state, if it has one.
             new: creates the arrays for the result.
             sums: the bytes of ``sum.helper_sums``, which cancel the masks. Empty for a round without masks.
             earlier: the bytes of ``earlier_models``, in the same order.
@@ -232,7 +219,6 @@ class RoundAggregation:
             StrategyBrokenError: the strategy failed.
         """
         name = self._config.strategy
-        # A run that was forked from another one continues the numbers of its rounds.
         number = round_since_origin(self._started, self.state.round)
         if isinstance(self.sum, IntegerSum):
             # These updates are exact statistics of the examples. The model is solved from them, without a step.
@@ -265,8 +251,8 @@ class RoundAggregation:
 
         Args:
             negative_variances: how many variances of batch normalisation came out negative, and kept their old value.
-            fit: the progress of a regression that is fitted from sums, if the run is one.
-            head: the counts of a linear classifier that is solved from summed features, if the run has one.
+            fit: the progress of a fit, if the run is one.
+            head: the counts of a head that is solved from class sums, if the run has one.
         """
         state = self.state
         plan = self.required_plan()

@@ -1,14 +1,8 @@
 """Decide which updates count in a round whose visitors send new class sums after each answer.
 
-An *answer* is an example that a visitor of a website has labelled, and *class sums* are the counts and the summed
-features of such examples for each class. A *place* is a task of the round that any visitor may take.
-
 A visitor's update has all of its answers that no earlier round has counted, and *replaces* its earlier update of the
 round. So a browser that is unsure whether an update has arrived simply sends it again. And the round still has one
 update for each visitor. The limit of examples, the quorum and the minimum of users in a masked sum all rely on that.
-
-A place takes only one update. So the dispatcher adds a *further place* for each one that a returning visitor has used.
-In events, ``user`` is the name of the place, and ``client`` that of the visitor.
 """
 
 from __future__ import annotations
@@ -35,12 +29,9 @@ def most_updates_of_visitor(config: RunConfig) -> int:
 class AnswerRound(VisitorRound):
     """A round in which the newest valid update of each visitor counts.
 
-    The inherited ``fold`` calls the overridden methods below. It keeps the valid updates in ``counted``, by place, and
-    the rejected ones in ``refused``, by their position in the stream (``sequence``). ``excluded`` holds the places that
-    are used up without a valid update.
-
     A visitor has at most one update in ``counted``. If it sends A and then B, A moves to ``replaced``. If B is then
-    rejected, A moves back, and B's place leaves ``excluded``. So each visitor occupies only one place in these two.
+    rejected, A moves back, and B's place leaves ``excluded``. So each visitor occupies only one place in ``counted``
+    and ``excluded``.
 
     Attributes:
         replaced: the updates that a newer one of their visitor has replaced, by place. If that one is rejected or too
@@ -75,7 +66,7 @@ class AnswerRound(VisitorRound):
         if not self.open:
             return
         old = self.replaced.get(rejected.user)
-        # The rejection may be about an update that was replaced meanwhile. Its ``attempt`` names the update's sequence.
+        # The rejection may be about an update that was replaced meanwhile.
         if old is not None and rejected.attempt == attempt_of(old.sequence):
             self._refuse_replaced(old, rejected.code, rejected.reason)
         if self._fall_back(rejected.client):

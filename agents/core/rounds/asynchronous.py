@@ -1,13 +1,12 @@
 """Decide when a round of an asynchronous run closes. It makes its model from the next updates that arrive.
 
-The task of such an update can be from an earlier round. Its *staleness* is the number of rounds since then.
-``RoundRouter`` delivers these updates to the round that is open.
+``RoundRouter`` delivers the updates of earlier rounds' tasks to the round that is open.
 
-The aggregator passes each event to ``fold``, and publishes what ``decide`` returns. A round goes through these steps:
+A round goes through these steps:
 
 1. ``round.planned`` opens it. The dispatcher then assigns its new tasks, each with an event of its own.
 2. Valid updates go into ``counted``, by user. One leaves it again if the aggregator rejects its bytes.
-3. ``decide`` returns ``round.closed``, with the *sequence* (position in the stream) of the last update that counts.
+3. ``decide`` returns ``round.closed``, with the sequence of the last update that counts.
 4. That event comes back through ``fold``. Only now is the round closed, so more updates may have arrived meanwhile.
 """
 
@@ -48,7 +47,7 @@ class AsynchronousRound(RoundState):
     surplus: dict[str, PendingUpdate] = field(default_factory=dict)
 
     def fold(self, stored: Stored) -> PendingUpdate | Rejection | None:
-        """Apply one event, and return the verdict if it is an update. The base class calls the hooks below for it."""
+        """Apply one event, and return the verdict if it is an update."""
         if isinstance(stored.event.data, RoundPlanned) and self.plan is None:
             self.planned_at = stored.time
         return super().fold(stored)
@@ -70,7 +69,6 @@ class AsynchronousRound(RoundState):
         return verdict
 
     def _find_rejection(self, update: UpdateSubmitted) -> tuple[RejectionCode | None, str]:
-        """Return the code and the reason for rejecting an update, or ``(None, "")`` if it counts."""
         staleness = self.round - update.round
         if staleness > self.max_staleness:
             # The reason omits the exact staleness, which depends on the round that happens to reject the update. A
@@ -125,15 +123,14 @@ class AsynchronousRound(RoundState):
         After that, it closes with the updates so far (``deadline``). Without any update, it is extended further while
         clients make progress, and fails otherwise.
 
-        A round closes only after all its tasks are assigned, because the next plan depends on them. In a protected
-        run, it needs at least ``min_users`` updates, because the helpers, who remove the masks, reveal no smaller sum.
-        Such a round can still fail after it has closed, if its masks cannot be removed.
+        A round closes only after all its tasks are assigned, because the next plan depends on them. In a protected run,
+        it needs at least ``min_users`` updates, because the helpers reveal no smaller sum. Such a round can still fail
+        after it has closed, if its masks cannot be removed.
         """
         if not self.open or self.plan is None or self.deadline is None:
-            # This is None, unless the round has closed and its masks cannot be removed.
             return self._failure_of_helpers(now)
         # ``plan.users`` counts the round's new tasks, of which ``self.tasks`` are assigned so far. ``plan.tasks`` also
-        # counts those that are still open from earlier rounds. ``_close`` and ``_fail`` only build an event.
+        # counts those that are still open from earlier rounds.
         possible_updates = self.plan.tasks
         counted = len(self.counted)
         fewest = self._fewest
@@ -146,12 +143,11 @@ class AsynchronousRound(RoundState):
         if is_assigned and counted >= self.plan.quorum:
             return self._close("quorum", self._last_counted)
         period_end = self._period_end
-        # ``_latest_time`` is the later of this clock and the broker's, so a slow clock cannot keep the round open.
         if period_end is not None and self._latest_time(now) >= period_end:
             return self._close("period", self._last_counted)
         if now < self.deadline:
             return None
-        # The deadline has passed. Extend it if that is allowed, and otherwise end the round with what it has.
+        # The deadline has passed.
         if (extended := self._extended(now)) is not None:
             return extended
         if counted < fewest:
@@ -170,7 +166,6 @@ class AsynchronousRound(RoundState):
 
     @property
     def _last_counted(self) -> int:
-        """The sequence of the last update that counts."""
         return max((pending.sequence for pending in self.counted.values()), default=0)
 
     @property

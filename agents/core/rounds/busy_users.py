@@ -41,8 +41,8 @@ class BusyUsers:
             case UpdateSubmitted() | UpdateRejected(code="refused"):
                 self._ended.append((stored.sequence, data.user, data.round))
             case RoundClosed():
-                # The round includes the events up to the sequence ``through``. Later ones belong to the next round.
-                # A user who has since got the task of another round stays busy.
+                # Events after ``through`` belong to the next round. A user who has since got the task of another round
+                # stays busy.
                 for sequence, user, number in self._ended:
                     if sequence <= data.through and self._tasks.get(user) == number:
                         del self._tasks[user]

@@ -1,11 +1,7 @@
 """Apply the rules for the settings of a run with class sums.
 
-With this strategy, nothing is trained. Each user sends the sum of its examples' features for each class, and the server
-solves a linear head for a frozen encoder from them. Users with many examples, such as sites (institutions), also send
-the Gram matrix of their features. The *visitors* of a website have only a few examples each, and do not.
-
-The rules fill in the settings, list those that conflict, and check that the chosen model has a suitable head. The
-number of examples of a user is ``config.images_per_user``, which run files call ``examples_per_user``.
+Users with many examples, such as sites, send the Gram matrix of their features with the sums. Visitors have only a few
+examples each, and do not.
 """
 
 from __future__ import annotations
@@ -55,7 +51,6 @@ def with_one_pass(config: RunConfig) -> RunConfig:
     rounds = _rounds_for_all(config)
     if "rounds" in config.model_fields_set:
         rounds = min(rounds, config.rounds)
-    # If the run is masked, its privacy settings also let each user count only once.
     return with_one_participation(config.model_copy(update={"rounds": rounds}))
 
 

@@ -23,9 +23,9 @@ STANDARD_ERRORS = 1.645
 
 
 def deciding_criterion(evaluated: ModelEvaluated) -> Criterion:
-    """Return the run's *criterion*: the score by which it compares its models, such as accuracy, F1 or the loss.
+    """Return the criterion by which the run compares its models.
 
-    A model of a numeric label (a *quantity*) is compared by its loss, because the interval does not apply to R².
+    A model of a quantity is compared by its loss, because the interval does not apply to R².
     """
     is_quantity = evaluated.base.mean_absolute_error is not None
     return Criterion("loss") if is_quantity else Criterion.parse(evaluated.best_by)

@@ -1,7 +1,6 @@
 """Apply the rules for the settings of a fit.
 
-A fit is a linear or additive model that the server solves from sums over the users' rows. Nothing is trained or
-averaged, so most settings of a run have no meaning for it.
+Nothing is trained or averaged, so most settings of a run have no meaning for a fit.
 """
 
 from __future__ import annotations
@@ -40,11 +39,7 @@ _DERIVED = ("training.augmentation", "training.batch_size")
 
 
 def fit_conflicts(config: RunConfig) -> Iterator[Conflict]:
-    """Yield the reason and the remedy for each setting that would make a fit wrong, or would have no effect.
-
-    ``config.fit`` is "linear" or "additive", or None if the run is no fit.
-    """
-    # With ``row_epsilon``, sites (institutions with their own data) add noise to their sums, for the privacy of rows.
+    """Yield the reason and the remedy for each setting that would make a fit wrong, or would have no effect."""
     if config.row_epsilon and not (config.fit and config.sites):
         yield (
             "`row_epsilon` is for the linear and the additive model at sites",
@@ -65,7 +60,6 @@ def fit_conflicts(config: RunConfig) -> Iterator[Conflict]:
     }.items():
         if is_set:
             yield f"{model} cannot have {key}", "leave it out"
-    # ``flat`` turns nested settings into pairs of a dotted path and a value.
     fixed = dict(flat(FIXED.as_tables()))
     chosen = config.model_dump(include=set(OF_AVERAGING) - {"strategy_settings"}, exclude_defaults=True)
     for path, value in flat(chosen):

@@ -1,8 +1,4 @@
-"""Solve for the next model of a fit from the total of a round.
-
-A *fit* is a statistical model of a table, such as a logistic regression. Sites send sums over their rows instead of
-trained weights, and the server takes one step of the solver in each round. ``agents/core/fits`` has the solvers.
-"""
+"""Solve for the next model of a fit from the total of a round."""
 
 from __future__ import annotations
 
@@ -19,7 +15,7 @@ _NOT_FROM_ROWS = "the sums of the round cannot come from rows, so a site has sen
 
 
 class FitSum(IntegerSum):
-    """The total of a fit's round. ``IntegerSum`` adds the updates, and the aggregator calls ``solve`` at the end."""
+    """The total of a fit's round."""
 
     def solve(self, parent: Buffer, before: Buffer | None, helper_sums: Sequence[Buffer]) -> Solved:
         """Return the next model. Raise FitFailedError if the fit fails, or UnusableSumError for wrong masks.
@@ -34,7 +30,6 @@ class FitSum(IntegerSum):
         from fedbus.agents.core.fits.site_notes import with_site_notes
 
         fit = fit_of(self._config)
-        # The sums are in fixed point, in which ``UNIT`` stands for 1.
         total = self._integers(helper_sums) / UNIT
         absent = sorted(set(self._config.sites) - self._state.counted.keys())
         if np.abs(total).max() > LARGEST_TOTAL:

@@ -1,8 +1,7 @@
-"""Add tasks to a round in which the visitors of a website send more than one update.
+"""Add places to a round in which visitors send more than one update.
 
-A *place* is a task that any visitor may take, and it accepts only one update. With *class sums*, an update is the
-summed features of a visitor's examples, and is sent again after each new example. So the dispatcher adds a place for
-each one that a returning visitor has used. In events, ``user`` names the place, and ``client`` the visitor.
+A place accepts only one update, but class sums are sent again after each new answer. So the dispatcher adds a *further
+place* for each one that a returning visitor has used.
 """
 
 from __future__ import annotations

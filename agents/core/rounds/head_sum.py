@@ -1,12 +1,7 @@
 """Solve for the next linear head of a frozen encoder from the class sums of a round.
 
-*Class sums* are the counts and the summed features of a user's examples for each class. The run's *memory* is its
-server state, and keeps the sums of all rounds. It stores them as separate *parts*, one for each class of an update, so
-that the operator can take a round or a website's visitor out again.
-
-The aggregator calls ``add`` for each update, and ``solve`` once the round has closed. Updates are fixed-point integers,
-in which ``UNIT`` stands for 1. Each example's features have the length 1, so sums that are too large for their counts
-are *impossible*, and must come from a faulty or hostile client.
+Updates are fixed-point integers, in which ``UNIT`` stands for 1. Each example's features have the length 1, so sums
+that are too large for their counts are *impossible*, and must come from a faulty or hostile client.
 """
 
 from __future__ import annotations
@@ -32,12 +27,7 @@ from fedbus.bus.schemas.values import Ref
 
 
 class HeadSum(IntegerSum):
-    """Adds up a round's class sums, and solves for the head. Its subclasses handle plain and masked updates.
-
-    The base class keeps the total, which ``_integers`` returns without any masks, and lists its updates in ``added``.
-    It also has the run's first event ``_started``, its ``_config``, the round's ``_plan`` and ``_state``, and the
-    model's number of ``_parameters``.
-    """
+    """Adds up a round's class sums, and solves for the head. Its subclasses handle plain and masked updates."""
 
     def solve(self, parent: Buffer, before: Buffer | None, helper_sums: Sequence[Buffer]) -> AggregatedModel:
         """Return the next head and memory. Raise UnusableSumError if the round's total is impossible.
@@ -51,7 +41,6 @@ class HeadSum(IntegerSum):
             raise ObjectMissingError("the round has no earlier class sums")
         memory = HeadMemory.read(bytes(before))
         if self._plan.without:
-            # The operator has requested this round to take earlier rounds or visitors out.
             memory = memory.without(self._plan.without)
         try:
             if self.added:
@@ -105,15 +94,12 @@ class PlainHeadSum(HeadSum):
 
 
 class MaskedHeadSum(HeadSum, MaskedIntegerSum):
-    """The sum under secure aggregation. The server sees only the total, so it cannot take a single visitor out.
-
-    Separate parties, the *helpers*, each publish the sum of the masks that they know. ``solve`` subtracts these.
-    """
+    """The sum under secure aggregation. The server sees only the total, so it cannot take a single visitor out."""
 
     @property
     def helper_sums(self) -> list[Ref] | None:
         """The helpers' sums of the masks, or None while one is missing.
 
-        A round without users exists only to remove earlier contributions. It has no masks, and waits for no helper.
+        A round without users is a removal. It has no masks, and waits for no helper.
         """
         return super().helper_sums if self._plan.users else []

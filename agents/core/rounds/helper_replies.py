@@ -1,8 +1,4 @@
-"""Follow the answers of the helpers in a closed round of a protected run, and decide when the round has to fail.
-
-A client hides its update under one random mask for each *helper*, and encrypts each mask's seed for that helper in a
-*seal*. The server can only compute the round's sum once every helper has sent the sum of its masks.
-"""
+"""Follow the replies of the helpers in a closed round of a protected run, and decide when the round has to fail."""
 
 from __future__ import annotations
 
@@ -16,7 +12,7 @@ from fedbus.data.wording import number_of
 
 @dataclass
 class HelperReplies:
-    """The two answers of each helper, by name: first its check of the seals, then its sum of the masks.
+    """The two replies of each helper, by name: first its check of the seals, then its sum of the masks.
 
     Attributes:
         closed_at: when the round closed.
@@ -39,7 +35,7 @@ class HelperReplies:
 
     @property
     def awaited(self) -> tuple[str, ...]:
-        """The helpers whose next answer is missing."""
+        """The helpers whose next reply is missing."""
         replied = self.sums if self.are_checked else self.checks
         return tuple(name for name in self.spec.helpers if name not in replied)
 
@@ -51,7 +47,7 @@ class HelperReplies:
         return self.closed_at + timedelta(seconds=self.spec.helper_wait_s)
 
     def fold(self, reply: SealsChecked | MasksSummed) -> bool:
-        """Apply an answer. Ignore it and return False if it is repeated, too early or not from a helper of the run."""
+        """Apply a reply. Ignore it and return False if it is repeated, too early or not from a helper of the run."""
         if self.closed_at is None or reply.helper not in self.awaited:
             return False
         if isinstance(reply, SealsChecked) and not self.are_checked:

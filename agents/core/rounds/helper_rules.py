@@ -1,11 +1,9 @@
-"""Decide when a *helper*, a party that unmasks the sums of a protected run, may reveal its part of a round's sum.
+"""Decide when a helper may reveal its part of a round's sum.
 
-A client hides its update under one random mask for each helper. It sends the mask's seed in a *seal*, which only that
-helper can open. A helper first reports which seals of a round are bad, and then sends the sum of the other masks.
-That sum, with noise added, is its *answer*. The server subtracts the answers from the sum of the masked updates.
+A helper first reports which seals of a round are bad, and then sends the sum of the other masks, with noise.
 
 The events come from the operator, who may lie. A helper therefore relies only on the statement that it has signed, on
-the seals, and on its own record of earlier answers. Whatever the events say, it keeps these promises:
+the seals, and on its own record of earlier sums. Whatever the events say, it keeps these promises:
 
 - It answers once for each round, with new noise, for at least ``min_users`` users.
 - Each task counts in one sum at most, and each user in ``max_participations`` sums.
@@ -55,7 +53,7 @@ Simulations that keep no updates leave the masks out, and return an empty seed."
 
 
 def statement_for(started: RunStarted, helper: str, seal_key: str) -> Statement:
-    """Return the statement in which a helper promises the run's *terms*, which are its privacy settings.
+    """Return the statement in which a helper promises the run's terms.
 
     ``seal_key`` is the public key with which clients encrypt their seals. It belongs to one statement for ever. With a
     second statement, seals could be opened under terms that their clients never accepted. So store the two together.
@@ -106,7 +104,7 @@ def opened_with(key: X25519PrivateKey, started: RunStarted) -> SeedOf:
 
 
 class SummedRound(Frozen):
-    """A helper's record of one answer.
+    """A helper's record of one sum.
 
     Attributes:
         inputs: the digest that identifies the set of updates in the sum.
@@ -118,7 +116,7 @@ class SummedRound(Frozen):
     tasks: dict[Name, int]
 
     def event(self, statement: Statement, total: Ref) -> MasksSummed:
-        """Return the event that publishes the answer. ``total`` refers to the stored sum."""
+        """Return the event that publishes the sum, which is stored as ``total``."""
         return MasksSummed(run=statement.run, round=self.round, helper=statement.helper, sum=total, inputs=self.inputs)
 
 
@@ -139,7 +137,7 @@ class NewSum:
 
 @dataclass(frozen=True)
 class SendAgain:
-    """Send the stored bytes of this answer again. A second answer with other noise would weaken the first one."""
+    """Send the stored bytes of this sum again. A second sum with other noise would weaken the first one."""
 
     record: SummedRound
 
@@ -163,7 +161,7 @@ class HelperRun:
         statement: what the helper has signed for its seal key. It overrules ``started``.
         seed_of: opens the helper's seals, see ``opened_with``.
         noise_source: returns the random bytes for the noise of a round. Only simulations and tests use a seed.
-        summed: the records of all answers that the helper has given with this seal key.
+        summed: the records of all sums that the helper has made with this seal key.
     """
 
     def __init__(
@@ -179,7 +177,6 @@ class HelperRun:
         self._seed_of = seed_of
         self._noise_source = noise_source
         self._router = RoundRouter(started.config)
-        """Assigns events to rounds. In an asynchronous run, an update can count in a later round than its task's."""
         self._rounds: dict[int, RoundState] = {}
         self._spec_refs: dict[int, Ref] = {}
         """The specification of the tasks of each round."""
@@ -190,12 +187,12 @@ class HelperRun:
         self._done: set[int] = set()
         """The rounds that need nothing more from this helper."""
         self._seeds: dict[tuple[int, tuple[str, ...], SealContext], bytes | None] = {}
-        """The opened seeds by round, seals and context, so that the check and the answer open each seal only once."""
+        """The opened seeds by round, seals and context, so that the check and the sum open each seal only once."""
         self._summed: dict[int, SummedRound] = {}
         self._counted_tasks: set[tuple[str, int]] = set()
-        """The user and the round of each task that is part of an answer."""
+        """The user and the round of each task that is part of a sum."""
         self._participations = Counter[str]()
-        """The number of answers that include each user."""
+        """The number of sums that include each user."""
         for record in summed:
             self._remember(record)
 
@@ -228,8 +225,7 @@ class HelperRun:
         """
         name = self._statement.helper
         for number, state in list(self._rounds.items()):
-            # Unlike this helper's own ``_summed``, ``state.helper_replies`` has what is in the stream: all helpers'
-            # reports on seals (``checks``) and their ``sums``. It is None in a run without masks.
+            # Unlike this helper's own ``_summed``, ``state.helper_replies`` has what is in the stream.
             if state.helper_replies is None or name in state.helper_replies.sums:
                 self._finish(number)
             elif state.closed is not None:
@@ -242,7 +238,7 @@ class HelperRun:
         """Return the next action for a closed round, or None while the helper waits for the checks of the others.
 
         A round passes through here twice. First the helper reports the bad seals. Once all helpers have done so, the
-        round has dropped those users, and the helper answers. An answer from before a restart is only repeated.
+        round has dropped those users, and the helper sends its sum. A sum from before a restart is only repeated.
         """
         assert state.helper_replies is not None
         number = state.round
@@ -253,8 +249,8 @@ class HelperRun:
             # This helper has reported, but another one has not, and may still remove users from the round.
             return None
         if record is not None:
-            # This helper has answered already, but the stream lacks the answer. A second sum for other updates is
-            # refused, because the difference of the two sums could unmask a single user.
+            # This helper has answered already, but the stream lacks its sum. A second sum for other updates is refused,
+            # because the difference of the two sums could unmask a single user.
             self._finish(number)
             if record.inputs != state.inputs_digest():
                 return Refusal(number, "this helper has answered for the round before, for other updates")
@@ -334,7 +330,7 @@ class HelperRun:
         return ""
 
     def _new_sum(self, state: RoundState, updates: Mapping[str, UpdateSubmitted], seeds: Iterable[bytes]) -> NewSum:
-        """Return the sum of the masks with new noise, and record that the round has its answer."""
+        """Return the sum of the masks with new noise, and record that this helper has summed the round."""
         # ``_problem`` has ensured that all updates agree in these two numbers.
         ((parameters, clip_norm),) = self._shapes(updates.values())
         sigma = deviation(self._statement.noise, clip_norm)

@@ -1,11 +1,4 @@
-"""Add updates that are sums over examples, with or without masks.
-
-For a regression on a table (``FitSum``) or a linear head on embeddings (``HeadSum``), users send fixed-point statistics
-instead of changes of weights. The aggregator calls ``add`` for each update, and ``solve`` when the round has closed.
-
-In a protected run, each user adds random masks. Separate parties, the *helpers*, each supply the sum of their masks
-(``helper_sums``), which the server subtracts from the total.
-"""
+"""Add updates that are sums over examples in fixed point, with or without masks."""
 
 from __future__ import annotations
 
@@ -35,7 +28,7 @@ class IntegerSum(RoundSum, ABC):
         return np.zeros(encoded_size(self._config.encoding, self._plan.values) // 8, np.uint64)
 
     def _new_limit(self) -> NormLimit:
-        """Return a limit that clips nothing, because the statistics must stay exact. ``RoundSum`` asks for it."""
+        """Return a limit that clips nothing, because the statistics must stay exact."""
         return NormLimit(self._state)
 
     @property
@@ -48,7 +41,6 @@ class IntegerSum(RoundSum, ABC):
         self._check_size(data)
         if not self.has(pending):
             self._total += np.frombuffer(data, "<u8")
-            # ``added`` records the norm to which each update was clipped. None means that it was not clipped.
             self.added[pending.sequence] = None
 
     def _check_size(self, data: Buffer) -> None:

@@ -1,7 +1,4 @@
-"""Define the actions that the dispatcher's rules can request.
-
-``RunState.decide`` in ``plan.py`` does no I/O, and returns one of these values. A ``Driver`` carries it out.
-"""
+"""Define the actions that the dispatcher's rules can request."""
 
 from __future__ import annotations
 
@@ -35,12 +32,11 @@ class PlanRound:
         started: the event that has requested the round.
         users: the users who get a task.
         quorum: the number of updates that close the round.
-        server_state: the vectors that the strategy keeps between rounds, such as momentum, if any.
         largest_value: the largest allowed magnitude of a value in an update.
         carried: the number of open tasks of earlier rounds whose updates can count, in asynchronous runs.
         terms: the privacy settings for the plan and for the clients. They are empty unless the run masks its updates.
         sums: the number of integers in an update, if users send sums over their examples; 0 if they train weights.
-        without: the earlier rounds or visitors whose examples this round removes from a model that is solved from sums.
+        without: the earlier rounds or visitors that this round takes out, if it is a removal.
     """
 
     started: RoundStarted

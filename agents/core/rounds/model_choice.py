@@ -1,18 +1,12 @@
-"""Decide which model of a run is *shared*: the one that web pages load for their predictions.
+"""Decide which model of a run is the shared one.
 
-That is the newest model, unless the run has held-out examples and is trained by *visitors*, the anonymous users of a
-website, who can spoil it. Then a new model is *held back* from the pages until it is evaluated, and for good if it is
-clearly worse than the best one that pages have had. A comparison with only the last shared model would let many small
-losses add up. Training continues from the newest model, so that a run can recover.
+That is the newest model, unless the run has held-out examples and is trained by visitors, who can spoil it. Then a new
+model is *held back* from the pages until it is evaluated, and for good if it is clearly worse than the best one that
+pages have had. A comparison with only the last shared model would let many small losses add up. Training continues from
+the newest model, so that a run can recover. A model's score can come after further rounds have ended.
 
-The operator can overrule the scores in two ways, and later models are then compared with the result:
-
-- by going back to any model;
-- by a *removal*, a round without tasks that takes some *answers* (examples that visitors have labelled) out of the
-  model. This needs a run with *class sums*, whose model is solved from stored sums of features instead of trained.
-
-A round is requested (``RoundStarted``), and then planned, which fixes the model that it starts from. It ends with a new
-model or a failure. The model's score comes later, possibly after further rounds have ended.
+The operator can overrule the scores by going back to any model, or by a removal. Later models are then compared with
+the result.
 
 The events alone decide, so gateways, views, exports and the garbage collector agree, also after a restart.
 ``browser_client/src/runs/model_choice.ts`` does the same for the dashboard.
@@ -62,7 +56,7 @@ class ModelVersion(NamedTuple):
 
 
 class ModelChoice:
-    """The models of one run. The base model counts as round 0.
+    """The models of one run.
 
     Attributes:
         round, weights: the model that pages get.
@@ -151,7 +145,6 @@ class ModelChoice:
     def _fold_plan(self, plan: RoundPlanned) -> None:
         """Note a round's plan. If the operator has chosen its base model, share that model whatever its score is."""
         self.planned = plan.round
-        # Only the plan of a removal has ``without``.
         if plan.without:
             self.taken_out[plan.round] = plan.without
         origin = self.round_of(plan.base_model)
@@ -185,8 +178,6 @@ class ModelChoice:
     def _fold_score(self, evaluated: ModelEvaluated) -> None:
         """Record a score, and share its model if that was held back and is not clearly worse than the best."""
         number = evaluated.round
-        # The event has the scores of the base model and of this round's (``updated``), on ``images`` examples. The
-        # criterion is the measure that compares them, such as the accuracy. Its merit is that value, or a negated loss.
         criterion = deciding_criterion(evaluated)
         self._merits[0] = criterion.merit(evaluated.base)
         merit = criterion.merit(evaluated.updated)
@@ -196,7 +187,6 @@ class ModelChoice:
             return
         # The operator can choose a model without a score. The base model always has one.
         best = self._merits.get(self._best, self._merits[0])
-        # ``lowest_merit`` is the lower end of a confidence interval around the best score.
         is_clearly_worse = merit < lowest_merit(best, criterion, examples=evaluated.images)
         if is_clearly_worse:
             self.held_back[number] = "worse"
@@ -219,7 +209,6 @@ class ModelChoice:
                 self._share(number)
 
     def _share(self, number: int) -> None:
-        """Give the model of this round to the pages."""
         self.round = number
         self.weights = self.models[number].weights
         self._decided = max(self._decided, number)

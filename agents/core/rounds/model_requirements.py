@@ -1,9 +1,4 @@
-"""Check that a run's model supports its strategy and its training methods.
-
-*Methods* are changes to the clients' SGD, such as momentum or personal layers, and ``LocalMethods`` has a field for
-each. The *manifest* describes the model's files, its optimizer and its trained tensors. With *class sums*, the server
-solves a linear head from the summed features of each class.
-"""
+"""Check that a run's model supports its strategy and its training methods."""
 
 from __future__ import annotations
 

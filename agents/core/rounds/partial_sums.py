@@ -1,8 +1,7 @@
 """Distributed aggregation: several aggregators split the updates of a round, and one merges their partial sums.
 
 Sums are exact integers, so the model has the same bits however the updates are split. If an aggregator dies or a
-message is lost, the round only takes longer, because another aggregator then does the missing work. This module does no
-I/O and reads no clock.
+message is lost, the round only takes longer, because another aggregator then does the missing work.
 
 The aggregators that split a round are its *members*. While the round is open, each checks and adds its share of the
 updates, and *reports* how far it has come. After the close, the first live member merges the sums that the others have
@@ -52,9 +51,7 @@ def select_aggregators(aggregation: RoundAggregation, alive: Collection[str], *,
     plan = aggregation.required_plan()
     parameters = plan.values
     size = plan.users * encoded_size(aggregation.encoding, parameters)
-    # The largest number of aggregators of which each still adds ``MIN_SUMS`` times the size of its partial sum.
     most = size // max(1, MIN_SUMS * _SUM_BYTES * parameters)
-    # ``can_merge`` holds only for a plain mean of unmasked updates, and not for a median, for example.
     if size < min_bytes or min(len(alive), most) < 2 or not aggregation.sum.can_merge:
         return ()
     return tuple(sorted(alive)[:most])
@@ -81,11 +78,10 @@ NextStep = Merge | Literal["decide", "add", "store_sum", "wait"]
 class SplitRound:
     """One aggregator's view of a round that several aggregators split.
 
-    An update's *sequence* is its position in the stream. It belongs to the member at ``sequence % len(members)``.
+    An update belongs to the member at ``sequence % len(members)``.
 
     Args:
-        aggregation: this aggregator's work on the round. ``state.counted`` has the updates that count so far, ``sum``
-            those that it has added or merged, and ``wanted()`` returns the rest.
+        aggregation: this aggregator's work on the round.
         members: the aggregators that split the round, as returned by ``select_aggregators``.
         own_id: the id of this aggregator, which need not be a member.
         now: the current time.

@@ -1,7 +1,6 @@
 """The rules of the dispatcher: select users, plan rounds, assign tasks, start the next round and finish the run.
 
-This module does no I/O. ``RunState.fold`` applies events, and ``RunState.decide`` returns the next action, an
-``Intent``. A ``Driver`` carries it out, and the resulting events come back through ``fold``. A round has these steps:
+A round has these steps:
 
 1. ``round.started`` requests it. Any program can publish that without knowing the users or the base model.
 2. ``round.planned`` fixes the users and the base model. It is written once, so two dispatchers cannot plan differently.
@@ -9,11 +8,8 @@ This module does no I/O. ``RunState.fold`` applies events, and ``RunState.decide
 4. The aggregator closes the round and publishes its model, or the round fails.
 5. The model is evaluated. The dispatcher waits for that only after the last round, or if the run can stop early.
 
-A simulated user gets a task once the labeller has labelled its examples. A *real user* keeps its examples, and needs no
-labels. It is a site, such as a hospital, or a *place*: a task that any visitor of a website may take.
-
-In two kinds of runs, users send sums over their examples instead of trained weights. A *fit* is a regression, which
-ends when it has converged. With *class sums*, the server solves for a linear head from the sums of all rounds so far.
+A simulated user gets a task once the labeller has labelled its examples. A real user needs no labels, and a place
+counts as a real user here.
 """
 
 from __future__ import annotations
@@ -84,15 +80,9 @@ class RunState:
 
     Attributes:
         users: the names of the users in the order of the dataset. Empty until the dataset is read.
-        labelled: for each user, the event with their examples. Its labels are changed to those that tasks get: none for
-            examples that are held back for scoring, and wrong ones for simulated attackers.
-        rounds: the events of each round so far, by number: its request (``started``), its plan, the users with a task
-            (``assigned``), and its model (``published``) or failure.
+        labelled: for each user, the event with their examples, after ``with_task_labels``.
+        rounds: the events of each round so far, by number.
         problem: why the run has to fail; empty if it can go on.
-        states: the vector that each user keeps between tasks, such as a personal model or a control variate.
-        budget: decides which users may take part in another round, for instance by their privacy budget.
-        stop: the rule for stopping early, at a target score or after rounds without a gain.
-        further_places: the places that a round of class sums gains when a visitor sends more than one update.
     """
 
     started: RunStarted
@@ -108,8 +98,7 @@ class RunState:
     """The latest result of ``picked``, by round and number of users."""
     _next_round: int = field(default=1, repr=False)
     _busy: BusyUsers | None = field(default=None, repr=False)
-    """The users with an open task of an earlier round. It is None unless the run is asynchronous, which lets a task
-    outlive its round."""
+    """The users with an open task of an earlier round. It is None unless the run is asynchronous."""
     _is_labelled: bool = field(default=False, repr=False)
     """Whether an asynchronous run has the labels of all users."""
 
@@ -156,14 +145,13 @@ class RunState:
 
     def fold(self, stored: Stored) -> None:
         """Apply one event of this run. Applying it twice changes nothing."""
-        # Three trackers pick their own events: open tasks, the users' stored vectors, and returning visitors.
         if self._busy is not None:
             self._busy.fold(stored)
         self.states.fold(stored)
         data = stored.event.data
         self.further_places.fold(data)
         if isinstance(data, ImagesLabelled):
-            # The labeller has finished a simulated user, who can now get tasks. Only the first labels count.
+            # Only the first labels count.
             if data.user not in self.labelled:
                 self.labelled[data.user] = with_task_labels(self.started, data)
         elif isinstance(data, UserJoined) and data.user in self._real:
@@ -171,12 +159,10 @@ class RunState:
             # moment, such as a missing approval, is not recorded, so that it fails no run.
             self._real[data.user] = "" if data.problem in WAITING else data.reason
         elif isinstance(data, HelperJoined):
-            # A party of secure aggregation is ready. ``_plan`` waits until all are.
             self.budget.join(data)
         elif isinstance(data, RunFinished):
             self.finished = self.finished or data
         elif isinstance(data, PROGRESS_EVENTS):
-            # These are the steps of one round, from its request to its model's evaluation.
             self.rounds.setdefault(data.round, RoundProgress(stored.time)).fold(data)
             if isinstance(data, ModelEvaluated | EvaluationFailed):
                 self.stop.fold(data)
@@ -217,12 +203,7 @@ class RunState:
         return progress.failed is not None and progress.failed.code in self.started.config.population.survived_failures
 
     def decide(self) -> Intent | None:
-        """Return the next action, or None until another event arrives.
-
-        The reasons to end the run are checked first. Without one, the current round goes through these actions, one
-        for each call: it is requested, it is planned, and its tasks are assigned. The aggregator then closes it and
-        publishes its model, which makes the next round the current one.
-        """
+        """Return the next action, or None until another event arrives. The reasons to end the run come first."""
         if self.finished is not None:
             return None
         if self.problem:
@@ -238,7 +219,7 @@ class RunState:
             reasons = "; ".join(f"{user}: {reason}" for user, reason in self._real.items())
             return self._finished_event("failed", f"nobody can take part: {reasons}", last)
         if self._fit and self._fit.result:
-            # Only a regression gets a result, once it has converged.
+            # Only a fit gets a result, once it has converged.
             return self._finish(last, f"the fit has its result after {number_of(last, 'rounds')}")
         is_unplanned = progress is None or not (progress.planned or progress.failed)
         # A run whose base model meets the target ends only once its operator has requested the first round.
@@ -250,12 +231,10 @@ class RunState:
             if reason := self.stop.reason:
                 return self._finished_event("completed", reason, last)
         if 1 <= last < rounds and is_unplanned:
-            # The run also ends early if too few users have any privacy budget left.
             reason = self.budget.reason_to_end(number, self._possible_users(), self._busy_at)
             if reason:
                 return self._finish(last, reason)
         if last >= rounds:
-            # ``missed_target`` is a sentence if the run had a target score, and otherwise empty.
             return self._finish(last, self.stop.missed_target)
         if progress is None or progress.started is None:
             # Only an operator can request the first round.
@@ -278,11 +257,8 @@ class RunState:
 
     @property
     def _fit(self) -> FitProgress | None:
-        """The progress of a regression or of class sums, or None if users train weights.
-
-        Its ``sums`` is the number of values in each update of the next round. ``result`` is set after convergence.
-        """
-        # Class sums have the same size in all rounds. A regression states the next size with each of its models.
+        """The progress of a fit or of class sums, or None if users train weights."""
+        # Class sums have the same size in all rounds. A fit states the next size with each of its models.
         if self.started.config.learning.accumulates:
             return self.started.fit
         return (self._last_model or self.started).fit
@@ -313,7 +289,6 @@ class RunState:
         picked = self.picked(number, progress.started.fraction)
         if planned is None:
             return self._plan(number, progress.started, picked)
-        # Simulated stragglers train fewer epochs. Other users have no entry here.
         epochs = straggler_epochs(self.started.config, picked, round_since_origin(self.started, number))
         usable = (*filter(self._usable, picked), *further)
         waiting = (user for user in usable if self.name_in_round(user, number) not in progress.assigned)
@@ -341,7 +316,7 @@ class RunState:
     def _plan(self, number: int, started: RoundStarted, picked: tuple[str, ...]) -> Intent | None:
         """Return the plan or the failure of a round.
 
-        Return None while the plan waits for labels, or a helper of secure aggregation has not joined the run.
+        Return None while the plan waits for labels, or a helper has not joined the run.
         """
         config = self.started.config
         budget = self.budget
@@ -356,7 +331,6 @@ class RunState:
             users = tuple(filter(self._usable, picked))
         busy = self._busy_at(number)
         tasks = len(users) + len(busy)
-        # These are the round's settings for secure aggregation, or the failure if the budget does not allow the round.
         privacy_terms = budget.plan(number, users, tasks, self._last_model)
         if isinstance(privacy_terms, RoundFailed):
             return privacy_terms
@@ -386,8 +360,7 @@ class RunState:
             sums=self._fit.sums if self._fit else 0,
         )
         if started.without and config.allows_revisions:
-            # ``without`` names earlier rounds or visitors that the operator removes from the class sums. Such a round
-            # has no tasks, and so needs no settings for secure aggregation (``terms``).
+            # A removal has no tasks, and so needs no terms.
             return replace(plan, users=(), quorum=1, terms=RoundTerms(), without=started.without)
         return plan
 
@@ -444,7 +417,7 @@ class RunState:
             return before.planned.server_state
         if before and before.published:
             return before.published.server_state
-        # This is the first round. A fork, which continues another run, takes over that run's state.
+        # This is the first round. A fork takes over the state of its origin.
         if origin is not None:
             return origin.server_state or self.started.server_state
         return self.started.server_state
@@ -466,11 +439,9 @@ class RunState:
             return free
         if (number, count) not in self._selected:
             # Cached, because this is called after every event. Only the current round is needed.
-            # A run that continues another one goes on counting its rounds, so that it draws as that run would have.
             since = round_since_origin(self.started, number)
             generator = random_generator(config.seed, "users", since)
             selected = self.budget.select(free, count, generator, number)
-            # A run can drop its simulated stragglers, instead of giving them fewer epochs.
             self._selected = {(number, count): without_dropped(config, selected, since)}
         return self._selected[number, count]
 

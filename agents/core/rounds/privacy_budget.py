@@ -1,8 +1,6 @@
 """The dispatcher's rules on who may take part in a round, and on which terms, with and without a privacy budget.
 
-In a protected run, clients clip and mask their updates, and *helpers* add noise to each round's sum. The privacy loss
-grows with each round of a user, so each helper signs a *statement* that limits the number of these rounds. A *plain*
-run has neither masks nor helpers.
+The privacy loss grows with each round of a user, so each helper's statement limits the number of these rounds.
 
 The dispatcher passes each helper's statement to a ``Budget`` through ``join``, until none is ``awaited``. For each
 round, it then asks for a ``reason_to_end``, lets the budget ``select`` the users, and calls ``plan``.
@@ -109,18 +107,12 @@ class Budget:
         return RoundTerms()
 
     def contradicts(self, plan: RoundPlanned, spec: TaskSpec) -> bool:
-        """Return whether the privacy settings that clients got in ``spec`` differ from those in the run's events.
-
-        Only the verification of a recorded run calls this.
-        """
+        """Return whether the privacy settings that clients got in ``spec`` differ from those in the run's events."""
         return False
 
 
 class OneTaskBudget(Budget):
-    """Gives each user a single task, in a run that adds up the users' features by class over all its rounds.
-
-    A second task would put the user's examples into these *class sums* twice.
-    """
+    """Gives each user a single task, because a second one would put its examples into the class sums twice."""
 
     is_unlimited = False
 
@@ -154,7 +146,6 @@ class PrivacyBudget(Budget):
         super().__init__(started)
         self._assigned = assigned
         self.terms = terms_of(started.config)
-        """The helpers' limits for the whole run: the noise, the fewest users in a sum, and a user's most rounds."""
         self.min_users, self.awaited = self.terms.min_users, self.terms.helpers
         self._statements: dict[str, SignedStatement] = {}
         self._tasks = Counter[str]()
@@ -242,7 +233,7 @@ class PrivacyBudget(Budget):
 
     def reason_to_end(self, number: int, users: Iterable[str], busy: UsersOfRound) -> str:
         """Return the reason of ``run.finished`` if too few users may take part again, or else an empty text."""
-        # ``busy`` returns the users with an open task. Its update can still count, even if it has spent their budget.
+        # The update of an open task can still count, even if it has spent its user's budget.
         if len({*self._with_budget(users, number), *busy(number)}) >= self.min_users:
             return ""
         terms = self.terms

@@ -41,7 +41,7 @@ class RoundProgress:
 
     Attributes:
         since: the time of the round's first event.
-        started: the request for the round. The dispatcher, the agent that hands out tasks, answers it with a plan.
+        started: the request for the round. The dispatcher answers it with a plan.
         planned: the plan, which fixes the base model, the quorum and the deadline.
         assigned: the users whose tasks have been published.
         dropped: the users whom the plan counts, but who got no labels and so no task.

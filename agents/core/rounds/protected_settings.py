@@ -1,8 +1,4 @@
-"""Apply the rules for the settings of a protected run: which ones conflict, and which ones a later run keeps.
-
-In a protected run, clients mask their updates. *Helpers* are the parties that remove the masks from the sum of a round
-and add noise, so the server never sees a single update.
-"""
+"""Apply the rules for the settings of a protected run: which ones conflict, and which ones a later run keeps."""
 
 from __future__ import annotations
 
@@ -27,7 +23,6 @@ from fedbus.agents.core.strategies.strategy import attributed_to_strategy
 from fedbus.bus.errors import FedbusError
 from fedbus.data.wording import number_of
 
-# These are the paths of settings in a ``Draft``, which contains settings as a user wrote them, before their validation.
 PROTECTION = field(lambda run: run.protection)
 _ENABLED = field_in(PROTECTION, lambda table: table.enabled)
 _EPSILON = field_in(PROTECTION, lambda table: table.epsilon)
@@ -66,8 +61,7 @@ def check_protection(config: RunConfig, *, knows_users: bool = True) -> None:
 def with_changed_protection(earlier: Draft, changes: Draft) -> Draft:
     """Return an earlier run's settings with changes, which can switch its protection off or give it another ε.
 
-    A user can write ``protection`` as a table, or just as true or false. ``written`` returns a setting in that raw
-    form, or None if it is absent. ``changed`` and ``without`` return modified copies.
+    A user can write ``protection`` as a table, or just as true or false.
     """
     if not earlier.is_on(PROTECTION):
         return earlier.changed(changes)
@@ -85,8 +79,8 @@ def with_changed_protection(earlier: Draft, changes: Draft) -> Draft:
 def with_same_noise(config: RunConfig, changes: Draft) -> RunConfig:
     """Return the config with its noise written out, so that a fork with only the remaining rounds keeps that noise.
 
-    A fork continues an earlier run from one of its rounds. If its noise were computed anew, the fewer rounds would
-    spend the whole ε again. The config is returned unchanged if ``changes`` touch a setting that can affect the noise.
+    If the fork's noise were computed anew, the fewer rounds would spend the whole ε again. The config is returned
+    unchanged if ``changes`` touch a setting that can affect the noise.
     """
     change = changes.written(PROTECTION) if PROTECTION in changes else {}
     # These three settings have no effect on the noise.
@@ -145,11 +139,7 @@ def shared_minimum_conflicts(config: RunConfig) -> Iterator[Conflict]:
 
 
 def _inexact_sums(config: RunConfig, spec: ProtectionSpec) -> Iterator[Conflict]:
-    """Yield the conflicts of models that are solved from sums, which must be exact.
-
-    These are a linear head from the summed embeddings of each class (*class sums*), and a regression on a table, whose
-    name is ``config.fit``.
-    """
+    """Yield the conflicts of models that are solved from sums, which must be exact."""
     if config.has_class_sums and (spec.noise != 0 or spec.adaptive_clipping):
         yield (
             "class sums cannot have noise or clipping: noise would drown the few answers of a round",
@@ -181,7 +171,6 @@ def _needs_single_updates(config: RunConfig, spec: ProtectionSpec) -> Iterator[C
             "`clip_to_median` needs the norm of each update, and in a protected run nobody sees it",
             "use `max_update_norm`, to which clients clip, and perhaps `protection.adaptive_clipping`",
         )
-    # ``held_back`` is the fraction of each user's examples on which that user's own accuracy is measured.
     if config.held_back:
         yield "`held_back` needs the predictions of each user, and a protected run hides them", "omit `held_back`"
     if training.encoding != "float32":
@@ -210,7 +199,7 @@ def _too_few_updates(config: RunConfig, spec: ProtectionSpec) -> Iterator[Confli
     updates = config.round_updates
     stragglers = config.training.stragglers
     if stragglers is not None and stragglers.drop:
-        # Stragglers are users that the run simulates as slow. Their number is rounded half up.
+        # The number of stragglers is rounded half up.
         dropped = int(stragglers.fraction * config.selected_users + 0.5)
         updates = min(updates, config.selected_users - dropped)
     if updates >= spec.min_users:
@@ -222,7 +211,7 @@ def _too_few_updates(config: RunConfig, spec: ProtectionSpec) -> Iterator[Confli
 
 
 def _way_to_more_updates(config: RunConfig) -> str:
-    """Name the setting that limits a round's updates. ``visitors.places`` is the number of web visitors in a round."""
+    """Name the setting that limits a round's updates."""
     if config.asynchronous and config.asynchronous.buffer:
         return "a larger `asynchronous.buffer`"
     if config.sites:
@@ -233,11 +222,6 @@ def _way_to_more_updates(config: RunConfig) -> str:
 
 
 def _impossible_terms(config: RunConfig, spec: ProtectionSpec) -> Iterator[Conflict]:
-    """Yield the conflicts of the *terms*, which the helpers promise and which follow from the settings.
-
-    The terms are the noise multiplier, the fewest users in a sum, and the most sums in which one user counts
-    (``max_participations``). The last is 0 if a single sum with the chosen noise would exceed the chosen ε.
-    """
     terms = terms_of(config)
     if terms.max_participations == 0:
         yield (
@@ -245,7 +229,7 @@ def _impossible_terms(config: RunConfig, spec: ProtectionSpec) -> Iterator[Confl
             f"`protection.epsilon={spec.epsilon:g}`",
             "omit `protection.noise`",
         )
-    # The browsers of a website's visitors enforce minimum terms themselves, and would refuse a run with weaker ones.
+    # The browsers of visitors enforce minimum terms themselves, and would refuse a run with weaker ones.
     if config.visitors and config.has_class_sums:
         # Class sums have no noise, so only the size of a sum is checked.
         if terms.min_users < DEFAULT_MIN_USERS:

@@ -1,8 +1,6 @@
 """Judge a protected run before it starts: refuse one that cannot work, and tell the operator what the others promise.
 
-In a protected run, clients clip and mask their updates. *Helpers*, which are separate parties, remove the masks from
-each round's sum and add noise. The *promise* is the resulting (ε, δ)-differential privacy for every user. The users are
-simulated, or they are *sites* (institutions) or the *visitors* of a website.
+The *promise* is the (ε, δ)-differential privacy for every user.
 
 The texts name settings in backticks, which each command replaces by its own options.
 """
@@ -31,9 +29,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.data.wording import number_of
 
 WARNED_NOISE_SHARE = 1.0
-"""A run gets a warning above this ``noise_share``.
-
-That share is the norm of all the run's noise, divided by the farthest that its users can move the model."""
+"""A run gets a warning above this ``noise_share``."""
 REFUSED_NOISE_SHARE = 3.0
 """Above this ``noise_share``, a run would most likely spend its users' budget for nothing, so it needs ``--force``."""
 
@@ -105,8 +101,6 @@ def protection_notices(
         was_protected = earlier is not None and earlier.protection is not None
         warning = Notice("The earlier run was protected. This one reveals every update.", is_warning=True)
         return [warning] if was_protected else []
-    # The terms are the run's privacy settings with the defaults filled in. Their ``noise`` is each helper's noise
-    # multiplier, and their ``epsilon`` is None if that is 0.
     terms = terms_of(config)
     notices = [*_promise(config, terms)]
     if is_simulated:
@@ -123,8 +117,7 @@ def _promise(config: RunConfig, terms: Terms) -> Iterator[Notice]:
     norm = f"{config.clip_norm:g}"
     if config.protection and config.protection.adaptive_clipping:
         norm += " at first"
-    # With ``sends_sums``, an update consists of sums over examples, so a larger site weighs more. A ``fit`` is such a
-    # run: a regression over the rows of a table.
+    # With ``sends_sums``, an update consists of sums over examples, so a larger site weighs more.
     if config.sites:
         noun = "rows" if config.fit else "examples"
         weights = f"Sites weigh by their {noun}" if config.sends_sums else "All sites weigh the same"
@@ -156,7 +149,6 @@ def _promise(config: RunConfig, terms: Terms) -> Iterator[Notice]:
 
 def _trust(config: RunConfig, terms: Terms) -> Iterator[Notice]:
     """Yield what a live run does not protect against."""
-    # Outside helpers are all but the operator's own. A client pins one by demanding its public key.
     if others := terms.outside_helpers:
         yield Notice(
             f"The operator cannot unmask an update alone if somebody else runs {' or '.join(others)}, the client pins "
@@ -216,7 +208,6 @@ def _weaknesses(config: RunConfig, terms: Terms, parameters: int, earlier: RunCo
         )
     elif terms.is_weak and terms.epsilon <= LARGEST_USEFUL_EPSILON:
         # ε looks small only because of the run's large δ. ``is_weak`` uses the default δ, as clients do.
-        # One user can change a sum by ``sensitivity`` clip norms, which divides the effective noise.
         judged = epsilon_of(terms.noise / terms.sensitivity, terms.max_participations, DEFAULT_DELTA)
         yield f"Clients judge ε at δ = {DEFAULT_DELTA:g}. There it is {judged:g}, too weak for a formal promise."
     # The run starts from the earlier run's model, so what that run has revealed adds to its own loss of privacy.

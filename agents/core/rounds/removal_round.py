@@ -1,13 +1,10 @@
-"""End a round early when the operator removes labelled examples from a model that a website's visitors train.
-
-This needs *class sums*: visitors send the summed features of each class, and the server solves the model from the
-stored sums. So it can leave out what a round or a visitor has sent. Messages call such examples *answers*.
+"""End a round early when the operator requests a removal.
 
 While round N is open, a removal takes these steps:
 
 1. The operator requests round N + 1 with a ``RoundStarted``, whose field ``without`` names what to remove.
 2. Round N is interrupted. It closes with the updates that it has, or fails if they are too few.
-3. Round N + 1 gets a plan with ``without`` and no tasks. It closes at once, and its model lacks those examples.
+3. Round N + 1 gets a plan with ``without`` and no tasks. It closes at once, and its model lacks the removed answers.
 """
 
 from __future__ import annotations
@@ -29,11 +26,7 @@ def interrupted_round(data: Payload) -> int:
 
 @dataclass
 class RoundWithRemovals(AnswerRound):
-    """A round of visitors that a removal can interrupt, or that is a removal itself.
-
-    The aggregator calls ``fold`` with each event, and then ``decide``. The base class keeps each visitor's newest valid
-    update in ``counted``. A round is ``open`` from its plan until it has closed or failed.
-    """
+    """A round of visitors that a removal can interrupt, or that is a removal itself."""
 
     is_interrupted: bool = False
 
@@ -54,7 +47,7 @@ class RoundWithRemovals(AnswerRound):
     def decide(self, now: datetime) -> Payload | None:
         """Return the event to publish at ``now``, or None."""
         if self.open and self.plan and self.plan.without:
-            # ``_close`` builds the closing event from its reason. A removal expects no updates, so it has "all".
+            # A removal expects no updates, so it has "all".
             return self._close("all")
         if self.open and self.is_interrupted:
             return self._end_early()

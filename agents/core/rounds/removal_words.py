@@ -1,8 +1,4 @@
-"""Describe a ``Removal`` in words, for the output of commands.
-
-In a run with class sums, the model is solved from sums over the examples that a website's visitors have labelled. The
-operator can subtract the contributions of whole rounds or of single visitors again. A ``Removal`` lists these *parts*.
-"""
+"""Describe a ``Removal`` in words, for the output of commands."""
 
 from __future__ import annotations
 

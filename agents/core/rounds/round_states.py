@@ -20,8 +20,7 @@ def round_state(started: RunStarted, number: int, *, rejects_outliers: bool = Fa
             that only follow a round, and never close it, do not need that.
     """
     config = started.config
-    # A protected round also tracks the answers of its helpers, the parties that remove the masks from its sum. The
-    # class ``Protection`` does not create this tracker, because then every view would have to import the strategies.
+    # ``Protection`` does not create this tracker, because then every view would have to import the strategies.
     helper_replies = None if config.protection is None else HelperReplies(config.protection)
     equal_weights = config.has_equal_weights
     if config.visitors is not None:

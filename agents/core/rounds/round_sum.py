@@ -48,14 +48,12 @@ class RoundSum:
     """The added updates of one round. ``Protection.new_sum`` creates it.
 
     Args:
-        state: the round according to its events, with its ``plan`` and, at last, the event that has ``closed`` it.
         strategy: the run's strategy, or why this machine cannot create it.
 
     Attributes:
-        added: the L2 norm to which each added update was clipped, or None if it was not. The key is the update's
-            ``sequence``, its position in the event stream.
-        limit: the clipping rule. ``limit.of`` returns the norm to which an update has to be clipped now, or None.
-            A limit that follows the round's median norm changes as updates arrive, so some have to be added again.
+        added: by sequence, the L2 norm to which each added update was clipped, or None if it was not.
+        limit: the clipping rule. A limit that follows the round's median norm changes as updates arrive, so some have
+            to be added again.
         privacy: what ``model.published`` says about privacy. Only the ``finish`` of a masked sum sets it.
     """
 
@@ -140,7 +138,6 @@ class RoundSum:
         parts = self._parts(pending, data, limit)
         work = self._work_of(pending)
         with attributed_to_strategy(self._config.strategy, "adding an update"):
-            # Some strategies, such as FedNova, have to know how many steps the client took.
             if needs_work(accumulator):
                 accumulator.add_trained(pending.update.user, parts, weight, work)
             else:
@@ -253,14 +250,14 @@ class RoundSum:
         )
 
     def scale_of(self, pending: PendingUpdate) -> np.float32 | None:
-        """Return the factor for a stale update (from an earlier round of an asynchronous run), or None if it is 1."""
+        """Return the factor for a stale update, or None if it is 1."""
         return staleness_factor(self._config.asynchronous, self._state.round - pending.update.round)
 
     @property
     def helper_sums(self) -> list[Ref] | None:
         """The sums of masks that ``finish`` needs, or None while one is missing.
 
-        In secure aggregation, parties called helpers send them. A round without masks needs none.
+        A round without masks needs none.
         """
         return []
 

@@ -1,8 +1,4 @@
-"""Decide which round of a run receives an event.
-
-An event names the round of its task, and that round usually receives it. But in an asynchronous run, an update can
-count in a later round. A *sequence* is the position of an event in the broker's stream.
-"""
+"""Decide which round of a run receives an event."""
 
 from __future__ import annotations
 
@@ -77,7 +73,7 @@ class RoundRouter:
         data = stored.event.data
         if not isinstance(data, RoundPayload) or data.round == 0:
             return ()
-        # The operator can request a round that removes data from the model. That request also ends the round before it.
+        # The request for a removal also ends the round before it.
         if self._allows_removals and (interrupted := interrupted_round(data)):
             return interrupted, data.round
         if not self._is_asynchronous:

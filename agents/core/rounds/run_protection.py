@@ -1,14 +1,7 @@
 """Choose the server's rules that differ between plain and protected runs.
 
-In a protected run, clients mask their updates. They encrypt the seed of each mask as a *seal* for a *helper*, a
-separate party that unmasks only the sum of a round.
-
-Two kinds of run send integer sums instead of changes of weights, so they have their own rules, again with and without
-masks. A *fit* is a regression on tables. A run with *class sums* solves for a linear *head* on a frozen encoder, from
-the summed features of each class.
-
-Agents, simulations and replays call the object that ``protection_of`` returns. The client's counterpart is in
-``fedbus.agents.core.privacy.client_uploads``.
+Fits and runs with class sums send integer sums instead of changes of weights, so they have their own rules, again with
+and without masks. The client's counterpart is in ``fedbus.agents.core.privacy.client_uploads``.
 """
 
 from __future__ import annotations
@@ -118,7 +111,6 @@ class _Masked(Protection):
 
     def new_budget(self, started: RunStarted, assigned: UsersOfRound) -> Budget:
         if started.config.population.keeps_coming:
-            # The server cannot count the rounds of a website's anonymous visitors, so each browser counts its own.
             return VisitorBudget(started, assigned)
         return PrivacyBudget(started, assigned)
 

@@ -4,11 +4,6 @@ A model's parameter vector can end with the running means and then the running v
 ``batch_norms`` lists the channels of each, and ``Step.statistics`` is the slice of all these values. Clients measure
 them, and no gradient belongs to them. The server's momentum or learning rate would move them beyond all measurements,
 and make variances negative. So the server replaces the strategy's result there by the clients' weighted mean.
-
-A *strategy* is the server's rule of aggregation. The aggregator adds a round's updates to the strategy's *accumulator*,
-and then calls its ``step``. That reads the previous model from ``Step.parent``, and writes the new one to
-``Step.model``. The usual accumulator, ``RunningMean``, holds the weighted sum of the updates as int64 in fixed point
-(``total``), and the sum of their weights (``weight``).
 """
 
 from __future__ import annotations
@@ -71,7 +66,7 @@ class _WithMean:
         self.add_trained(user, parts, weight, ONE_STEP)
 
     def add_trained(self, user: str, parts: Parts, weight: int, work: LocalWork) -> None:
-        """Add an update to both. ``work`` describes the client's steps, which only some accumulators take."""
+        """Add an update to both."""
         if needs_work(self.inner):
             self.inner.add_trained(user, parts, weight, work)
         else:
@@ -86,7 +81,6 @@ class _Averaging(Strategy[RunningMean | _WithMean]):
 
     @property
     def VECTORS(self) -> tuple[str, ...]:  # type: ignore[override]
-        """The names of the vectors that the strategy keeps between rounds, such as a momentum."""
         return self.strategy.VECTORS
 
     @property

@@ -45,7 +45,7 @@ class AggregatedModel:
     Attributes:
         server_state: the strategy's vectors, such as momentum, concatenated; or the serialised memory of a head.
         negative_variances: how many variances of batch normalisation came out negative, and kept their old value.
-        head: only for a classifier that is solved from the summed features of each class: the counts of its examples.
+        head: only for a head that is solved from class sums: the counts of its examples.
     """
 
     model: NDArray[np.float32]

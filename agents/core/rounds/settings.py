@@ -1,12 +1,7 @@
 """Check that the settings of a run fit each other.
 
 ``RunConfig`` validates each value alone. ``check_settings`` adds the rules between them, including those that the
-modules beside this one have for each kind of run. The *criterion* is the score that selects the best round, and its
-check is completed once the data are known.
-
-Some kinds of run are exceptions. With *own code* (``code_digest``), the user's Python file trains the model. A *fit* (a
-regression) and a run with *class sums* (a linear head) solve for their model from sums, and do not train. *Sites*
-(institutions) and the *visitors* of a website keep their examples. *Protection* is secure aggregation.
+modules beside this one have for each kind of run. The check of the criterion is completed once the data are known.
 """
 
 from __future__ import annotations
@@ -95,13 +90,12 @@ def check_workable(config: RunConfig) -> None:
         SettingsConflictError, ProtectionConflictError: two settings contradict each other.
         FedbusError: the task type, strategy or encoding does not exist, or the strategy cannot be created.
     """
-    # ``kind`` names the task type, such as image classification, which normally has a class that scores the model. Own
-    # code and survival regressions compute their own scores, so ``check_task_type`` would find no class for them.
+    # Own code and survival regressions compute their own scores, so ``check_task_type`` would find no class for them.
     is_scored_by_code = config.kind == OWN_CODE and config.code_digest
     is_scored_by_fit = config.kind == SURVIVAL and config.fit
     if not (is_scored_by_code or is_scored_by_fit):
         check_task_type(config.kind)
-    # Each of these functions yields the conflicts of one kind of run. Only the first conflict is reported.
+    # Only the first conflict is reported.
     for conflicts in (fit_conflicts, class_sum_conflicts, visitor_conflicts, site_conflicts):
         refuse(next(conflicts(config), None))
     check_protection(config)
@@ -181,8 +175,7 @@ def check_criterion(config: RunConfig, classes: Sequence[str], labels: NDArray[n
             "decides, and the other measures the result",
             hint=f"{more}; or omit `stop_after` and `stop_at`",
         )
-    # One half of the examples selects the best round, and the other reports its score. The criterion must be measurable
-    # on both, and on the whole. The keys are words for the message.
+    # The criterion must be measurable on both halves, and on the whole. The keys are words for the message.
     parts = {"": labels}
     if halves is not None:
         selection, report = halves

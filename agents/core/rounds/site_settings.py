@@ -1,8 +1,4 @@
-"""Name the settings that cannot work when fedbus does not control the users' data or their training.
-
-*Sites* are institutions that keep their examples to themselves. *Own code* is a user's training code, which replaces
-the engine of fedbus. ``check_settings`` raises an error for the first conflict.
-"""
+"""Name the settings that cannot work when fedbus does not control the users' data or their training."""
 
 from __future__ import annotations
 
@@ -14,7 +10,6 @@ from fedbus.artifacts.task_type_names import OWN_CODE
 
 def site_conflicts(config: RunConfig) -> Iterator[Conflict]:
     """Yield the reason and the remedy for each setting that conflicts with sites or own code, or that needs them."""
-    # Only a run with own code has the digest of that code.
     if config.code_digest:
         yield from _code_conflicts(config)
     elif config.params:
@@ -30,7 +25,6 @@ def site_conflicts(config: RunConfig) -> Iterator[Conflict]:
     simulated = "it is an experiment with simulated users"
     labels = "sites have their own labels"
     shared = "all sites score and export the shared model"
-    # Each row has a setting, whether the run uses it, and why that cannot work at sites.
     for key, is_set, why in (
         ("`users`", config.users != len(set(config.sites)), "each site is one user"),
         ("`asynchronous.buffer` or `asynchronous.period_s`", config.asynchronous, waits),
@@ -62,6 +56,5 @@ def _code_conflicts(config: RunConfig) -> Iterator[Conflict]:
     }.items():
         if is_set:
             yield f"own code would ignore {key}", "apply it in the code, and pass its value with `params`"
-    # The criterion is the score that selects the best round. It can name one class, as in ``recall:fraud``.
     if config.kind == OWN_CODE and config.criterion.class_name:
         yield f"`best_by={config.best_by}` needs counts by class, and own code reports means", "omit the class"

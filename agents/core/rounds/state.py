@@ -1,14 +1,13 @@
 """The round state machine: which updates count, and when a round closes, is extended or fails.
 
-This module does no I/O and reads no clock. ``fold`` applies events, and ``decide`` returns the next event. The only
-times are the timestamps of the stream and the caller's ``now``, so a recording replays to the same decisions.
+The only times are the timestamps of the stream and the caller's ``now``, so a recording replays to the same decisions.
 
-An event's *sequence* is its position in the stream. ``AsynchronousRound`` and ``VisitorRound`` override ``decide`` and
-some private methods, such as ``_concerns``, ``_find_rejection`` and ``_may_continue``.
+``AsynchronousRound`` and ``VisitorRound`` override ``decide`` and some private methods, such as ``_concerns``,
+``_find_rejection`` and ``_may_continue``.
 
 A round is *open* from ``round.planned`` on, and counts the submitted updates. It then closes and gets its model with
-``model.published``, or it fails. A *protected* run masks its updates, and has two more steps between closing and model.
-First, parties called *helpers* check the *seals*, the encrypted seeds of the masks. Then they send the masks' sums.
+``model.published``, or it fails. A protected run has two more steps between closing and model. First, the helpers check
+the seals. Then they send the masks' sums.
 """
 
 from __future__ import annotations
@@ -99,7 +98,7 @@ class RoundState:
             progress are not in the stream. The next extension resets it.
         client_error: the latest error with which a client has returned a task. The caller sets this too.
         quorum_at: when the quorum was reached.
-        fit_answers: each site's answer on joining the run. All rounds of a run share the dictionary.
+        fit_answers: the ``FitAnswer`` in each site's join. All rounds of a run share the dictionary.
         last_sequence, last_time: stream sequence and time of the last event while the round was open.
     """
 
@@ -238,7 +237,7 @@ class RoundState:
             self.helper_replies.closed_at = time
 
     def _fold_helper_reply(self, reply: SealsChecked | MasksSummed) -> None:
-        """Record a helper's answer. Drop the updates whose seals it refuses, because their masks cannot be removed."""
+        """Record a helper's reply. Drop the updates whose seals it refuses, because their masks cannot be removed."""
         if self.helper_replies is None or self.failed is not None:
             return
         is_new = self.helper_replies.fold(reply)

@@ -1,10 +1,10 @@
 """Decide whether a run stops early, by its settings ``best_by``, ``stop_after`` and ``stop_at``.
 
-``best_by`` names the measure. The run stops when it reaches the target ``stop_at``, or after ``stop_after`` rounds
-without a *gain*, which is a new best value.
+The run stops when it reaches the target ``stop_at``, or after ``stop_after`` rounds without a *gain*, which is a new
+best value.
 
-Sites, such as hospitals, score each model on their own examples, and an evaluation lists them as its ``users``. That
-list is empty if the server has the examples. Scores of different sets of sites cannot be compared.
+Sites score each model on their own examples, and an evaluation lists them as its ``users``. That list is empty if the
+server has the examples. Scores of different sets of sites cannot be compared.
 
 Only the selection half of the held-out examples decides, so the other half can measure the result. The dispatcher plans
 no round while a score is missing. Hence the run stops after the same round, however long the evaluations take.
@@ -36,7 +36,7 @@ class _Gain(NamedTuple):
 
 @dataclass
 class StopRule:
-    """The scores of one run, as far as they decide whether it stops. The base model counts as round 0.
+    """The scores of one run, as far as they decide whether it stops.
 
     The first result of each round counts. If that is a failed evaluation, the round is neither a gain nor a round
     without one, even if an operator repeats the evaluation later. A restarted dispatcher therefore decides the same.
@@ -57,7 +57,7 @@ class StopRule:
         if isinstance(data, ModelEvaluated):
             self._latest = data
             if not self._gains:
-                # Each evaluation repeats the base model's score as ``base``, beside its own model's as ``updated``.
+                # Each evaluation repeats the base model's score.
                 self._count(0, data.users, data.base, data.base_halves)
             if data.round:
                 self._count(data.round, data.users, data.updated, data.updated_halves)
@@ -82,7 +82,6 @@ class StopRule:
 
     @property
     def _criterion(self) -> Criterion:
-        """The parsed ``best_by``, which picks one value from a model's scores and knows whether more is better."""
         # If sites run their own training code, only they know which measures exist. So their evaluation names the one
         # that decides.
         if self._latest and self._latest.users:
@@ -175,5 +174,5 @@ class StopRule:
 
     @property
     def _name(self) -> str:
-        """The name of the deciding measure, in which R² replaces the accuracy for a numeric label."""
+        """The name of the deciding measure, in which R² replaces the accuracy for a quantity."""
         return self._criterion.metric(traits_of(self.config.kind).metric).name

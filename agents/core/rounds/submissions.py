@@ -1,7 +1,4 @@
-"""Describe a submitted update as its round sees it: as one that counts so far, or as a rejected one.
-
-An update is identified by its *sequence*, which is the position of its ``update.submitted`` in the broker's stream.
-"""
+"""Describe a submitted update as its round sees it: as one that counts so far, or as a rejected one."""
 
 from __future__ import annotations
 
@@ -17,7 +14,7 @@ from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingErro
 _STREAM_ATTEMPT = "seq-"
 """Prefix of ``UpdateRejected.attempt`` for an update that is in the stream. The sequence follows it.
 
-The gateway rejects uploads before they have a sequence. It names the *lease* instead, a client's right to do the task.
+The gateway rejects uploads before they have a sequence. It names the lease instead.
 """
 
 

@@ -1,7 +1,4 @@
-"""Derive the specification of a round's tasks from the settings of its run.
-
-The dispatcher stores one ``TaskSpec`` for each round. Clients download it to learn how they have to train.
-"""
+"""Derive the specification of a round's tasks from the settings of its run."""
 
 from __future__ import annotations
 
@@ -21,11 +18,7 @@ MIN_LEARNING_RATE = float(np.finfo(np.float32).tiny)
 
 
 def task_spec(started: RunStarted, plan: PlanRound) -> TaskSpec:
-    """Return the settings that all tasks of the planned round share.
-
-    Beyond ``round_spec``, they say how to mask an update (``protection``), and how many integers it has if users send
-    sums over their examples instead of trained weights (``sums``).
-    """
+    """Return the settings that all tasks of the planned round share."""
     spec = round_spec(started, plan.started.round, plan.base_model, plan.learning_rate)
     # With SCAFFOLD, the server's state is its control variate, which clients need for their steps.
     control = plan.server_state if spec.has_control else None

@@ -1,10 +1,6 @@
 """Add the masked updates of a round, and subtract the helpers' sums from them. This needs no secret.
 
-*Helpers* are the parties that can recompute the clients' masks. A run with masks is called *protected*.
-
-An upload has one 64-bit integer for each parameter, and then the ``REPORT_LENGTH`` integers of the user's *report*:
-whether the update needed no clipping, its accuracy and its loss. The client has added one random mask for each helper.
-Each helper sends the sum of its masks, with noise. Subtracting these leaves the noisy sum of updates and reports.
+What remains is the noisy sum of the updates and of the users' reports, in the format of ``privacy.masks``.
 """
 
 from __future__ import annotations
@@ -122,11 +118,7 @@ class MaskedSum:
 
 
 class MaskedRoundSum(RoundSum):
-    """Collects the updates of a protected round in a ``MaskedSum``. The strategy gets only their unmasked sum.
-
-    The aggregator calls ``add`` with each update that counts, and ``finish`` once ``helper_sums`` are known. The
-    base class provides ``_state``, which follows the round's events, including the helpers' ``helper_replies``.
-    """
+    """Collects the updates of a protected round in a ``MaskedSum``. The strategy gets only their unmasked sum."""
 
     @cached_property
     def _masked(self) -> MaskedSum:
@@ -140,7 +132,6 @@ class MaskedRoundSum(RoundSum):
         """Add a masked update, unless it was added before."""
         if not self.has(pending):
             self._masked.add(data)
-            # ``added`` records the norm to which the server has clipped each update, which is none here.
             self.added[pending.sequence] = None
 
     @property

@@ -3,11 +3,6 @@
 The gateway runs these checks before it publishes an update, and a replay repeats them.
 
 A task usually comes with the examples and labels of a simulated user, so the server can recompute the client's counts.
-A *real user* keeps its examples. It is a *site* (an institution) or a *visitor* of a website.
-
-In a client's metrics, ``examples`` counts the labelled examples, ``mismatched_images`` the misclassified ones, and
-``trained_images`` all that went through training, with augmented copies and in all epochs. These names also apply to
-examples that are not images. ``own_examples`` is set if the client has trained on examples that the server lacks.
 """
 
 from __future__ import annotations
@@ -58,7 +53,7 @@ class Expected:
 
     @property
     def size(self) -> int:
-        """Size of the upload in bytes: the update, and any float32 state of the user, such as a personal model."""
+        """Size of the upload in bytes: the update, and any float32 user state."""
         return self.update_size + (4 * self.parameters if self.config.keeps_user_state else 0)
 
     @property
@@ -107,7 +102,6 @@ def _check_real_user(metrics: UpdateMetrics, config: RunConfig) -> None:
     most = config.max_own_examples
     if not metrics.own_examples or metrics.predictions or not 1 <= metrics.examples <= most:
         raise UpdateRefusedError("metrics", f"a real user has 1 to {most} own examples, and no predictions")
-    # A visitor reports how many of its examples a model has predicted (judged), and how many wrongly (corrected).
     if metrics.corrected > metrics.judged:
         raise UpdateRefusedError("metrics", "corrected is at most judged")
 

@@ -18,11 +18,11 @@ from fedbus.agents.core.schemas.run_config import RunConfig, StragglerSpec
 def round_since_origin(started: RunStarted, number: int) -> int:
     """Return the number that round ``number`` would have if the run had not been forked.
 
-    A fork continues another run from the model of ``origin.round``, but counts its own rounds from 1. If that run was a
-    fork too, ``origin.earlier_rounds`` came before it.
+    A fork starts from the model of ``origin.round``, but counts its own rounds from 1. If its origin was a fork too,
+    ``origin.earlier_rounds`` came before it.
 
-    Seeds, the selected users, stragglers and the learning rate of a round depend on the result. So a fork without
-    other settings repeats the rest of the original run. For other runs, the result is ``number``.
+    Seeds, the selected users, stragglers and the learning rate of a round depend on the result. So a fork without other
+    settings repeats the rest of the original run. For other runs, the result is ``number``.
     """
     origin = started.forked_from
     return number if origin is None else origin.earlier_rounds + origin.round + number

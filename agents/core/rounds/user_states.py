@@ -1,7 +1,7 @@
 """Follow the state that each user's next task begins with.
 
-Methods such as SCAFFOLD and Ditto keep a vector for each user between rounds. Any client may get a user's next task, so
-the vector is uploaded with the update, and the dispatcher puts its reference into that task.
+Any client may get a user's next task, so the state is uploaded with the update, and the dispatcher puts its reference
+into that task.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class UserStates:
 
     are_controls: bool = False
     _first: Mapping[str, Ref] = field(default_factory=dict)
-    """If this run continues another one (a *fork*), the states that its users had there."""
+    """In a fork, the states that its users had in the original run."""
     _states: dict[str, Ref] = field(default_factory=dict)
     _submitted: dict[int, tuple[int, str, Ref]] = field(default_factory=dict)
     """States of rounds that are not closed: round, user and state by the update's stream sequence."""
@@ -53,15 +53,12 @@ class UserStates:
                 self._were_reset = True
             case UpdateSubmitted() if data.state is not None and data.round > self._closed:
                 self._submitted[stored.sequence] = data.round, data.user, data.state
-            # If the rejected update was in the stream, ``attempt`` contains its sequence.
             case UpdateRejected() if (sequence := sequence_in(data.attempt)) is not None:
                 self._submitted.pop(sequence, None)
             case RoundClosed() if data.round > self._closed:
                 self._closed = data.round
-                # The round has left out the updates with these sequences, because their norms were far too large.
                 for outlier in data.outliers:
                     self._submitted.pop(outlier, None)
-                # ``through`` is the stream sequence of the last event that counts. Later updates came too late.
                 for sequence, (number, user, state) in self._submitted.items():
                     if sequence <= data.through and number == data.round:
                         self._states[user] = state

@@ -1,8 +1,7 @@
 """Decide when a round closes whose users are the visitors of a website.
 
-The round has *places*, which are tasks that any visitor may take. Nobody knows when visitors come, so it waits without
-a deadline. Visitors are anonymous, so it trusts nobody's number of examples. In events, ``user`` is the name of the
-place, and ``client`` that of the visitor.
+Nobody knows when visitors come, so the round waits without a deadline. Visitors are anonymous, so it trusts nobody's
+number of examples.
 """
 
 from __future__ import annotations
@@ -25,11 +24,11 @@ WEIGHT_FACTOR = 2
 class VisitorRound(RoundState):
     """A round that closes when all places are taken, or with its quorum after the grace period and ``period_s``.
 
-    The *quorum* is the number of valid updates that the round needs, and ``quorum_at`` the time at which it had them.
-    While places are free, the round stays open until ``grace_s`` after that time, and at least for ``period_s`` in all.
+    While places are free, the round stays open until ``grace_s`` after ``quorum_at``, and at least for ``period_s`` in
+    all.
 
-    ``plan.users`` is the number of places. The inherited ``counted`` holds the valid update of each place, and
-    ``excluded`` the places that are *lost*, because they are used up without a valid update.
+    ``plan.users`` is the number of places. ``excluded`` holds the places that are *lost*, because they are used up
+    without a valid update.
 
     Attributes:
         period_s: seconds from the plan before which a quorum does not close the round; 0 for no such wait.
@@ -57,7 +56,6 @@ class VisitorRound(RoundState):
                 self.counted[user] = replace(pending, capped_weight=limit)
 
     def _find_rejection(self, update: UpdateSubmitted) -> tuple[RejectionCode | None, str]:
-        """Return the code and the reason with which ``fold`` rejects an update. The code is None for a valid one."""
         code, reason = super()._find_rejection(update)
         # Two gateways can each give the same visitor a place. The second place is then lost.
         if code is None and any(pending.update.client == update.client for pending in self.counted.values()):
@@ -68,14 +66,12 @@ class VisitorRound(RoundState):
     def decide(self, now: datetime) -> Payload | None:
         """Return the event to publish at ``now``, or None. If places were lost, a majority of the quorum is enough."""
         if not self.open or self.plan is None:
-            # A closed round with masked updates can still fail, if the parties that unmask its sum do not do so.
             return self._failure_of_helpers(now)
         if len(self.counted) + len(self.excluded) < self.plan.users:
             # Places are still free. ``due`` is None until the round has its quorum.
             due = self.next_decision_at()
             if due is None or self._latest_time(now) < due:
                 return None
-            # ``_close`` returns the closing event, which states this word as its reason.
             return self._close("period" if self.period_s else "quorum")
         # All places are used up, so waiting cannot bring further updates.
         if 2 * len(self.counted) > self.plan.quorum:

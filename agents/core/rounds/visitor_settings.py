@@ -1,9 +1,7 @@
 """Apply the rules for the settings of a run with visitors.
 
-A visitor is anybody who opens a web page that trains. Visitors have no names, so a round has a number of *places*,
-which count as the run's users. A *period* closes a round after some time, although places are still free.
-
-A ``Draft`` contains settings as a user wrote them, before their validation, and ``fields`` names the settings in it.
+Visitors have no names, so a round has a number of places, which count as the run's users. A *period* closes a round
+after some time, although places are still free.
 """
 
 from __future__ import annotations

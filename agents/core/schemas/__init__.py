@@ -1,5 +1,14 @@
 """Schemas of federated learning: its events, the settings of a run, and the specification of a round's tasks.
 
-They are pydantic models whose fields have bounds. A program has to import the module ``events`` before it can
-publish or read events, because the import registers them with the bus.
+They are pydantic models whose fields have bounds. A program has to import the module ``events`` before it can publish
+or read events, because the import registers them with the bus. Start with ``events``. The main files by subject:
+
+- Events and the values in them: ``events``, ``results``, ``measures``, ``criterion``.
+- Objects that events refer to: ``task_spec``, ``run_dataset``, ``manifest_files``.
+- Settings: ``run_config`` and ``sources_spec`` declare them with ``setting``, and ``setting_list`` lists them.
+  ``draft`` and ``fields`` hold them before their validation.
+- Kinds of runs: ``run_kinds``, ``real_users``, ``visitors``, ``fits``, ``class_sums``, ``protection``, ``attacks``.
+
+A *table* is a nested group of settings, such as ``training``, as in TOML. A *path* names a setting by its fields, as
+events do: ``training.select``. A *key* names it as run files and Python do: ``training.train_on``.
 """

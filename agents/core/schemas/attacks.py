@@ -1,7 +1,4 @@
-"""Settings of attacks by hostile users, for experiments with defences.
-
-The attacks come from the literature. A run simulates one by making some of its own users hostile.
-"""
+"""Settings of attacks by hostile users, for experiments with defences."""
 
 from __future__ import annotations
 

@@ -1,12 +1,4 @@
-"""The values that the events of a run with class sums contain.
-
-Such a run solves a linear *head* for a frozen encoder from the sums of each class's features. An *answer* is an example
-that a user has labelled. ``fedbus.agents.core.heads`` explains the method.
-
-The operator can supply *trusted* examples, against which answers are checked. The operator can also *take out* the
-answers of certain rounds or of certain *visitors* of the website, which subtracts them from the sums. If the run masks
-its updates, the server never sees the sums of one visitor, so only whole rounds can be taken out.
-"""
+"""The values that the events of a run with class sums contain. ``fedbus.agents.core.heads`` explains the method."""
 
 from __future__ import annotations
 

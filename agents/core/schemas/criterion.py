@@ -1,7 +1,7 @@
 """The criterion that selects a run's best round and stops a run early: its setting ``best_by``.
 
-It is a declared measure (``f1``), such a measure for one class (``recall:fraud``), or a mean that the requester's own
-training code returns, with the direction that is better (``min:rmse``).
+It is a declared measure (``f1``), such a measure for one class (``recall:fraud``), or a mean that own code returns,
+with the direction that is better (``min:rmse``).
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ def usual_name(name: str) -> str:
 class Criterion(NamedTuple):
     """A measure, and the class to which it applies. Without a class, ``CLASS_MEASURES`` are means over the classes.
 
-    For a model that estimates a *quantity*, which is a numeric label, ``accuracy`` stands for R².
+    For a model that estimates a quantity, ``accuracy`` stands for R².
 
     Attributes:
         direction: one of ``DIRECTIONS`` if ``measure`` is the name of a mean that own code returns.

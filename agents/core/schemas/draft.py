@@ -1,14 +1,13 @@
 """Hold the settings of a run that is not complete yet, as an immutable value with typed access.
 
-A ``RunConfig`` has a valid value for every setting. A ``Draft`` has only those that were chosen so far, so the
-steps that prepare a run can tell a choice from a default. Each step returns a new draft::
+A ``RunConfig`` has a valid value for every setting. A ``Draft`` has only those that were chosen so far, so the steps
+that prepare a run can tell a choice from a default. Each step returns a new draft::
 
     draft = fields.USERS.to(5)
     draft = draft.with_defaults(fields.USERS.to(100), fields.EPOCHS.to(3))
     draft.get(fields.USERS)  # 5, of the type int | None
 
 ``fields.py`` takes the names and types from ``RunConfig``, so mypy refuses ``fields.USERS.to("five")``.
-A *table* is a nested group of settings, such as ``training``, as in TOML.
 
 A draft also carries unknown names and invalid values along. They are refused when it becomes a config, because some
 values are valid only after a step: a quorum of 3 updates becomes a fraction once the number of users is known.

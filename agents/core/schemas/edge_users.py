@@ -1,8 +1,4 @@
-"""Define the file with which an edge site lists its users for the main fedbus, the *hub*.
-
-An *edge site* stores its users' examples at its own location, and takes part in the hub's runs. A `UserShard` has a
-user's name and a reference to the examples, so the file contains no examples. *Vectors* are encoded rows of a table.
-"""
+"""Define the file with which an edge lists its users for the hub. It has references, but no examples."""
 
 from __future__ import annotations
 

@@ -1,21 +1,8 @@
 """All events of federated learning. Each class declares one type of message, with its fields and its publishers.
 
-A ``Payload`` is stored in the event stream. A ``Live`` message goes only to the programs that subscribe at that moment.
-
-The classes follow the life of a run. The *operator* starts it, and the *labeller* labels each user's examples. In each
-round, the *dispatcher* assigns tasks, the *gateway* passes them to clients and submits their updates, the *aggregator*
-publishes a model, and the *evaluator* scores it. Some events occur only in certain runs:
-
-- A *real user* keeps its examples. It is a *site* (an invited institution) or a *visitor* of a web page. A *place* is a
-  task that any visitor may take, and a visitor's *answers* are the examples that it has labelled.
-- In a *protected* run, updates are masked, and *helpers* remove the masks from their sum. A *seal* is the seed of a
-  mask, encrypted for one helper.
-- A *fit* (a linear or additive model) and a head from *class sums* are solved from sums, and not trained.
-- An *edge* site has its own broker, labeller and gateway, so that the examples of its users stay there.
-
-``Token`` makes a field a part of the message's subject. A ``Ref`` refers to an object in the object store or at an edge
-site. ``Document`` marks a reference to a JSON object, and gives its schema. ``BULK`` marks references to training
-examples, which recordings of a run omit by default.
+The classes follow the life of a run. The operator starts it, and the labeller labels each user's examples. In each
+round, the dispatcher assigns tasks, the gateway passes them to clients and submits their updates, the aggregator
+publishes a model, and the evaluator scores it.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Name the settings that the preparation of a run reads or sets in a ``Draft``, which holds unvalidated settings.
+"""Name the settings that the preparation of a run reads or sets in a ``Draft``.
 
 Each constant wraps a dotted path: ``field(lambda run: run.quorum.fraction)`` stands for "quorum.fraction". Unlike a
 string, the lambda lets mypy check the name and infer the value's type. A setting whose type is a ``Literal`` needs an
-annotation, because mypy would infer ``str``. A *table* is a nested group of settings, as in TOML.
+annotation, because mypy would infer ``str``.
 
 Some constants have a clearer name than their field, whose name cannot change because events or run files contain it.
 
@@ -59,7 +59,7 @@ FIT: SettingField[FitName] = field(lambda run: run.fit)  # A regression that is 
 HELD_BACK = field(lambda run: run.held_back)  # The share of each user's examples that measures that user's accuracy.
 BEST_BY = field(lambda run: run.best_by)
 STOP_AT = field(lambda run: run.stop_at)
-SITES = field(lambda run: run.sites)  # The invited institutions, which train on their own data.
+SITES = field(lambda run: run.sites)
 SKIP_ALONE = field(lambda run: run.skip_alone)  # Sites do not measure what they would reach without the others.
 CODE_DIGEST = field(lambda run: run.code_digest)
 MASKED = field(lambda run: run.masked)
@@ -93,7 +93,6 @@ CORRECTIONS: SettingField[Corrections] = field(lambda run: run.training.correcti
 STRAGGLERS = field(lambda run: run.training.stragglers)
 STRAGGLER_FRACTION = field_in(STRAGGLERS, lambda table: table.fraction)
 
-# Visitors of a website train in their browsers. A place is the task of one visitor in a round.
 VISITORS = field(lambda run: run.visitors)
 PLACES = field_in(VISITORS, lambda table: table.places)
 VISITOR_PERIOD = field_in(VISITORS, lambda table: table.period_s)

@@ -1,9 +1,6 @@
 """The values that the events and the result of a fit contain.
 
-A *fit* is a linear or additive model of a table. In each round, or *step*, the users send sums over their rows, from
-which the server improves the coefficients until they converge. ``fedbus.agents.core.fits`` explains the method.
-
-A *quantity* is a numeric label, and a *gap* is a missing value. The type ``Loss`` is used here for any finite number.
+``fedbus.agents.core.fits`` explains the method and its terms. The type ``Loss`` is used here for any finite number.
 """
 
 from __future__ import annotations
@@ -45,7 +42,7 @@ CONCORDANCE = "concordance"
 """Name of the score of a survival model, Harrell's C."""
 
 MAX_REMARKS = 60
-"""Most remarks of one site, so that its answer stays within the gateway's limit. Its own screen lists all."""
+"""Most remarks of one site, so that its join stays within the gateway's limit. Its own screen lists all."""
 WARNING = "Warning: "
 """Begins a note that readers must see before the estimates. Released sites would reject a field for such notes."""
 ON_RULES = "The sites' rules"

@@ -1,9 +1,4 @@
-"""Read the list of files in a model's manifest as references to stored objects, and ignore its other fields.
-
-The *training artifacts* are the files of a trainable model, and their *manifest* is the JSON document that describes
-them. A ``Ref`` refers to an object in the object store, whose name is made from its SHA-256. ``BULK`` marks references
-to large data, which the recording of a run omits by default.
-"""
+"""Read the list of files in a model's manifest as references to stored objects, and ignore its other fields."""
 
 from __future__ import annotations
 

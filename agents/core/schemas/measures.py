@@ -4,10 +4,8 @@ Events, reports, tables, exports, experiments, ``best_by`` and the dashboard fol
 ``formula`` needs no other code. One that each class has also needs a field in ``ClassMeasures`` and ``ClassReport``,
 which are stored formats, and its formula in ``browser_client/src/runs/class_measures.ts``.
 
-A run can train with a researcher's *own code*, which can return further *named means*, such as ``rmse``. fedbus knows
-only their names. The subclass ``Score``, which events contain, stores them in its field ``metrics``.
-
-A *quantity* is a numeric label. Its R² is stored in the field ``accuracy``.
+Own code can return further *named means*, such as ``rmse``. fedbus knows only their names. The subclass ``Score``,
+which events contain, stores them in its field ``metrics``.
 """
 
 from __future__ import annotations

@@ -1,12 +1,6 @@
 """Settings of a protected run, and the values that its events and task specifications contain.
 
-In a protected run, clients mask their updates. The server gets only the sum of a round, with noise. *Helpers* are
-the parties that remove the masks from that sum. A client sends each the seed of a mask, encrypted as a *seal*.
-Before a run's first round, each helper signs a ``Statement`` of the limits that it enforces. The *operator* runs the
-server, a *user* owns examples, and a *site* is a user that is an institution. ``fedbus.agents.core.privacy`` has more.
-
-``setting`` declares a field by its default and its help. Its further arguments are pydantic's limits, and the field's
-``option`` on the command line and ``label`` in the dashboard.
+``fedbus.agents.core.privacy`` explains the method.
 """
 
 from __future__ import annotations

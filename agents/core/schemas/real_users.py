@@ -1,10 +1,6 @@
-"""The values that real users send. A real user, such as a site, keeps its examples, and the server never has them.
+"""The values that real users send.
 
 A real user explains a problem only with a code from this module, because the text of an error can quote its data.
-
-A *site* is an invited institution, such as a hospital, and the *coordinator* runs the server. Before any run, a site
-sends a *summary* with counts and sums of its data. The site's operator may have to approve it, and each run (*study*).
-A site scores models on its *held-out* examples, of which one half selects the best round, and the other reports it.
 """
 
 from __future__ import annotations
@@ -86,14 +82,12 @@ PROBLEMS: dict[Problem, str] = {
     "other_unit": "a column of its table has another unit",
     "unknown_class": "it has a class that the run lacks",
     "unfit_data": "its data do not fit the model",
-    # Sites can train with their own code, which must be the program that the run names.
     "other_code": "it has other code than the run",
     "code_failed": "its code raised an error",
     "code_timeout": "its code exceeded the time limit",
     "wrong_shape": "its code returned a result of the wrong form",
     "not_finite": "its result has a NaN or an infinity",
     "too_large": "its update has values that are too large",
-    # Protection is secure aggregation of the updates.
     "unprotected": "it demands more protection than the run has",
     "other_run": "it takes part only in another run",
     "failed": "it has an error, which only its own log shows",
@@ -102,9 +96,8 @@ PROBLEMS: dict[Problem, str] = {
     "kept": "it keeps its scores to itself",
     "too_few": "it has too few held-out examples to share scores, or its own code reports too few",
     "no_evaluate": "its code has no function evaluate",
-    # These concern a fit: a regression that the server solves from the sites' sums, with one step in each round. An
-    # event is the observed outcome in a survival model. A site's rules are its limits on what the sums may reveal,
-    # such as --min-count, the fewest rows that a figure may describe.
+    # These concern a fit. An event is the observed outcome in a survival model. A site's rules are its limits on what
+    # the sums may reveal, such as --min-count, the fewest rows that a figure may describe.
     "inexact": "its small cells, or cells that do not fit, rule out the exact model",
     # Only sites of the commit 9026a199 send the next three.
     "one_class": "all its rows have the same class",

@@ -1,8 +1,7 @@
 """The receipt from which a visitor's web page learns whether its update is part of a model.
 
-A *visitor* is a person on a website whose browser trains the model. An accepted upload can still be lost, for instance
-if its round fails. A round has a number of named tasks, its *places*, which any visitor may take. The page looks up its
-place in the receipt, and compares the digest with that of its upload.
+An accepted upload can still be lost, for instance if its round fails. The page looks up its place in the receipt, and
+compares the digest with that of its upload.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """The messages between a researcher's commands and the gateway.
 
-A *site* is an institution that the operator has invited to train on its own data. A researcher may start runs at these
-sites, but has no access to the broker. So the researcher sends a ``Study``, the request for a new run, to the gateway,
-which stores its objects and starts the run. A ``Ref`` names an object by its digest and its size.
+A researcher has no access to the broker, and so sends a ``Study`` to the gateway, which stores its objects and starts
+the run.
 """
 
 from __future__ import annotations

@@ -1,13 +1,9 @@
 """The records that the events in ``events.py`` have as fields, such as the metrics of an update or a model's score.
 
 Most are measurements of a client, the gateway or the evaluator. Every value has bounds, because clients are not
-trusted. A *quantity* is a label that is a number, and *own code* is training code that a requester has written.
+trusted.
 
-A *user* owns examples, and a *client* is the program that trains on them. Names with ``images`` count examples of any
-type. *Held-out* examples serve only for evaluation. In a *protected* run, clients mask their updates.
-
-``optional(default, description)`` declares a field that the JSON omits while it has its default. ``Score`` inherits
-further measures, such as recall and AUC, from ``ModelFigures``.
+Names with ``images`` count examples of any type.
 """
 
 from __future__ import annotations
@@ -64,7 +60,7 @@ class UpdateMetrics(Frozen):
         False, "true if the client trained on its own examples instead of the task's; it reports no predictions then"
     )
     platform: Platform | None = optional(None, "kind of the client: a browser tab or a native process")
-    # A visitor of a website judges a prediction by confirming or correcting it. Both counts are running totals.
+    # A visitor judges a prediction by confirming or correcting it. Both counts are running totals.
     judged: Count = optional(
         0, "only from a visitor: its examples that a model predicted before their first training, in all its updates"
     )

@@ -1,23 +1,7 @@
 """Declare the settings of a run: ``RunConfig``, and the tables in it. The event ``run.started`` stores them.
 
-Each call of ``setting`` declares one setting completely, with its option, its form field and its key in run files:
-
-- ``name`` is its key in run files, and ``spellings`` maps values as users write them to the stored ones.
-- ``is_main`` shows it in ``--help``, and ``first_screen`` is its position among the main fields of the web form.
-- ``why_no_option`` and ``why_no_form`` leave it out of the command line or the form, and give the reason.
-- ``labellers`` lists the sources of labels to which it applies, and ``old_option`` is a former name of its option.
-- ``always_stored`` writes it to events even if it has its default. A run is identified by the digest of its settings as
-  JSON. So never set this for a new setting, and never reorder the fields.
-
-The descriptions use these terms:
-
-- A *user* owns examples, and a *client* is a program that trains on them. Users are simulated, or they are *sites*
-  (institutions) or the *visitors* of a website. A visitor takes one of a round's *places*, its slots for updates.
-- A *protected* or *masked* run uses secure aggregation, so that the server sees only the sum of a round's updates.
-- A *fit* is a regression of a table. With *class sums*, the server solves for a linear head from the summed features of
-  each class. With *own code*, a researcher's Python functions do the training.
-- *Held-out* examples are the test set of the whole run. *Held-back* ones are a part of each simulated user's examples.
-- The *artifacts* are the files of the trainable model. A *quantity* is a numeric label.
+A run is identified by the digest of its settings as JSON. So never set ``always_stored`` for a new setting, and never
+reorder the fields.
 """
 
 from __future__ import annotations
@@ -644,7 +628,6 @@ class RunConfig(Frozen):
         why_no_form=_NEEDS_FILES,
     )
 
-    # ``switched`` accepts true or false in place of the table, and turns disabled protection into None.
     _switch_protection = field_validator("protection", mode="before")(switched)
 
     @model_validator(mode="after")

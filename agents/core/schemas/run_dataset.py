@@ -1,15 +1,4 @@
-"""List the users of a run, with references to their examples and to the held-out ones.
-
-A *user* is the owner of some examples, and its *shard* is the stored object that contains them. A *real user*, such as
-an invited hospital, keeps its examples to itself and has no shard. An *edge site* is different: it stores the shards of
-its users at its own location.
-
-A ``Ref`` refers to an object in the object store or at an edge site. ``BULK`` marks references to large data such as
-examples, which recordings omit by default.
-
-*Held-out* examples are the test set. *Own code* is a Python file that trains in place of fedbus. A *backdoor* is a
-simulated attack, in which *hostile* users mark images with a small *patch* and label them as one target class.
-"""
+"""List the users of a run, with references to their examples and to the held-out ones."""
 
 from __future__ import annotations
 
@@ -59,7 +48,6 @@ class UserShard(Frozen):
     clean: Annotated[Ref | None, BULK] = optional(
         None, "only for hostile users with a backdoor: the object with their images before some got the patch"
     )
-    # A forked run continues another one. A state is a vector that a user keeps between rounds, as for SCAFFOLD.
     state: Annotated[Ref | RefWithin | None, BULK] = optional(
         None, "only in forked runs: the user's state in the original run, with which the first task begins"
     )
@@ -101,7 +89,6 @@ class RunDataset(Frozen):
         None, "schema of the table from which the vectors were made; needed to use the model on new rows"
     )
     examples: ExampleSchema | None = optional(None, "only for real users with photos or texts: how they encode them")
-    # A run with class sums solves for a linear classifier (the head) from the summed features of each class.
     trusted: Annotated[Ref | None, BULK] = optional(
         None, "only with class sums: the operator's examples from which the head starts, stored like the held-out ones"
     )

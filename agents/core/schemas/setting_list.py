@@ -1,8 +1,4 @@
-"""List the declared settings of a run, for commands, the dashboard's form, run files and the reference.
-
-Settings are given as tables in tables, as in a run file. A *path* names one by its fields, as events do:
-``training.select``. A *key* names it as run files and Python do: ``training.train_on``.
-"""
+"""List the declared settings of a run, for commands, the dashboard's form, run files and the reference."""
 
 from __future__ import annotations
 
@@ -40,9 +36,6 @@ class RunWithSources(RunConfig, defer_build=True):
 @dataclass(frozen=True, kw_only=True, eq=False)
 class Setting(Declaration):
     """A setting or a table of settings. Its ``name``, ``group`` and ``label`` are never empty.
-
-    It inherits from ``Declaration`` how it is presented. There, ``spellings`` maps values as users write them to the
-    stored values, and ``default_text`` describes a default that depends on other things.
 
     Attributes:
         option: the option on the command line, or an empty text if there is none.
@@ -141,7 +134,6 @@ def all_settings() -> Mapping[str, Setting]:
 def settings_with_options() -> list[Setting]:
     """Return the settings that have an option, group by group, and in a group the most important ones first."""
     found = (setting for setting in all_settings().values() if setting.option)
-    # ``first_screen`` is the position among the form's main fields, from 1. Other settings have 0, and come last.
     return sorted(
         found, key=lambda setting: (GROUPS.index(setting.group), not setting.first_screen, setting.first_screen)
     )

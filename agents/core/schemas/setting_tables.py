@@ -1,4 +1,4 @@
-"""Reshape nested dicts of settings. They are called *tables*, as in the TOML file that describes a run.
+"""Reshape tables of settings.
 
 The same settings can be written with dotted names: ``{"training": {"epochs": 2}}`` is ``{"training.epochs": 2}``.
 """

@@ -1,9 +1,4 @@
-"""Define the response from which a web page learns which of a run's models to use.
-
-A *visitor* is anybody who opens the page, and may train there on private examples. A round has a number of *places*,
-each for one visitor's update. With the strategy of *class sums*, visitors send the summed features of each class
-instead of trained weights. A `Ref` names a stored object that the page can download.
-"""
+"""Define the response from which a web page learns which of a run's models to use."""
 
 from __future__ import annotations
 

@@ -2,17 +2,6 @@
 
 They are declared like those in ``run_config.py``, but are not part of a ``RunConfig``, because paths mean nothing on
 other machines.
-
-Each ``setting(default, help, …)`` becomes a key of the run file, a command-line option and a field of the dashboard's
-form, unless ``why_no_form`` gives a reason against the last. ``first_screen`` is the position among the form's main
-fields. ``is_main`` shows the option in the short ``--help``, and ``default_text`` describes its default there.
-
-*Invited sites* are institutions that train on their own data, while an *edge site* is a branch of the server that
-stores some users' examples. *Visitors* train in their browsers on a website. *Own code* replaces the built-in training.
-
-*Artifacts* are the files of a trainable model, and a *schema* describes data that the server does not have. A *head* is
-the last layer of a model. With *class sums*, it is solved from the summed features of the visitors' *answers*, which
-are the examples that they have labelled.
 """
 
 from __future__ import annotations

@@ -30,7 +30,6 @@ def as_options(text: str, available: Container[str] | None = None) -> str:
 
 def as_labels(text: str) -> str:
     """Return a message for the dashboard's form: "use “Train on” all"."""
-    # A setting with ``why_no_form`` has no field in the form, so the message names its option.
     return _respelled(text, lambda setting: setting.option if setting.why_no_form else f"“{setting.label}”")
 
 

@@ -1,15 +1,4 @@
-"""The specification that all tasks of a round share: the settings of the run that a client needs, and the model.
-
-A ``Ref`` refers to an object in the object store or at an edge site. ``Document`` marks a reference to a JSON object,
-and gives its schema.
-
-``TaskSpec`` inherits the settings of methods such as FedProx and Ditto from ``LocalMethods``. In two kinds of run, an
-update consists of sums over examples instead of weights: a *fit* is a regression on a table, and *class sums* are the
-summed embeddings of each class.
-
-In a *protected* run, clients mask their updates for secure aggregation. An *edge site* is a remote location that stores
-its users' examples itself. ``optional`` declares a field that the JSON omits while it has its default.
-"""
+"""The specification that all tasks of a round share: the settings of the run that a client needs, and the model."""
 
 from __future__ import annotations
 
@@ -101,5 +90,4 @@ class TaskSpec(LocalMethods):
     @property
     def keeps_user_state(self) -> bool:
         """Whether an upload also contains the user's state, which is a control variate or a personal model."""
-        # ``personal`` selects parameters that each user keeps, and Ditto trains a whole second model for each user.
         return self.has_control or bool(self.personal) or self.ditto > 0

@@ -1,8 +1,6 @@
 """Define the settings of a run with visitors.
 
-A *visitor* is anybody who opens a web page, and trains there on examples that never leave the browser. Visitors are not
-known in advance, so a round names no users. It has *places*, which are tasks that the gateway gives to different
-visitors.
+Visitors are not known in advance, so a round names no users, and has places instead.
 """
 
 from __future__ import annotations

@@ -1,9 +1,4 @@
-"""Express a ``RunConfig``, or its validation error, with the names and values that users write.
-
-A *path* names a setting by its fields, as in ``training.select``, and a *key* as run files do: ``training.train_on``.
-
-A *table* is a group of settings. A setting's ``spellings`` map the values that users write to the stored ones.
-"""
+"""Express a ``RunConfig``, or its validation error, with the names and values that users write."""
 
 from __future__ import annotations
 

@@ -1,7 +1,4 @@
-"""Give strategies their ways to collect the updates of a round.
-
-A ``MeanStrategy`` keeps only their sum, in a ``RunningMean``. A ``StoringStrategy`` keeps all of them.
-"""
+"""Give strategies their ways to collect the updates of a round."""
 
 from __future__ import annotations
 

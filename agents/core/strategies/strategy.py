@@ -172,7 +172,7 @@ class WorkAccumulator(Accumulator, Protocol):
 def needs_work(accumulator: Accumulator) -> TypeGuard[WorkAccumulator]:
     """Return whether an accumulator has to know how each update was trained.
 
-    ``isinstance`` gives the same answer, but reads ``weight`` before Python 3.12, which can sum over all updates.
+    ``isinstance`` gives the same result, but reads ``weight`` before Python 3.12, which can sum over all updates.
     """
     return hasattr(accumulator, "add_trained")
 

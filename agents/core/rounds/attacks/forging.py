@@ -40,15 +40,15 @@ def under_attack(strategy: AnyStrategy, started: RunStarted, number: int) -> Any
     attack = started.config.attack
     if attack is None or not attack.changes_updates:
         return strategy
-    # The number seeds the forgeries. A run that continues another one counts on from it, and so repeats its attack.
+    # The number seeds the forgeries. A fork counts on from its origin, and so repeats its attack.
     return AttackedStrategy(strategy=strategy, started=started, number=round_since_origin(started, number))
 
 
 class ForgedUpdates:
     """Collects the trained updates of a round, and then gives the strategy's accumulator the forged ones.
 
-    An *accumulator* is the object in which a strategy gathers a round's updates. The aggregator first adds all updates
-    to this one. ``AttackedStrategy.step`` then reads ``inner``, which forges them and caches the result.
+    The aggregator first adds all updates to this object. ``AttackedStrategy.step`` then reads ``inner``, which forges
+    them and caches the result.
 
     Args:
         parameters: the number of values of an update.
@@ -67,7 +67,7 @@ class ForgedUpdates:
         return self._trained.weight
 
     def add(self, user: str, parts: Parts, weight: int) -> None:
-        """Store an update as it was trained. ``parts`` are pairs of a slice of the parameters and its values."""
+        """Store an update as it was trained."""
         # Forgeries can depend on all updates, so a cached result is outdated now.
         self._inner = None
         self._trained.add(user, parts, weight)
@@ -86,7 +86,6 @@ class ForgedUpdates:
                 for user, update in self._forged():
                     parts = [(slice(0, len(update)), update)]
                     weight = self._trained.weights[user]
-                    # Strategies such as FedNova also need to know the user's training steps (``LocalWork``).
                     if needs_work(inner):
                         inner.add_trained(user, parts, weight, self._work[user])
                     else:
@@ -115,7 +114,6 @@ class ForgedUpdates:
             file.truncate(4 * len(users) * self._parameters)
             updates = np.memmap(file, np.float32, "r+", shape=(len(users), self._parameters))
             squares = np.zeros(len(users))
-            # Each block is a slice of the parameters with the values of all users, honest ones too: [users, length].
             for where, values in forged_blocks(attack, self._trained, seeds):
                 updates[:, where] = values
                 squares += np.square(values, dtype=np.float64).sum(axis=1)
@@ -125,11 +123,9 @@ class ForgedUpdates:
                 # The gateway has already rejected honest updates above this limit. Do the same with the forged ones.
                 is_honest = np.array([user not in hostile for user in users])
                 counted = np.flatnonzero(is_honest | (norms <= config.max_update_norm)).tolist()
-            # ``CLIPS`` marks the strategies that support clipping to a multiple of the round's median norm.
             multiple = config.clip_to_median if self._attacked.strategy.CLIPS else None
             limit = round_limit([float(norms[index]) for index in counted], config.clip_norm, multiple)
             for index in counted:
-                # The factor is None if the update needs no clipping.
                 factor = clip_factor(float(norms[index]), limit)
                 yield users[index], np.array(updates[index]) if factor is None else updates[index] * factor
 
