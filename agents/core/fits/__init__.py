@@ -1,7 +1,22 @@
 """Fit models from sums, so that the result equals that of the pooled examples.
 
-An *owner* is a site or a simulated user. In each round, every owner sends sums over its examples. The aggregator adds
-them as integers, and solves for the next model. ``interface.py`` has all that the agents know about this.
+In each round, every contributor sends sums over its examples. The aggregator adds them as integers, and solves for the
+next model. ``interface.py`` has all that the agents know about this.
 
-The other modules fit tables. The first round describes the rows, and each further round is a step of Newton's method.
+The other modules fit tables; open ``table_fit.py`` first. The first round gives a *description* of the rows, with a
+*tally* of counts and moments for each variable. Each further round is a step of Newton's method. If the rows change,
+the fit begins a new *attempt*.
+
+An *output* is one linear predictor: a numeric label has one, and k classes have k - 1. A *flag* is a column with only 0
+and 1. A site's *rules* merge or withhold values that fewer than ``--min-count`` of its rows have. They also *refuse* a
+step whose sums would rest on so few rows that they reveal them.
+
+The files by subject:
+
+- The model: ``formula.py``, ``basis.py``, ``model.py``, and the likelihoods in ``families/``.
+- The sums: ``contributor.py``, ``description.py``, ``derivatives.py``, ``row_support.py``.
+- Solving: ``linear.py``, ``additive.py``, ``newton.py``, ``knots.py``, ``smoothing.py``, ``algebra.py``.
+- The result: ``effects.py``, ``notes.py``, ``failures.py``, and for a site's scores ``local.py``.
+- A minimum of rows for the total: ``shared_minimum.py``, ``total_counts.py``, ``merging_additive.py``.
+- Differential privacy: ``noisy/``, ``noisy_plan.py``, ``noisy_state.py``.
 """

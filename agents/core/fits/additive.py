@@ -1,16 +1,6 @@
-"""Fit a generalised additive model to a table whose rows are spread over several sites.
+"""Fit a generalised additive model.
 
-Each input gets a *term*, which is a group of columns in the design matrix. A numeric input gets a linear spline and a
-flag for its *gaps* (missing values). A categorical input gets an effect for each category, or *level*. The ``Formula``
-lists the inputs and the label, and the ``Description`` contains their pooled counts.
-
-The base class ``TableFit`` calls the private methods here. After round 1, it chooses the ``_terms``. After each later
-round, it has the sites' summed gradient and Hessian, and does one of two things:
-
-- If the last step has raised the penalised deviance, or a site has *refused* it, it calls ``_stepped_back``. A site
-  refuses to send sums that would rest on so few rows that they reveal them.
-- Otherwise it calls ``_smoothed``, and takes a Newton step with the ``_penalty``. The fit ends there if it
-  ``_has_converged`` or ``_settles``.
+A numeric input gets a linear spline and a flag for its gaps. A categorical input gets an effect for each level.
 """
 
 from __future__ import annotations
@@ -53,11 +43,10 @@ class AdditiveFit(TableFit):
 
     name = "additive"
     has_curves = True
-    # The model serves predictions. So it also uses rows with gaps, and leaves out the rows that sites hold out.
     is_for_estimates = False
 
     def start(self, formula: Formula) -> Solved:
-        """Return the base model. Raise FitFailedError if the study is too large, or its family has no curves."""
+        """Return the base model. Raise FitFailedError if the formula is too large, or its family has no curves."""
         if refusal := family_of(formula).against_curves:
             raise FitFailedError(refusal.message, hint=refusal.hint)
         return super().start(formula)
@@ -68,7 +57,6 @@ class AdditiveFit(TableFit):
         One level of each categorical input is not counted, because the catch-all category "other" may have no rows.
         """
         widths = [max(_FEWEST_KNOTS, len(variable.levels) - 1) for variable in formula.inputs]
-        # Each output is a linear predictor with an intercept and all terms. k classes need k - 1 outputs.
         return formula.outputs * (1 + sum(widths))
 
     def title(self, formula: Formula) -> str:
@@ -76,7 +64,6 @@ class AdditiveFit(TableFit):
         return "Additive model"
 
     def _method(self, description: Description) -> str:
-        """Return the report's sentences on the method. A label with levels is a class, and any other a number."""
         formula = description.formula
         reference = f" The reference class is {quoted(formula.label.levels[0])}." if formula.label.levels else ""
         return (
@@ -99,10 +86,7 @@ class AdditiveFit(TableFit):
         return _USUAL_COEFFICIENTS
 
     def _smoothed(self, model: TableModel, sums: Derivatives, rows: int) -> TableModel:
-        """Return the model with new weights of its roughness penalties, by the Fellner-Schall method.
-
-        These weights are ``model.smoothing``, which is empty at first. ``model.vector`` has the coefficients.
-        """
+        """Return the model with new weights of its roughness penalties, by the Fellner-Schall method."""
         if model.steps > _SMOOTHING_STEPS:
             return model
         # Least squares is solved in a single step, which therefore gets all updates of the weights.
@@ -153,7 +137,6 @@ def _terms_with(most_knots: int, description: Description) -> Iterator[Term]:
     """Yield a term for each input that differs between the rows."""
     for index, tally in enumerate(description.inputs):
         variable = tally.variable
-        # A tally contains the pooled counts of one input. ``filled`` is the number of rows that have a value.
         has_gaps = tally.filled < description.totals.rows
         if not tally.filled:
             continue
@@ -163,7 +146,6 @@ def _terms_with(most_knots: int, description: Description) -> Iterator[Term]:
             levels = tally.present_levels + ([gap_level] if has_gaps else [])
             term = Levels(input=index, levels=tuple(levels), reference=levels[0])
         else:
-            # The knots lie at quantiles of the pooled histogram. ``median`` is the index of the knot that fills gaps.
             knots, median = knots_of(grid_of(variable), tally.counts, most_knots)
             term = Curve(input=index, knots=knots, median=median, has_flag=has_gaps)
         # A term with a single column is the same in all rows, and would only repeat the intercept.

@@ -1,11 +1,8 @@
-"""Turn the rows of a table into the design matrix of a regression. A *term* makes the columns of one input variable.
+"""Turn the rows of a table into the design matrix of a regression.
 
-The server chooses the terms and sends them with the model. So every *owner* of rows, which is a site or a simulated
-user, builds the same columns. A term's ``input`` is the index of its variable among the table's inputs. A *gap* is a
-missing value, stored as NaN. The matrix is stored transposed, so ``design[i]`` is column i for all n rows.
-
-``Rows.columns`` is an array [variables, n], in which a category is stored as its index, called its *level*.
-``Rows.formula.inputs`` has the ``Variable`` that describes each input.
+The server chooses the terms and sends them with the model, so every contributor builds the same columns. A term's
+``input`` is an index into ``Formula.inputs``. The matrix is stored transposed, so ``design[i]`` is column i for all n
+rows.
 """
 
 from __future__ import annotations
@@ -25,7 +22,7 @@ from fedbus.bus.schemas.values import Frozen
 MAX_KNOTS = 16
 """Most knots of a curve. The regression's penalty, and not their number, decides how smooth the curve is."""
 BLOCK_ROWS = 4_096
-"""Rows whose design matrix exists at a time, so that an owner's memory does not grow with its rows."""
+"""Rows whose design matrix exists at a time, so that a contributor's memory does not grow with its rows."""
 
 
 class Slope(Frozen):
@@ -61,7 +58,7 @@ class Levels(Frozen):
         return len(self.levels)
 
     def fill(self, design: Floats, values: Floats, variable: Variable) -> None:
-        """Write the indicators into ``design`` [width, n]. ``codes`` gives a gap the level after the last category."""
+        """Write the indicators into ``design`` [width, n]."""
         design[:] = np.array(self.levels)[:, None] == variable.codes(values)
 
 

@@ -1,8 +1,4 @@
-"""Compute the sums that one owner of rows, a site or a simulated user, sends in each round of a regression.
-
-The server sends the current model, and every owner answers with a *description* of its rows: the counts and moments of
-each column. From the second round on, it adds the gradient and the Hessian at that model. The server adds the answers.
-"""
+"""Compute the sums that one contributor sends in each round of a regression."""
 
 from __future__ import annotations
 
@@ -21,14 +17,11 @@ from fedbus.agents.core.fits.row_support import Support
 
 
 class Contributor:
-    """The rows of an owner who withholds nothing, such as a simulated user.
-
-    A site, which is an institution with real data, uses the subclass ``GuardedContributor``. Its privacy *rules*
-    replace rare values by more common ones, and withhold sums that rest on few rows.
+    """The rows of a contributor that withholds nothing, such as a simulated user. Sites use ``GuardedContributor``.
 
     Args:
-        rows: the rows that the fit uses. ``rows.columns`` is an array [variables, rows], with NaN for a missing value.
-        incomplete: the rows that the fit leaves out because of a missing value (a *gap*).
+        rows: the rows that the fit uses.
+        incomplete: the rows that the fit leaves out because of a gap.
         has_grids: whether to count each numeric input on a fixed grid, as a histogram. An additive model needs that.
         merged: the indices of the variables in which a site's rules may have replaced rare values.
         unlisted: the rows whose class the schema lacks. Only the counts for a shared minimum contain them.
@@ -49,8 +42,7 @@ class Contributor:
         if model.basis is None:
             # The first model has no design columns yet. The server chooses them from the pooled descriptions.
             return self.description.packed()
-        # The family is the likelihood for this kind of label, and ``model.vector`` has the coefficients. The call
-        # records in ``Support`` on how many rows the derivatives rest. Only a site's rules need that, so it is dropped.
+        # Only a site's rules need the ``Support``, so it is dropped.
         derivatives = family_of(model.formula).derivatives(self.rows, model.basis, model.vector, Support())
         return np.append(self.description.packed(), derivatives.packed())
 
@@ -65,7 +57,7 @@ class Contributor:
         return Description(rows.formula, totals._replace(rows=len(rows), incomplete=self._incomplete), tallies)
 
     def _tally(self, rows: Rows, index: int) -> VariableSums:
-        """Return the sums of one variable: counts if it has categories (``levels``), and otherwise moments."""
+        """Return the sums of one variable: counts if it has levels, and otherwise moments."""
         variable = rows.formula.variables[index]
         values = rows.columns[index]
         values = values[~np.isnan(values)]
@@ -79,7 +71,7 @@ class Contributor:
                 counts = counts_on(grid_of(variable), self._for_grid(values))
         return VariableSums(
             variable,
-            # Added up over all owners, this counts those who may have replaced values of the variable.
+            # Added up over all contributors, this counts those who may have replaced values of the variable.
             merging=len(rows) > 0 and index in self._merged,
             gaps=len(rows) - len(values) + self._gaps_left_out[index],
             filled=len(values),

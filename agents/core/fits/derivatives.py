@@ -1,7 +1,4 @@
-"""Hold the sums for one Newton step of a federated regression.
-
-Each participant sends the ``Derivatives`` of its own rows, and the server adds those of all participants.
-"""
+"""Hold the sums for one Newton step of a federated regression."""
 
 from __future__ import annotations
 

@@ -1,13 +1,6 @@
-"""Describe the rows of a table by counts and sums, for a regression that is fitted from the sums of several owners.
+"""Describe the rows of a table by counts and sums.
 
 Each update begins with this description, so the aggregator notices when the rows change. The report shows it too.
-
-An *owner* is a site or a simulated user. A site has privacy *rules* that protect rare values: it may merge them with
-frequent ones, or send nothing. The sums count the owners that did so, and the report mentions it.
-
-The ``Formula`` lists the variables: the inputs, the label, and for survival times a last one that is 1 for an event. A
-variable has either *levels* (categories) or numbers, which are standardised with the schema's centre and spread. A
-*gap* is a missing value. If the model has curves, numbers are also counted on a fixed *grid*, to place their knots.
 """
 
 from __future__ import annotations
@@ -36,12 +29,12 @@ LONGEST_NAME = 200
 
 
 class Totals(NamedTuple):
-    """Counts of owners and of rows.
+    """Counts of contributors and of rows.
 
     Attributes:
-        refusing: owners whose rules forbid this step. The round's other sums are useless then.
-        abstaining: owners whose rules allow no sums, because they have too few rows.
-        coarsening: owners whose rules have simplified a curve or left out an input in this step.
+        refusing: contributors whose rules forbid this step. The round's other sums are useless then.
+        abstaining: contributors whose rules allow no sums, because they have too few rows.
+        coarsening: contributors whose rules have simplified a curve or left out an input in this step.
         incomplete: rows that are left out because of a gap.
     """
 
@@ -56,7 +49,7 @@ class VariableSums(NamedTuple):
     """The sums of one variable.
 
     Attributes:
-        merging: the owners whose rules may have changed its values.
+        merging: the contributors whose rules may have changed its values.
         gaps: the rows without a value, including those that are left out.
         filled, total, squares: the count, the sum and the sum of squares of its standardised numbers.
         counts: the rows with each level, or those at each point of a number's grid.
@@ -122,7 +115,7 @@ def description_length(formula: Formula, *, has_grids: bool) -> int:
 
 @dataclass(frozen=True)
 class Description:
-    """The counts and sums of one owner's rows, or of all rows. ``tallies`` has one for each variable."""
+    """The counts and sums of one contributor's rows, or of all rows. ``tallies`` has one for each variable."""
 
     formula: Formula
     totals: Totals
@@ -147,7 +140,10 @@ class Description:
 
     @property
     def digest(self) -> str:
-        """A hash that changes with the rows. It omits the counts of owners, so one without rows may join or leave."""
+        """A hash that changes with the rows.
+
+        It omits the counts of contributors, so one without rows may join or leave.
+        """
         sums = [np.append([tally.filled, tally.total, tally.squares], tally.counts) for tally in self.tallies]
         return hashlib.sha256(np.concatenate(sums).astype("<f8").tobytes()).hexdigest()
 

@@ -1,10 +1,7 @@
 """Express the coefficients of a converged regression in the units of its table, with intervals and p-values.
 
-An *effect* is one line of the table of results, such as the log odds ratio of a category against its reference. The
-model has standardised coefficients, so each effect is a weighted sum of them.
-
-The model's *study* describes its inputs and its label. The ``levels`` of such a variable are its categories or classes.
-A numeric variable has none, and is standardised as ``(value - centre) / spread``.
+An effect is one line of the table of results, such as the log odds ratio of a category against its reference. The model
+has standardised coefficients, so each effect is a weighted sum of them.
 """
 
 from __future__ import annotations
@@ -98,7 +95,6 @@ def effects_of(model: TableModel, description: Description, step: NewtonStep) ->
         coefficients *= label.spread
         coefficients[0] += label.centre
         covariance = covariance * (step.residual_variance(rows) * label.spread * label.spread)
-        # ``step.freedom`` is the effective number of coefficients, which a penalty lowers.
         freedom = max(1.0, rows - step.freedom)
     flags = {index for index, tally in enumerate(description.inputs) if tally.is_flag}
     is_penalised = bool(model.smoothing)
@@ -116,7 +112,6 @@ def effects_from(model: TableModel, estimates: Estimates, flags: Collection[int]
     # Each class has an output, except the first, with which the others are compared. A numeric label has one output.
     for output, outcome in enumerate(label.levels[1:] or [label.name]):
         for contrast in contrasts:
-            # Each output has one coefficient for each of the ``width`` columns, and the outputs follow each other.
             columns = np.array(list(contrast.weights)) + output * model.basis.width
             weights = np.array(list(contrast.weights.values()))
             estimate = dot(weights, coefficients[columns])
@@ -140,12 +135,7 @@ def effects_from(model: TableModel, estimates: Estimates, flags: Collection[int]
 
 
 def _contrasts(basis: Basis, formula: Formula, flags: Collection[int]) -> Iterator[_Contrast]:
-    """Yield a contrast for each line of the results.
-
-    The basis lays out the design matrix: any intercept, and then one *term* for each input, with its span of columns.
-    A ``Slope`` has one column, and ``Levels`` has one for each listed category. A ``Curve`` is piecewise linear, and
-    its coefficients are its heights at the knots.
-    """
+    """Yield a contrast for each line of the results."""
     if basis.has_intercept:
         yield _intercept(basis)
     for term, span in basis.spans():
@@ -175,11 +165,11 @@ def _intercept(basis: Basis) -> _Contrast:
 
 
 def _of_slope(term: Slope, column: int, variable: Variable, *, is_flag: bool) -> _Contrast:
-    """Return the effect of one more unit of a number, or that of 1 against 0 if it has only these values (a flag)."""
+    """Return the effect of one more unit of a number, or that of 1 against 0 for a flag."""
     weights = {column: 1 / term.spread}
     if is_flag:
         return _Contrast(weights, "level", variable, variable.text(1), variable.text(0))
-    # Round the spread to the nearest power of ten: 0.32 to 3.2 gives 1. ``adjusted`` is the floor of log10.
+    # Round the spread to the nearest power of ten: 0.32 to 3.2 gives 1.
     exponent = Decimal(term.spread * math.sqrt(10)).adjusted()
     return _Contrast(weights, "slope", variable, usual_step=float(f"1e{exponent}"))
 

@@ -1,8 +1,6 @@
 """Explain why a fit has no result, and name the column that is the cause. Each message says what to do.
 
-A *fit* solves a regression by Newton's method from the sums of several sites. The analyst cannot look at their rows, so
-the cause has to be found in the sums. Each site merges or withholds values that fewer than ``--min-count`` of its rows
-have. A site also refuses a Newton step whose sums would be dominated by a few rows. These are the site's *rules*.
+The analyst cannot look at the sites' rows, so the cause has to be found in the sums.
 """
 
 from __future__ import annotations
@@ -31,7 +29,6 @@ _NO_INFORMATION = 1e-6
 
 def check_size(formula: Formula, coefficients: int) -> None:
     """Raise FitFailedError if a model has too many classes or coefficients."""
-    # The ``levels`` of a variable are its categories. A numeric variable has none.
     classes = len(formula.label.levels)
     if classes > MAX_FIT_CLASSES:
         raise FitFailedError(
@@ -48,10 +45,7 @@ def check_size(formula: Formula, coefficients: int) -> None:
 
 
 def check_rows(description: Description) -> None:
-    """Raise FitFailedError if there are no rows, no events, or only one value of the label.
-
-    ``description`` contains the pooled counts and moments, as one ``VariableSums`` for each column.
-    """
+    """Raise FitFailedError if there are no rows, no events, or only one value of the label."""
     label = description.label
     role = family_of(description.formula).role_of_events
     if description.totals.rows <= 0:
@@ -61,14 +55,13 @@ def check_rows(description: Description) -> None:
         raise FitFailedError(f"no row has an event; write 1 or yes in {quoted(event.name)} where it has happened")
     if label.is_constant:
         same = f"the label {quoted(label.variable.name)} is the same in all rows"
-        # ``merging`` counts the sites that may have merged rare values of this column.
         if label.merging:
             raise FitFailedError(f"{same}, because no site has --min-count rows of another class; ask for a lower one")
         raise FitFailedError(f"{same}; choose another one")
 
 
 def too_few_rows(description: Description, problem: str) -> FitFailedError:
-    """Return an error that counts the rows with missing values (*gaps*), and the sites that sent no sums."""
+    """Return an error that counts the rows with gaps, and the sites that sent no sums."""
     parts = [problem]
     if description.totals.incomplete:
         parts.append(f"the fit leaves out {gaps_in_words(description)}")
@@ -93,10 +86,7 @@ def constant(tallies: Sequence[VariableSums], description: Description) -> FitFa
 
 
 def singular(model: TableModel, sums: Derivatives, index: int) -> FitFailedError:
-    """Return the error for a Hessian whose column ``index`` is a combination of the earlier ones.
-
-    ``model`` is the state of the fit after ``steps`` Newton steps, and its ``vector`` contains the coefficients.
-    """
+    """Return the error for a Hessian whose column ``index`` is a combination of the earlier ones."""
     if model.steps or model.smoothing:
         # Dependent columns are not the cause: they would have failed the first step, and a smoothing penalty tolerates
         # them. Instead, the model predicts some rows so surely that their weights in the Hessian have vanished.
@@ -119,8 +109,7 @@ def _partners(hessian: Floats, index: int) -> list[int]:
     """Return the earlier columns of which column ``index`` is a linear combination."""
     if index == 0 or hessian[index, index] < _NO_INFORMATION:
         return []
-    # Regress the column on the earlier ones (``applied`` multiplies a matrix by a vector). Then compare the size of
-    # each contribution with that of the column.
+    # Regress the column on the earlier ones. Then compare the size of each contribution with that of the column.
     weights = applied(inverse(hessian[:index, :index]), hessian[index, :index])
     shares = np.abs(weights) * np.sqrt(hessian.diagonal()[:index] / hessian[index, index])
     return [column for column, share in enumerate(shares) if share > _NOTABLE_SHARE]
@@ -140,7 +129,7 @@ def refused(model: TableModel, sites: int) -> FitFailedError:
     )
     small = "Ask a small site to approve its small cells (fedbus site approve --small-cells), or leave it out"
     if model.origin is None:
-        # ``origin`` is where the last step began. The fit has taken none yet, so no coefficient can be the cause.
+        # The fit has taken no step yet, so no coefficient can be the cause.
         return FitFailedError(f"{rule}. {small}")
     column = strongest_column(model, model.vector)
     return FitFailedError(f"{rule}. The strongest column is {column}. {_on_separation(model)}. If not: {small}")
@@ -150,7 +139,6 @@ def early_end(model: TableModel) -> str:
     """Return the note for a fit that has a result, although it has not reached its optimum."""
     cause = f"The fit has stopped after {model.steps} steps, short of its optimum."
     if model.refusals:
-        # Sites have refused at least one step.
         cause = "The sites' rules have changed the result: the fit has stopped before a step that rests on a few rows."
     return (
         f"{WARNING}{cause} The model predicts most rows with near certainty, above all from "
@@ -182,11 +170,7 @@ def strongest_column(model: TableModel, values: Floats) -> str:
 
 
 def _column_names(model: TableModel) -> list[str]:
-    """Return the quoted column of each coefficient, with its category. The intercept has an empty name.
-
-    The ``basis`` gives the order: any intercept, and then a *term* of ``width`` coefficients for each input. This order
-    repeats for each linear predictor (``outputs``). A classifier has one for each class but the first.
-    """
+    """Return the quoted column of each coefficient, with its category. The intercept has an empty name."""
     if model.basis is None:
         return []
     names = [""] if model.basis.has_intercept else []

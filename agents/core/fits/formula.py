@@ -1,9 +1,7 @@
 """Derive from a table's schema what a fit predicts from which inputs, and hold a site's rows in that form.
 
-A *fit* is a regression that the server solves from the sums of several sites. They agree on the schema before the run,
-so all of them derive the same ``Formula``. A *gap* is a missing value, and a *quantity* is a numeric label. The
-*levels* of a variable are its categories. An *encoded* row is a vector of numbers in which each categorical input is
-one-hot.
+The sites agree on the schema before the run, so all of them derive the same ``Formula``. An *encoded* row is a vector
+of numbers in which each categorical input is one-hot.
 """
 
 from __future__ import annotations
@@ -123,7 +121,7 @@ class Formula(Frozen):
 
 
 def formula_of(schema: TableSchema, scaling: Scaling | None) -> Formula:
-    """Return the study of a schema. Without the means and deviations in ``scaling``, it uses the schema's ranges."""
+    """Return the formula of a schema. Without the means and deviations in ``scaling``, it uses the schema's ranges."""
     scales = {}
     if scaling is not None:
         scales = dict(zip(schema.value_names, zip(scaling.mean, scaling.deviation, strict=True), strict=True))
@@ -170,7 +168,7 @@ def _scale_of_range(column: NumberColumn | QuantityLabel) -> tuple[float, float]
 
 @dataclass(frozen=True)
 class Rows:
-    """Rows of a study. ``columns`` [variables, n] has numbers in their units, indices of levels, and NaN in gaps."""
+    """Rows of a formula. ``columns`` [variables, n] has numbers in their units, indices of levels, and NaN in gaps."""
 
     formula: Formula
     columns: Floats

@@ -1,8 +1,4 @@
-"""Define the interface of a fit, and the integers in which its sums travel.
-
-A *fit* computes a statistical model without training steps. In each round, every *owner* of examples, which is a site
-or a simulated user, answers the current model with sums. The aggregator solves for the next model from their total.
-"""
+"""Define the interface of a fit, and the integers in which its sums travel."""
 
 from __future__ import annotations
 
@@ -23,9 +19,10 @@ Examples = TypeVar("Examples", contravariant=True)
 UNIT = 2.0**32
 """The integer that stands for 1. Sums of standardised values then have nine decimals."""
 LARGEST_TOTAL = 2.0**30
-"""Largest magnitude of a sum over all owners.
+"""Largest magnitude of a sum over all contributors.
 
-In fixed point it is 2**62, half the range of an int64. So a total beyond it can be recognised as wrong."""
+In fixed point it is 2**62, half the range of an int64. So a total beyond it can be recognised as wrong.
+"""
 
 
 class FitFailedError(StrategyBrokenError):
@@ -51,9 +48,9 @@ class Solved(NamedTuple):
 
     Attributes:
         model: the next model.
-        sums: how many numbers each owner has to send for that model, if the fit goes on.
+        sums: how many numbers each contributor has to send for that model, if the fit goes on.
         result: the final estimates, once the fit has ended.
-        begins_again: whether the owners' rows have changed, so that the earlier steps are void.
+        begins_again: whether the contributors' rows have changed, so that the earlier steps are void.
     """
 
     model: bytes
@@ -63,19 +60,19 @@ class Solved(NamedTuple):
 
 
 class Fit(Protocol[Examples]):
-    """The two sides of a fit: each owner calls ``sums``, and the aggregator calls ``solve`` with their total.
+    """The two sides of a fit: each contributor calls ``sums``, and the aggregator calls ``solve`` with their total.
 
     Neither has side effects. The serialised model contains all that the fit keeps between two rounds.
     """
 
     def sums(self, examples: Examples, model: bytes) -> Floats:
-        """Return the sums over an owner's examples that this model asks for."""
+        """Return the sums over a contributor's examples that this model asks for."""
 
     def solve(self, total: Floats, model: bytes, absent: Sequence[str]) -> Solved:
         """Return the next model, with the same bits on every processor. Raise FitFailedError if the fit fails.
 
         Args:
-            total: the sum of the owners' answers to ``model``.
+            total: the total of the contributors' sums for ``model``.
             absent: the sites of the run that have not answered.
         """
 

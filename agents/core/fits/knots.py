@@ -1,8 +1,7 @@
 """Choose the knots of a spline from pooled counts on a grid, so that no site has to reveal a value of a single row.
 
-Every site derives the same grid from the column's *centre* and *spread*, which are its rough mean and standard
-deviation in the schema. It sends how many of its values are nearest to each point. The server puts the knots of the
-column's spline at quantiles of the total.
+Every site derives the same grid from the column's centre and spread in the schema. It sends how many of its values are
+nearest to each point. The server puts the knots of the column's spline at quantiles of the total.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ def grid_of(variable: Variable) -> Floats:
     """Return round numbers that depend only on the schema. Small whole numbers lie exactly on the grid."""
     spread = Decimal(variable.spread)
     widest = spread / _POINTS_PER_SPREAD
-    # The step is 1, 2 or 5 times a power of ten. ``adjusted`` is the floor of log10, and ``scaleb(k)`` is times 10**k.
+    # The step is 1, 2 or 5 times a power of ten.
     steps = [Decimal(digit).scaleb(widest.adjusted()) for digit in (1, 2, 5)]
     step = max(step for step in steps if step <= widest)
     middle = round(Decimal(variable.centre) / step)

@@ -1,9 +1,4 @@
-"""Fit logistic or multinomial regression, least squares or Cox's model, by maximum likelihood without a penalty.
-
-The base class ``TableFit`` drives the rounds. In the first, the sites (institutions that keep their rows) send counts
-and moments, from which ``_terms`` chooses the design matrix. Each later round takes one Newton step with their pooled
-derivatives, until ``_has_converged`` accepts a step as the last. ``title`` and ``_method`` then go into the report.
-"""
+"""Fit logistic or multinomial regression, least squares or Cox's model, by maximum likelihood without a penalty."""
 
 from __future__ import annotations
 
@@ -32,16 +27,13 @@ class LinearFit(TableFit):
 
     name = "linear"
     has_curves = False
-    # The estimates are the purpose, so the fit uses all complete rows, including those that a site holds out.
     is_for_estimates = True
 
     def fewest_coefficients(self, formula: Formula) -> int:
-        """Return the number of coefficients that the table's variables (the study) need, before any rows are known."""
-        # ``levels`` are an input's categories. Two are not counted: the reference, and the catch-all category "other",
-        # which often has no rows. A numeric input has no levels, and one coefficient.
+        """Return the number of coefficients that the formula needs, before any rows are known."""
+        # Two levels are not counted: the reference, and the catch-all category "other", which often has no rows.
         widths = [max(1, len(variable.levels) - 2) for variable in formula.inputs]
         intercept = 1 if family_of(formula).has_intercept else 0
-        # ``outputs`` counts the linear predictors. A classifier has one for each class after the first, others one.
         return formula.outputs * (intercept + sum(widths))
 
     def title(self, formula: Formula) -> str:
@@ -52,10 +44,7 @@ class LinearFit(TableFit):
         return family_of(description.formula).method(description)
 
     def _terms(self, description: Description) -> list[Term]:
-        """Return for each input its *term*, which turns that input into columns of the design matrix.
-
-        ``description`` has a ``VariableSums`` for the label and for each input, with the counts and moments of all
-        sites.
+        """Return a term for each input.
 
         Raises:
             FitFailedError: a class has no rows, an input is constant, or the rows are too few.
@@ -75,19 +64,13 @@ class LinearFit(TableFit):
         return terms
 
     def _allowance(self, step: NewtonStep) -> Floats:
-        """Return for each coefficient a factor that widens the limit on its change in one step.
+        """Return the root of each coefficient's variance inflation factor.
 
-        ``TableFit`` shortens a Newton step that exceeds these limits. Correlated columns need long moves, which cancel
-        out in the predictions. So the factor is the root of the coefficient's variance inflation factor.
+        Correlated columns need long moves, which cancel out in the predictions.
         """
         return np.sqrt(step.hessian.diagonal() * step.covariance.diagonal())
 
     def _stepped_back(self, model: TableModel, origin: StepOrigin) -> TableModel:
-        """Halve the last step, which began at the coefficients in ``origin``.
-
-        ``TableFit`` calls this if the step has overshot. It also does so if a site has refused to send derivatives at
-        the new coefficients, because they would single out a few rows.
-        """
         return model.halfway_to(origin)
 
     def _has_converged(self, model: TableModel, step: NewtonStep) -> bool:
@@ -101,7 +84,6 @@ def _term(index: int, tally: VariableSums, formula: Formula) -> Term:
         return Levels(input=index, levels=tuple(others), reference=reference)
     if not tally.is_flag:
         return Slope(input=index, centre=tally.mean, spread=tally.deviation)
-    # The input is a flag, a number that is always 0 or 1. Its column will be (value - centre) / spread.
     # Cox's model has no intercept, so its predicted hazard ratios compare with the centre. For a flag, that is "no".
     centre = tally.mean if family_of(formula).has_intercept else 0.0
     # A flag is not scaled, so that the limit of a step means the same for it as for a category.

@@ -3,9 +3,6 @@
 The pooled linear model of all sites uses all rows, also the held-out ones. So a fair score needs the model that would
 have resulted without those (``without_held_out``). The model of the site's rows alone shows whether joining has paid
 (``fitted_alone``).
-
-A *site* is an institution with its own rows. The *sums* of rows, or ``Derivatives``, are their deviance with the
-gradient and the negative Hessian of their log-likelihood.
 """
 
 from __future__ import annotations
@@ -34,8 +31,7 @@ _RIDGE_WITH_OTHERS = 1e-6
 def derivatives_at(model: TableModel, coefficients: Floats, rows: Rows) -> Derivatives:
     """Return the sums of rows at these coefficients."""
     assert model.basis is not None
-    # The family is the likelihood, such as the logistic one, and ``basis`` turns a row into features. ``Support``
-    # records on how many rows the sums rest. That matters only for sums that leave the site, so it is discarded.
+    # The ``Support`` matters only for sums that leave the site, so it is discarded.
     return family_of(model.formula).derivatives(rows, model.basis, coefficients, Support())
 
 
@@ -47,8 +43,7 @@ def without_held_out(model: TableModel, training: Rows, held_out: Rows, sent: De
     second set of sums without the held-out rows, and the difference of the two could reveal a single held-out row.
     """
     assert model.origin is not None
-    # ``model.origin`` contains the coefficients before the last Newton step, and the pooled sums at that point.
-    # ``sent`` must have been computed at the same point.
+    # ``sent`` must have been computed at the origin too.
     origin = np.array(model.origin.coefficients)
     others = Derivatives.unpacked(np.array(model.origin.derivatives), len(origin)) - sent
     others += _ridge(_RIDGE_WITH_OTHERS, origin)
@@ -65,20 +60,16 @@ def without_held_out(model: TableModel, training: Rows, held_out: Rows, sent: De
 
 def fitted_alone(model: TableModel, training: Rows) -> TableModel:
     """Return the same kind of model for these rows alone. Raise FitFailedError if they allow none."""
-    # ``model.fit`` names the algorithm that has made the pooled model, and ``model.vector`` has its coefficients.
     if fit_named(model.fit).is_for_estimates:
         # This is the linear model. Its optimum does not depend on the start, and the pooled coefficients are near it.
         own = derivatives_at(model, model.vector, training)
         return _refitted(model, training, model.vector, own, _ridge(_RIDGE_ALONE, model.vector), _MOST_PASSES)
     # The additive model chooses its knots and penalties from the rows. So repeat all its rounds with this site only.
     fit = UnreportedAdditiveFit()
-    # ``contributor`` stands for a site with these rows that applies no privacy rules, and so never refuses a step.
     contributor = fit.contributor_of(training)
     solved = fit.start(model.formula)
     while not read_model(solved.model).has_converged:
-        # Play both roles of a round. The site computes its sums for the serialised model.
         sums = fit.sums(contributor, solved.model)
-        # The server solves for the next model. The empty tuple says that no site is absent.
         solved = fit.solve(sums, solved.model, ())
     return read_model(solved.model)
 

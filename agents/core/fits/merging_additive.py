@@ -41,7 +41,7 @@ class LevelMerge(NamedTuple):
         return cls(is_rare, int(np.where(is_rare, np.inf, counts).argmin()))
 
     def may_move_rows(self, counts: Floats) -> bool:
-        """Return whether a row may change its level. The answer is the same for a right and a wrong guess of a word."""
+        """Return whether a row may change its level. The result is the same for a right and a wrong guess of a word."""
         other = len(counts) - 2
         has_rare_gaps = self.is_rare[-1] and counts[-1] > 0
         return bool(self.host != other or self.is_rare[:other].any() or has_rare_gaps)

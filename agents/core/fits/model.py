@@ -1,14 +1,9 @@
-"""Define the JSON model that a regression over several sites keeps from one round to the next.
+"""Define the JSON model that a fit keeps from one round to the next. It goes through three states.
 
-Such a regression is called a *fit*. It uses Newton's method, with one step in each round. The sites (institutions with
-their own rows) download the model, and send sums over their rows. The model goes through three states:
-
-1. At first, it has only the ``formula``, which names the variables. Sites send counts and moments of their rows.
-2. It then gets a ``basis``, which defines the design matrix's columns, and ``coefficients``. Sites send the gradient
-   and the Hessian there. Each step moves the coefficients, and keeps the previous ones in ``origin``.
+1. At first, it has only the ``formula``. Sites send the description of their rows.
+2. It then gets a ``basis`` and ``coefficients``. Sites send the gradient and the Hessian there. Each step moves the
+   coefficients, and keeps the previous ones in ``origin``.
 3. With ``has_converged``, it is the result.
-
-If the sites' rows change on the way, the fit begins a new ``attempt``.
 """
 
 from __future__ import annotations
@@ -39,13 +34,11 @@ class StepOrigin(Frozen):
 
     coefficients: tuple[float, ...]
     deviance: float
-    # The gradient and Hessian over all sites. A site subtracts the share of its held-out rows, and solves for a model
-    # that has not seen them, so that it can score that model fairly.
     derivatives: tuple[float, ...] = ()
 
 
 class TableModel(Frozen):
-    """A model after a round. The base model has only the study, and asks for the description of the rows.
+    """A model after a round. The base model has only the formula, and asks for the description of the rows.
 
     Attributes:
         attempt: how often the fit has begun.
@@ -57,13 +50,12 @@ class TableModel(Frozen):
         refusals: the steps of this attempt that a site has refused.
         has_converged: whether the model is the result.
         is_counted: whether the total of a fit with a shared minimum was counted, and has enough rows in each cell.
-        noisy: the state of a fit with noise. Only its last model has a basis.
+        noisy: the state of a fit with noise, with its intermediate coefficients. Only its last model has a basis.
     """
 
     model_config = ConfigDict(validate_by_name=True, serialize_by_alias=True)
 
     version: Literal[1] = 1
-    # The kind of model: "linear" or "additive".
     fit: FitName
     formula: Formula = Field(alias="study")
     attempt: int = Field(default=0, ge=0, le=MAX_ATTEMPTS)
@@ -71,20 +63,17 @@ class TableModel(Frozen):
     rows_digest: str = ""
     absent: tuple[str, ...] = ()
     basis: Basis | None = None
-    # A model has one output for a numeric label, and otherwise one for each class but the first.
     coefficients: tuple[float, ...] = Field(default=(), max_length=MAX_COEFFICIENTS)
     smoothing: dict[str, float] = Field(default_factory=dict)
     origin: StepOrigin | None = None
-    # A site refuses a step whose sums would rest on too few of its rows.
     refusals: int = 0
     has_converged: bool = False
     is_counted: bool = Field(default=False, exclude_if=lambda is_counted: not is_counted)
-    # Set only if the sites add noise for differential privacy. The intermediate coefficients are then kept in here.
     noisy: NoisyState | None = Field(default=None, exclude_if=lambda state: state is None)
 
     @model_validator(mode="after")
     def _fits_its_formula(self) -> Self:
-        """Refuse a model whose basis does not match its study. Each input may have one term, of the expected kind.
+        """Refuse a model whose basis does not match its formula. Each input may have one term, of the expected kind.
 
         This protects a site from a hostile server. With two nearly equal curves over one input, the difference between
         their sums could come from a single row, and reveal its values.
@@ -95,7 +84,6 @@ class TableModel(Frozen):
             return self
         if not 0 < len(self.coefficients) == self.basis.width * self.formula.outputs:
             raise ValueError("the basis has another number of coefficients")
-        # A term makes the design matrix's columns for one input. A categorical input has ``levels``, its categories.
         numeric_term = Slope if self.fit == "linear" else Curve
         allowed_terms = {
             index: Levels if variable.levels else numeric_term for index, variable in enumerate(self.formula.inputs)

@@ -1,8 +1,4 @@
-"""Solve for a step of Newton's method in a regression over the rows of several sites.
-
-In each round, the sites send the deviance, the gradient and the negative Hessian of their rows' log-likelihood. The
-server adds them up and takes one step. It minimises the deviance plus the penalty bᵀ P b of the coefficients b.
-"""
+"""Solve for a step of Newton's method, which minimises the deviance plus the penalty bᵀ P b of the coefficients b."""
 
 from __future__ import annotations
 
@@ -51,8 +47,7 @@ class NewtonStep(NamedTuple):
     def damped(self, allowance: Floats) -> Floats:
         """Return the change, shortened until no coefficient moves by more than its allowance times ``_LONGEST_MOVE``.
 
-        ``allowance`` has a factor for each coefficient. It can exceed 1 for correlated columns, whose coefficients need
-        long moves that cancel each other.
+        ``allowance`` has a factor for each coefficient.
         """
         change = self.change
         damping = _FIRST_DAMPING

@@ -1,7 +1,7 @@
 """Fix what each round of a fit with noise asks for, and which share of the study's budget it costs.
 
-Such a fit is a regression whose sites add noise to their sums, for the differential privacy of each row. Every sum that
-a site sends costs privacy budget. So the plan is fixed beforehand, and each site can check a request against it.
+Every sum that a site sends costs privacy budget. So the plan is fixed beforehand, and each site can check a request
+against it.
 
 The first rounds count a histogram of each column. Newton steps follow, each with a new gradient. The Hessian is
 measured only twice: at the first model, and again near the optimum.
@@ -15,8 +15,11 @@ from fedbus.agents.core.schemas.fits import FitName
 
 Kind = Literal["counts", "hessian", "gradient"]
 COUNT_ROUNDS = 3
-"""Rounds of histograms. Each moves their grid points (*knots*) nearer to the quantiles. One is not enough, because
-at first only the order of magnitude of each column may be known."""
+"""Rounds of histograms.
+
+Each moves their knots nearer to the quantiles. One is not enough, because at first only the order of magnitude of each
+column may be known.
+"""
 _EARLY_STEPS = 5
 """Cheap steps that lead near the optimum, where the second Hessian is measured."""
 _LATE_STEPS = 10

@@ -1,10 +1,9 @@
 """Define what a fit with noise keeps in its model from one round to the next.
 
-Such a fit is a regression whose sites (institutions with their own rows) add noise to their sums, for the differential
-privacy of each row. ``NoisyState`` fills up in this order:
+``NoisyState`` fills up in this order:
 
-1. The first ``COUNT_ROUNDS`` rounds find a ``Histogram`` of each variable, which means each input and the label.
-2. The state then gets a ``NoisyPredictor``: piecewise linear features of the inputs, and their coefficients.
+1. The first ``COUNT_ROUNDS`` rounds find a ``Histogram`` of each variable.
+2. The state then gets a ``NoisyPredictor``.
 3. The sites send a Hessian, which is kept as the ``Curvature``. Later rounds add a ``Gradient`` to it.
 
 Sites get this state from a server that they need not trust. So it is validated before they touch their rows: an
@@ -50,7 +49,6 @@ class Histogram(Frozen):
     """
 
     knots: Knots
-    # One count for each knot, and a last one for the rows whose value is missing (a gap).
     counts: tuple[float, ...] = ()
 
 
@@ -82,7 +80,6 @@ class NoisyPredictor(Frozen):
     constant: Factor
     features: tuple[Features, ...]
     coefficients: tuple[Factor, ...] = Field(max_length=MAX_COEFFICIENTS)
-    # These two apply to a numeric label (a quantity), which the model sees as (label - centre) / reach.
     centre: Number = 0.0
     reach: float = Field(default=1.0, ge=1 / LARGEST_NUMBER, le=LARGEST_NUMBER)
     # A row's share of the Hessian is bounded for privacy. Scaling it up to that bound makes the noise relatively small.
@@ -101,15 +98,14 @@ class Gradient(Frozen):
         at: the coefficients at which it was measured.
         noise: the standard deviation of the noise in each value.
         squares: the sum of the squared residuals.
-        enlarged: the factor that has brought all these to the rows of the Hessian, if other sites have answered.
+        enlarged: the factor that has brought ``values``, ``noise`` and ``squares`` to the rows of the Hessian, if other
+            sites have answered. Otherwise it is 1.
     """
 
     at: tuple[float, ...]
     values: tuple[float, ...]
     noise: float
     squares: float
-    # If other sites were absent than for the Hessian, the two cover different numbers of rows. ``values``, ``noise``
-    # and ``squares`` were then multiplied by this factor, to match the Hessian's rows. Otherwise it is 1.
     enlarged: float
 
 
@@ -121,7 +117,6 @@ class Curvature(Frozen):
         rows, absent: the number of its rows, and the sites that it lacks.
     """
 
-    # The matrix is symmetric, so only one triangle is stored, as a flat list.
     hessian: tuple[float, ...]
     noise: float
     rows: float
@@ -137,9 +132,7 @@ class NoisyState(Frozen):
     # An estimate of the number of rows of all sites.
     rows: float = 0.0
     missed: tuple[str, ...] = ()
-    # None during the first ``COUNT_ROUNDS`` rounds, which find the histograms.
     predictor: NoisyPredictor | None = None
-    # None until the sites have sent a Hessian.
     curvature: Curvature | None = None
 
     def check(self, formula: Formula) -> None:

@@ -1,4 +1,4 @@
-"""Look up a *fit*, which is a regression that is solved from sums over a table's rows, by ``RunConfig.fit``."""
+"""Look up a fit by ``RunConfig.fit``."""
 
 from __future__ import annotations
 

@@ -1,8 +1,7 @@
 """Measure on how many rows a Newton step of a federated regression rests.
 
-An *owner* of rows, such as a hospital, sends sums over them at coefficients that the server chooses. Extreme ones give
-nearly all the weight to a few rows, which the sums would then reveal. The owner detects that here, and refuses the
-step.
+A site sends sums at coefficients that the server chooses. Extreme ones give nearly all the weight to a few rows, which
+the sums would then reveal. The site detects that here, and refuses the step.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ ROWS_PER_PARAMETER = 3
 
 
 class Support:
-    """Measures on how many rows a step rests. It never leaves the owner.
+    """Measures on how many rows a step rests. It never leaves the contributor.
 
     Attributes:
         extreme_rows: the number of rows with a predictor beyond ``EXTREME_PREDICTOR``.
@@ -31,10 +30,7 @@ class Support:
         self._squares = np.zeros(1)
 
     def add(self, weights: Floats, predictors: Floats) -> None:
-        """Count rows with these weights in the Hessian and these linear predictors, both [outputs, n].
-
-        A classifier has an output for each class but the first. Other models have one.
-        """
+        """Count rows with these weights in the Hessian and these linear predictors, both [outputs, n]."""
         self._weights = self._weights + weights.sum(axis=1)
         self._squares = self._squares + (weights**2).sum(axis=1)
         is_moderate = (np.abs(predictors) <= EXTREME_PREDICTOR).all(axis=0)

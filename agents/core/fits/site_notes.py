@@ -16,7 +16,7 @@ _UPGRADE = "docs/guides/site_install.md#upgrade"
 
 
 def with_site_notes(result: FitResult, answers: Mapping[str, FitAnswer | None]) -> FitResult:
-    """Return the result with further notes, and all warnings first. A site of 9026a199 has None as its answer."""
+    """Return the result with further notes, and all warnings first. A site of 9026a199 has no ``FitAnswer``."""
     remarks = defaultdict[RemarkKind, list[Remark]](list)
     for answer in filter(None, answers.values()):
         for remark in answer.remarks:

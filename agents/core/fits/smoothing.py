@@ -1,10 +1,7 @@
 """Penalise the terms of an additive model, and choose the weights of the penalties from the pooled sums.
 
-Each input has one *term* in the model: a piecewise linear curve whose coefficients are its heights at the *knots*, or a
-coefficient for each *level* of a category. A curve can have one more, a *flag* for missing values (*gaps*).
-
 A penalty is a matrix S that adds ``weight * βᵀ S β`` to the loss. All curves share one penalty on their bends and one
-on their slopes. All categories share a third, and all flags a fourth. The weights follow Wood and Fasiolo, A
+on their slopes. All categories share a third, and all flags for gaps a fourth. The weights follow Wood and Fasiolo, A
 generalized Fellner-Schall method (Biometrics 73, 2017).
 """
 

@@ -1,10 +1,7 @@
-"""Compute the derivatives and the scores of Cox's model on the rows of one site or simulated user.
+"""Compute the derivatives and the scores of Cox's model on the rows of one contributor.
 
 These rows are one stratum with its own baseline hazard, so no risk set spans two sites, and the server can add up their
 derivatives. ``rows.labels`` are the times. The *risk* of a row is the exponential of its linear predictor.
-
-The ``Basis`` turns n rows into their transposed design matrix [width, n], or into their linear predictors [1, n].
-``Derivatives.hessian`` is the negative Hessian of the log-likelihood.
 """
 
 from __future__ import annotations
@@ -70,7 +67,7 @@ class _RiskSets:
 def cox_derivatives(rows: Rows, basis: Basis, coefficients: Floats, support: Support) -> Derivatives:
     """Return the deviance, gradient and Hessian of the partial likelihood, with Efron's method for ties.
 
-    The rows' weights are also added to ``support``, by which a site checks that the sums do not rest on a few rows.
+    The rows' weights are also added to ``support``.
     """
     total = Derivatives.zeros(len(coefficients))
     if not rows.outcome(EVENT).any():
@@ -149,7 +146,7 @@ def concordance(rows: Rows, predictors: Floats) -> float | None:
 def horizon_of(formula: Formula) -> float:
     """Return the *horizon*, the time at which predicted and observed probabilities of an event are compared.
 
-    It is the mean time in the study's description of the label, rounded to two significant digits.
+    It is the mean time in the formula's description of the label, rounded to two significant digits.
     """
     return float(f"{formula.label.centre:.2g}")
 

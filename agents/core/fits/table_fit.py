@@ -1,13 +1,7 @@
-"""Fit a regression to a table whose rows are spread over several owners, with one Newton step in each round.
+"""Fit a regression to a table whose rows are spread over several contributors, with one Newton step in each round.
 
-An *owner* is a site, such as a hospital, or a simulated user. In round 1, the owners send a ``Description``: counts and
-moments of each column. From it, the server chooses the *terms*, which are the columns of the design matrix for each
-input, and together form the ``Basis``. In each later round, the owners also send the gradient and the Hessian at the
-current coefficients. A site *refuses* a step whose sums would rest on so few rows that they reveal them.
-
-``start`` makes a model without terms. In each round, every owner calls ``sums``, and the aggregator passes their total
-to ``solve``. That returns a ``Solved`` with the next model, and in the last round also with the result. All state
-between rounds is in this ``TableModel``. If the rows change, the fit starts over, which counts as a new *attempt*.
+``start`` makes a model without terms. In round 1, the contributors send a ``Description``, from which the server
+chooses the terms. In each later round, they also send the gradient and the Hessian at the current coefficients.
 """
 
 from __future__ import annotations
@@ -45,7 +39,7 @@ class TableFit(Fit[Contributor]):
     """The steps that the linear and the additive model share.
 
     Attributes:
-        has_curves: whether numeric inputs get splines. Owners then send histograms, which place the knots.
+        has_curves: whether numeric inputs get splines. Contributors then send histograms, which place the knots.
         is_for_estimates: whether the coefficients are the fit's purpose. It then uses all complete rows, also those
             that a site holds out. A fit for predictions uses the training rows, also those with missing inputs.
     """
@@ -94,7 +88,7 @@ class TableFit(Fit[Contributor]):
         """Return a factor for each coefficient that scales how far ``NewtonStep.damped`` lets it move in one step."""
         return np.ones(len(step.change))
 
-    # The owners
+    # The contributors
 
     def are_usable(self, rows: Rows) -> NDArray[np.bool]:
         """Return for each row whether it has all the values that the fit needs."""
@@ -108,25 +102,19 @@ class TableFit(Fit[Contributor]):
 
     @one_thread()
     def sums(self, examples: Contributor, model: bytes) -> Floats:
-        """Return an owner's update: its description, followed by its derivatives once the model has terms."""
+        """Return a contributor's update: its description, followed by its derivatives once the model has terms."""
         return examples.sums_at(read_model(model))
 
     # The aggregator
 
     def start(self, formula: Formula) -> Solved:
-        """Return the base model for a study, which lists inputs and label. Raise FitFailedError if it is too large."""
+        """Return the base model. Raise FitFailedError if it is too large."""
         failures.check_size(formula, self.fewest_coefficients(formula))
         return self.asking_for(TableModel(fit=self.name, formula=formula))
 
     @one_thread()
     def solve(self, total: Floats, model: bytes, absent: Sequence[str]) -> Solved:
-        """Return the next model. A step needs the same rows as the one before, or else the fit begins again.
-
-        Args:
-            total: the result of ``sums``, added over all owners of the round.
-            model: the model for which they computed it.
-            absent: the sites that were not in the round.
-        """
+        """Return the next model. A step needs the same rows as the one before, or else the fit begins again."""
         parent = read_model(model).model_copy(update={"absent": tuple(absent)})
         description = Description.unpacked(total, parent.formula, has_grids=self.has_curves)
         if description.digest != parent.rows_digest:
@@ -142,7 +130,7 @@ class TableFit(Fit[Contributor]):
             raise failures.singular(parent, sums, error.index) from None
 
     def asking_for(self, model: TableModel) -> Solved:
-        """Return an unfinished model together with the number of values that each owner must send for it."""
+        """Return an unfinished model together with the number of values that each contributor must send for it."""
         length = description_length(model.formula, has_grids=self.has_curves)
         if model.basis is not None:
             length += packed_length(len(model.coefficients))
@@ -152,13 +140,11 @@ class TableFit(Fit[Contributor]):
         """Return the first model for these rows, which predicts the same for all of them."""
         formula = parent.formula
         if parent.attempt == MAX_ATTEMPTS:
-            # The owners' rows have changed too often.
             raise failures.restless()
         failures.check_rows(description)
         basis = Basis(has_intercept=family_of(formula).has_intercept, terms=tuple(self._terms(description)))
         if not basis.terms:
             raise FitFailedError("no input differs between the rows; add other columns")
-        # Each class but the first has an output, with its own row of coefficients. A numeric label has one output.
         coefficients = np.zeros((formula.outputs, basis.width))
         failures.check_size(formula, coefficients.size)
         coefficients[:, 0] = family_of(formula).first_intercepts(description)
@@ -176,8 +162,7 @@ class TableFit(Fit[Contributor]):
     def _stepped(self, parent: TableModel, description: Description, sums: Derivatives) -> Solved:
         """Return the model after a Newton step. Go back instead if the last one has overshot, or was refused.
 
-        ``sums`` were computed at the coefficients ``parent.vector``. ``parent.origin`` has the coefficients and the
-        deviance from before the last step.
+        ``sums`` were computed at the coefficients ``parent.vector``.
         """
         model = parent.model_copy(update={"steps": parent.steps + 1})
         if description.totals.refusing:
@@ -201,14 +186,12 @@ class TableFit(Fit[Contributor]):
             return self._finished(model.with_vector(model.vector + step.change), description, step)
         moved = model.with_vector(model.vector + step.damped(self._allowance(step)))
         if self._settles(model):
-            # ``early_end`` is no error, but a note for the report that the fit has not converged.
             return self._finished(moved, description, step, failures.early_end(model))
         return self._continued(model, moved)
 
     def _continued(self, model: TableModel, moved: TableModel) -> Solved:
         """Ask for the sums at the ``moved`` model, or raise FitFailedError if the attempt has no steps left."""
         if model.steps >= MAX_STEPS:
-            # The error names the column whose coefficients still move most.
             raise failures.diverging(model, failures.strongest_column(model, moved.vector - model.vector))
         return self.asking_for(moved)
 

@@ -31,7 +31,7 @@ class _Spread(NamedTuple):
 
 @dataclass(frozen=True)
 class TotalCounts:
-    """The counts of one owner's rows, or of all rows.
+    """The counts of one contributor's rows, or of all rows.
 
     Attributes:
         unlisted: the rows whose class the schema does not list.

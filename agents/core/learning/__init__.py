@@ -1,1 +1,12 @@
-"""Training and evaluation without I/O: client tasks, augmentation, update encodings, exact sums and scores."""
+"""Training and evaluation without I/O: client tasks, augmentation, update encodings, exact sums and scores.
+
+Open ``task.py`` first. An engine handles only tensors, and a task type defines what they mean. The *features* of an
+example are the inputs of the trainable layers.
+
+The files by subject:
+
+- Training: ``interfaces.py``, ``task_type.py``, ``task_types/``, ``features.py``, ``selection.py``, ``augment.py``,
+  ``local_method.py``, and for simulations ``tasks_together.py``.
+- Updates: ``encodings.py``, ``limits.py``, ``fixed_point.py``, ``class_sums.py``.
+- Scores: ``scores.py``, ``class_measures.py``, ``evaluation.py``, and for sites ``score_sums.py``.
+"""

@@ -1,8 +1,4 @@
-"""Compute the class sums of a user's examples, which are its update in a run that only solves for a linear head.
-
-A frozen encoder turns each example into features. Their counts and sums by class are enough to solve for the head, and
-the sums of several users simply add up. So nobody has to train.
-"""
+"""Compute the class sums of a user's examples, which are its update in a run that only solves for a linear head."""
 
 from __future__ import annotations
 

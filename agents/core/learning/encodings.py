@@ -30,8 +30,7 @@ model's manifest lists the parameters. All numbers are little-endian. There is n
 
 Updates are decoded and validated part by part, so that large ones need little memory.
 
-Some runs keep a *state* for each user, such as a personal model or a control variate. A client uploads it after the
-update, as ``n`` float32.
+A client uploads any user state after the update, as ``n`` float32.
 
 Clients send deltas instead of parameters because deltas are small. They lose less in compression, their norm can be
 limited, and they leave more room in the fixed-point sum.

@@ -1,18 +1,7 @@
 """Convert the scores of models to the event ``model.evaluated``, and back.
 
 The event has the means over the classes. The results by class are in a stored object, the details, to which it refers.
-
-An evaluation compares a round's model with the run's base model. The base model is evaluated as round 0. The later
-evaluations of the run contain its scores again.
-
-In memory, a model's complete result is a ``ModelScores``. It is stored in three pieces:
-
-- ``Score``, in the event, has the totals, such as accuracy, loss and the success rate of a ``backdoor`` attack.
-- ``Halves``, in the event, has the scores on two halves of the held-out examples, if there are enough of them. One half
-  selects the best round. The other one, the *report half*, gives that round an unbiased score.
-- ``ClassScores``, in the details, has the confusion matrix and the AUC of each class.
-
-A regression model is said to estimate a *quantity*. Its confusion matrix has ranges of that number as classes.
+Every evaluation of a run contains the scores of the base model again.
 """
 
 from __future__ import annotations
@@ -53,7 +42,6 @@ def details_of(classes: tuple[str, ...], base: ModelScores, updated: ModelScores
 
 def result_classes(classes: tuple[str, ...], scores: ModelScores) -> tuple[str, ...]:
     """Return the names of the classes in ``scores``: the model's classes, or ranges of the quantity it estimates."""
-    # ``fit`` holds R² and the mean absolute error, and is None for a classifier.
     return classes if scores.fit is None else ranges_of(classes)
 
 
@@ -77,7 +65,6 @@ def evaluation_of(
         classes: the names of the model's classes, one of which the criterion can name.
     """
     criterion = Criterion.parse(best_by)
-    # If the criterion names a class, these scores also contain the value for that class.
     base_score, base_halves = base.for_criterion(criterion, classes)
     score, halves = updated.for_criterion(criterion, classes)
     unseen = None

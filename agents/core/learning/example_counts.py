@@ -1,8 +1,7 @@
 """Count the examples and the training steps of a task, so that the server can check and use a client's report.
 
-``Steps`` holds the run's settings for this. ``select`` says whether clients train on all labelled examples, or only on
-wrongly predicted ones, and ``choose`` returns their indices. With a ``batch_size``, a step is a batch of so many
-examples. Without one, it is a single image with its ``augmentations`` augmented copies.
+With a ``batch_size``, a step is a batch of so many examples. Without one, it is a single image with its
+``augmentations`` augmented copies.
 """
 
 from __future__ import annotations

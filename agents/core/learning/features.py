@@ -1,10 +1,6 @@
-"""Compute the features of a user's examples, which are the inputs of the trainable layers.
+"""Compute the features of a user's examples.
 
-The results of frozen layers are remembered, because the same examples come again in every round. An *engine* is the
-library that runs the model. The *task type*, such as image classification, converts stored examples to its inputs.
-
-``Copies`` stands for augmented examples that are the same in every task: its ``key`` identifies them, and ``make``
-computes them only if their features are not stored yet.
+The results of frozen layers are remembered, because the same examples come again in every round.
 """
 
 from __future__ import annotations
@@ -158,11 +154,7 @@ class UserFeatures:
         return self._kept[indices] if self.are_kept else self._task_type.inputs(self._examples[indices])
 
     def of(self, batch: Batch) -> Tensor:
-        """Return the features of a batch: those of the user's own examples, then those of the augmented copies.
-
-        ``batch.own`` contains the indices of the former. ``batch.made`` contains the model's inputs for the latter,
-        either as an array or as ``Copies``.
-        """
+        """Return the features of a batch: those of the user's own examples, then those of the augmented copies."""
         own = self.at(batch.own if self._only is None else np.searchsorted(self._only, batch.own))
         augmented = batch.made
         if isinstance(augmented, Copies):

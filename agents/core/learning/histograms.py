@@ -31,9 +31,6 @@ ENOUGH_PARTS = 128
 def histogram(label: int, odds: NDArray[np.float64], is_own: NDArray[np.bool_]) -> tuple[list[Bin], list[BinPart]]:
     """Return the filled bins of one class, and the filled parts of those that are crowded.
 
-    A ``Bin`` is (class, index of the bin, examples of the class, other examples). A ``BinPart`` also contains the
-    number of the part, after the index.
-
     Args:
         odds: the log-odds of the class for each example, less those of a guess.
         is_own: whether each example belongs to the class.

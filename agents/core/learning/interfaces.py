@@ -1,7 +1,4 @@
-"""The interface of engines, and the batches that they train on.
-
-An engine runs and trains a model, and handles only tensors. ``TaskType`` defines what the tensors mean.
-"""
+"""The interface of engines, and the batches that they train on."""
 
 from __future__ import annotations
 

@@ -1,12 +1,12 @@
-"""Apply a run's *methods*, such as FedProx, SCAFFOLD, FedPer or Ditto, to the local training of one user in one round.
+"""Apply a run's methods, such as FedProx, SCAFFOLD, FedPer or Ditto, to the local training of one user in one round.
 
 An engine only takes plain SGD steps. Momentum, weight decay, proximal terms and control variates change the parameters
 before the next step, so they work with every engine. ``browser_client/src/training/local_steps.ts`` computes the same
 bits: all vectors are float32, and each operation is rounded to float32. A factor is computed in double precision and
 then rounded once. Running statistics of batch norms have no gradient, so they keep the values of the plain step.
 
-The state is a float32 vector with a value for each trainable parameter: the user's control variate (SCAFFOLD) or their
-personal model. A user without a state has not finished a task yet.
+A user state is a float32 vector with a value for each trainable parameter. A user without a state has not finished a
+task yet.
 """
 
 from __future__ import annotations
@@ -63,9 +63,9 @@ class StepCorrection:
 
 
 class CorrectedEngine:
-    """Wraps an engine, the runtime that holds the model and takes SGD steps, and corrects each of its steps.
+    """Wraps an engine, and corrects each of its steps.
 
-    The caller must already have loaded ``start`` with ``engine.begin``, which sets the parameters and learning rate.
+    The caller must already have loaded ``start`` with ``engine.begin``.
     """
 
     def __init__(self, engine: Engine, spec: TaskSpec, start: Vector, correction: StepCorrection) -> None:
@@ -134,7 +134,7 @@ class LocalMethod:
         self.drift = None
         if vectors.personal is not None and vectors.state is not None:
             self.start = np.where(vectors.personal, vectors.state, base)
-        # ``has_control`` is true with SCAFFOLD. Both control variates are zero until they are first computed.
+        # Both control variates are zero until they are first computed.
         if spec.has_control:
             zeros = np.zeros_like(base)
             self._control = zeros if vectors.control is None else vectors.control[: len(base)]

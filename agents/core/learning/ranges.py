@@ -1,7 +1,6 @@
-"""Group the values of a numeric label into a few named ranges, so that a regression can be reported like classes.
+"""Group the levels of a quantity into a few named ranges, so that a regression can be reported like classes.
 
-A dataset rounds such a label, a *quantity*, to the nearest of up to a thousand values. These *levels* are the dataset's
-classes: numbers that are written as text, in ascending order.
+The levels are the dataset's classes: up to a thousand numbers that are written as text, in ascending order.
 """
 
 from __future__ import annotations

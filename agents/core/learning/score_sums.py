@@ -1,9 +1,6 @@
 """Compute the scores of several sites from sums that each takes over its own held-out examples.
 
 Pooled scores equal those on the joined examples. Only the AUC is approximate, because it comes from histograms.
-
-A site is an institution that keeps its data, and counts as one *user* of the run. It condenses its examples to a
-``ScoreSums``, for example with ``classifier_sums``. The server adds those of all sites in ``PooledSums``.
 """
 
 from __future__ import annotations
@@ -29,7 +26,7 @@ from fedbus.agents.core.schemas.results import MAX_METRICS, Halves, Score
 _LONGEST_NAME = 64
 """The most characters in the name of a mean."""
 LABEL, SQUARED_LABEL = "label", "squared_label"
-"""Names of the means of a standardised numeric label (a *quantity*) and of its square, from which R² follows."""
+"""Names of the means of a standardised quantity and of its square, from which R² follows."""
 _MEANS_OF_QUANTITY = {"loss", LABEL, SQUARED_LABEL, MEAN_ERROR.key}
 _LEAST_VARIANCE = 1e-12
 """A smaller variance of the labels is a rounding error: all labels are equal."""
@@ -46,8 +43,7 @@ def classifier_sums(logits: NDArray[np.float32], labels: Indices) -> ScoreSums:
     classes = logits.shape[1]
     bins = list[Bin]()
     finer_bins = list[BinPart]()
-    # Each class gets a histogram of its log-odds, unless there are very many classes. A ``Bin`` is the tuple (class,
-    # bin, examples of the class, other examples). A ``BinPart`` splits a crowded bin, and also begins with the class.
+    # Each class gets a histogram of its log-odds, unless there are very many classes.
     if classes <= MAX_DENSE_CLASSES:
         # Shift the log-odds so that 0 stands for the probability 1 / classes.
         above_guess = log_odds(logits) + math.log(classes - 1)
@@ -146,8 +142,7 @@ def with_training(score: Score, training: Iterable[ScoreSums]) -> Score:
 class PooledSums:
     """The sums of several users. The last digits of means depend on the order in which they are added.
 
-    A user's ``parts`` are either one ``ScoreSums`` for all its held-out examples, or one for each half of them. The
-    *selection* half chooses the run's best round, and the *report* half measures that round without this bias.
+    A user's ``parts`` are either one ``ScoreSums`` for all its held-out examples, or one for each half of them.
 
     Args:
         classes: the number of classes in the confusion matrices.
@@ -193,8 +188,7 @@ class PooledSums:
             return whole
         selection_measures = selection.by_class.measures
         report_measures = report.by_class.measures
-        # ``fit`` holds R² and the mean error, so it is None for a classifier. ``report_half`` is stored with the
-        # evaluation, and is therefore left out if there are very many classes.
+        # ``report_half`` is stored with the evaluation, and is therefore left out if there are very many classes.
         is_small_classifier = whole.fit is None and self._classes <= MAX_DENSE_CLASSES
         return replace(
             whole,

@@ -1,13 +1,10 @@
 """Compute the scores of a model on labelled examples.
 
-A classifier's scores are accuracy, cross-entropy, the confusion matrix and the measures of ``class_measures.py``.
-A model that estimates a *quantity*, which is a numeric label, has R² and the mean absolute error instead.
-
-The examples are also scored in two *halves*. The *selection* half chooses a run's best round, and the *report* half
-measures that round's model without the bias of this choice.
+A classifier's scores are accuracy, cross-entropy, the confusion matrix and the measures of ``class_measures.py``. A
+model that estimates a quantity has R² and the mean absolute error instead.
 
 ``ModelScores`` is the complete result, and contains the ``ClassScores``. A ``Score`` is its summary for events, with
-one number for each measure. ``Halves`` is a pair of such summaries.
+one number for each measure.
 """
 
 from __future__ import annotations
@@ -48,11 +45,8 @@ Indices = NDArray[np.int64]
 def halves_of(examples: int, fewest: int = MIN_EXAMPLES) -> tuple[Indices, Indices] | None:
     """Return the indices of both halves, or None if there are too few examples.
 
-    One half selects the best round, and the other measures its model. A model that was selected as the best on some
-    examples has a better score on them than on new ones.
-
-    The halves depend only on the number of examples, so all runs with the same held-out examples share them. They
-    are random, so one of them lacks a class of k examples with a chance of at most 2 in 2^k: below 1 % from 8 on.
+    The halves depend only on the number of examples, so all runs with the same held-out examples share them. They are
+    random, so one of them lacks a class of k examples with a chance of at most 2 in 2^k: below 1 % from 8 on.
     """
     if examples < fewest:
         return None
@@ -184,8 +178,8 @@ class ModelScores:
     def for_criterion(self, criterion: Criterion, classes: Sequence[str]) -> tuple[Score, Halves | None]:
         """Return the scores on all examples and on the halves, with the value for the criterion's class if it has one.
 
-        The criterion is the measure by which a run selects its best round. If it names a class, as in ``recall:fraud``,
-        each score gets that class's value as ``of_class``. ``classes`` are the names of the model's classes.
+        If the criterion names a class, as in ``recall:fraud``, each score gets that class's value as ``of_class``.
+        ``classes`` are the names of the model's classes.
         """
         if self.fit is not None or not criterion.class_name or criterion.class_name not in classes:
             return self.score, self.halves
@@ -219,7 +213,7 @@ def _scores(
     """Return the scores on all examples and on the halves. The AUC orders the examples by ``ranked`` [n, classes]."""
     classes = ranked.shape[1]
     halves = halves_of(len(labels)) or ()
-    # ``aucs`` returns the AUCs on all examples, and then those on each part. Without halves, all form a single part.
+    # Without halves, all examples form a single part.
     auc, *auc_of_parts = aucs(ranked, labels, halves or [np.arange(len(labels))])
     cells = np.bincount(labels * classes + predicted, minlength=classes * classes)
     whole = scores_of_counts(cells.reshape(classes, classes).tolist(), _mean_loss(example_losses), auc=auc)

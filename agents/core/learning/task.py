@@ -1,8 +1,5 @@
 """A client's task: predict all examples, train on the selected ones, and return the delta of the parameters.
 
-A *user* owns the examples. The *task type*, such as image classification, turns them into inputs and batches, and the
-*engine* runs the model. ``encode_upload`` turns the result of ``run_task`` into the bytes that the client sends.
-
 The browser client implements the same steps, so that all engines train on the same batches in the same order.
 Simulations train the tasks of many users at once (``tasks_together.py``).
 """
@@ -139,11 +136,9 @@ def run_task(
 ) -> TaskResult:
     """Predict all examples, then train on the selected ones for the task's epochs.
 
-    If ``spec.sums`` is not 0, the task trains nothing. It returns *class sums* instead: the summed features of each
-    class, from which the server solves for a linear head.
+    If ``spec.sums`` is not 0, the task trains nothing. It returns class sums instead.
 
-    The features of an example are the inputs of the trainable layers. Those that take long are computed only once, for
-    the prediction and all epochs.
+    Features that take long are computed only once, for the prediction and all epochs.
 
     Args:
         inputs: the labels, settings, examples and base parameters.
@@ -157,7 +152,6 @@ def run_task(
         FedbusError: the examples or the parameters do not fit the model.
     """
     started = clock()
-    # The method adapts the training to FedProx, SCAFFOLD or personal models, if the run uses one of them.
     method = LocalMethod(inputs.spec, inputs.base, inputs.vectors)
     engine.begin(method.start, inputs.spec.learning_rate)
     (predicted,) = predict_tasks([inputs], task_type, engine)
@@ -247,7 +241,7 @@ class Predicted:
     """The predictions for a user's examples, and the choice that follows from them.
 
     Attributes:
-        features: the inputs of the trainable layers. ``at`` returns them for some examples, and ``of`` for a batch.
+        features: the inputs of the trainable layers.
         labels: the predicted label of each example or ``NOT_PREDICTED``, int64 [n]. Empty if the task predicts none.
         mismatched: the number of examples whose label differs from the prediction.
         chosen: the indices of the examples to train on.
@@ -261,8 +255,6 @@ class Predicted:
 
 def predict_tasks(tasks: Sequence[TaskInputs], task_type: TaskType, engine: Predictor) -> list[Predicted]:
     """Predict all examples of each user, and choose those to train on.
-
-    ``spec.select`` chooses either "all" labelled examples, or the "mismatched" ones, whose prediction is wrong.
 
     Raises:
         TaskInputError: the numbers of a user's examples and labels differ.
@@ -350,8 +342,7 @@ def task_metrics(
 ) -> UpdateMetrics:
     """Return the metrics of a task from the loss of each step, the examples in all steps, and the times in seconds."""
     return UpdateMetrics(
-        # The shard is the object with the user's examples on the server. Without one, the examples are private, and so
-        # are their predictions.
+        # Without a shard, the examples are private, and so are their predictions.
         predictions=tuple(predicted.labels.tolist()) if inputs.task.shard else (),
         examples=len(inputs.task.labels) - inputs.task.labels.count(None),
         mismatched_images=predicted.mismatched,
@@ -404,7 +395,6 @@ def _steps(features: UserFeatures, batches: Callable[[], Iterable[Batch]], epoch
     """
 
     def step_of(batch: Batch) -> StepBatch:
-        # ``repeated`` counts the duplicates within the batch, and the examples that it only rehearses.
         return StepBatch(features.of(batch), batch.targets, len(batch.targets) - batch.repeated)
 
     steps: list[StepBatch] = []

@@ -1,8 +1,4 @@
-"""The base class of task types, such as image classification or next-token prediction.
-
-A task type defines what a model's tensors mean: how a user's dataset is decoded, what the outputs predict, and what to
-train on. It does not depend on the engine that runs the model.
-"""
+"""The base class of task types, which do not depend on the engine that runs the model."""
 
 from __future__ import annotations
 
@@ -84,7 +80,7 @@ class TaskType(ABC):
     def scores(self, outputs: NDArray[np.float32], labels: NDArray[np.int64]) -> ModelScores:
         """Return the scores of outputs [n, ...] for labels [n], n >= 1.
 
-        With enough examples, two halves of them are also scored: one to select the best round, and one to report it.
+        With enough examples, the halves are also scored.
         """
         return scores(self.logits(outputs), labels)
 

@@ -109,7 +109,7 @@ def _run_group(
     engine.begin(base, spec.learning_rate, 0)
     predicted = predict_tasks(tasks, task_type, engine)
     predict_s = (clock() - started) / len(tasks)
-    # Users with similar numbers of steps are trained together. ``chosen`` lists the examples that a user trains on.
+    # Users with similar numbers of steps are trained together.
     order = sorted(range(len(tasks)), key=lambda index: -len(predicted[index].chosen))
     # Without a batch size, a step trains one image with its augmented copies.
     batch_size = spec.batch_size or 1 + spec.augmentations
@@ -119,14 +119,12 @@ def _run_group(
         indices = order[:at_once]
         order = order[at_once:]
         began = clock()
-        # A ``LocalMethod`` applies FedProx or SCAFFOLD for one user. ``vectors`` has the control variates for SCAFFOLD.
         methods = [LocalMethod(spec, base, tasks[index].vectors) for index in indices]
         parameters, losses, trained = _train(
             [(tasks[index], predicted[index]) for index in indices], methods, task_type, engine
         )
         train_s = (clock() - began) / len(indices)
         for position, index in enumerate(indices):
-            # From the trained parameters and the number of steps follow the update, and the state for the next round.
             delta, state = methods[position].result(parameters[position], len(losses[position]))
             metrics = task_metrics(
                 tasks[index], predicted[index], losses[position], trained[position], predict_s, train_s
@@ -150,8 +148,6 @@ def _train(
     engine.begin(base, spec.learning_rate, len(users))
     correction = None
     if corrects_steps(spec):
-        # The engine takes plain steps. Methods such as FedProx and SCAFFOLD adjust the parameters after each of them.
-        # The drift is SCAFFOLD's correction of a user's gradients.
         drifts = [method.drift for method in methods if method.drift is not None]
         correction = StepCorrection(spec, spec.proximal, base, np.stack(drifts) if drifts else None)
     steps = [training_steps(task, predicted, task_type) for task, predicted in users]
@@ -159,7 +155,6 @@ def _train(
     while batches := _next_batches(steps, active):
         active = list(batches)
         before = engine.parameters() if correction else None
-        # The third value of a batch is how many examples it adds to the user's count of trained ones.
         features, targets, counted = zip(*batches.values(), strict=True)
         step_losses = engine.train_step(active, features, targets)
         for user, loss, count in zip(active, step_losses, counted, strict=True):

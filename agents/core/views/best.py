@@ -5,8 +5,8 @@ examples of the selection, the best score would usually be a little higher than 
 more rounds there were to choose from. This is still the case for runs with few held-out examples, and for those that an
 earlier version of fedbus evaluated.
 
-In a run at *sites*, such as hospitals, each site measures the models on its own examples. Only rounds that the same
-sites have scored can be compared then.
+In a run at sites, each site measures the models on its own examples. Only rounds that the same sites have scored can be
+compared then.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ The late rounds of a run that has converged usually differ by less, and any of t
 
 
 class ScoredRound(NamedTuple):
-    """A round and the score of its model on held-out examples; round 0 is the base model.
+    """A round and the score of its model on held-out examples.
 
     Attributes:
         score: the score on all examples. Texts show this one, so that each model has a single accuracy there.
         halves: the scores on the ``selection`` half and on the ``report`` half, if they are known.
-        criterion: the measure that decides (``--best-by``). Its *merit* is the value, negated if less is better.
+        criterion: the measure that decides (``--best-by``).
         users: the sites whose examples gave the score. It is empty if the server has the examples.
         is_step: whether the round is an iteration of Newton's method for a statistical model. Only the converged model
             is a result there, so the latest iteration is the best, whatever its score is.
@@ -96,7 +96,7 @@ def comparable_rounds(scored: Iterable[ScoredRound]) -> list[ScoredRound]:
     if not rounds:
         return []
     newest = max(rounds, key=lambda entry: entry.round)
-    # With custom training code, the criterion follows from the metrics that it returns, and can change between rounds.
+    # With own code, the criterion follows from the metrics that it returns, and can change between rounds.
     return [entry._replace(criterion=newest.criterion) for entry in rounds if entry.users == newest.users]
 
 
@@ -108,7 +108,7 @@ def best_round(scored: Iterable[ScoredRound]) -> ScoredRound | None:
 
     If a round lacks the scores on the halves, all examples decide, and the result has no ``halves``.
 
-    Only ``comparable_rounds`` compete. The result is also None if custom training code does not report the criterion.
+    Only ``comparable_rounds`` compete. The result is also None if own code does not report the criterion.
     """
     rounds = [entry for entry in comparable_rounds(scored) if _competes(entry)]
     if not all(entry.halves for entry in rounds):
@@ -120,7 +120,7 @@ def _competes(entry: ScoredRound) -> bool:
     """Return whether a round can be ranked."""
     # Earlier versions of the server measured an accuracy, but no measures such as F1. Their rounds still compete: all
     # have the merit minus infinity, so the loss decides.
-    # This exception does not cover the scores of sites, nor a metric of custom code, which has a ``direction``.
+    # This exception does not cover the scores of sites, nor a metric of own code, which has a ``direction``.
     may_lack_value = not entry.users and not entry.criterion.direction and entry.score.accuracy is not None
     return entry.is_step or may_lack_value or entry.criterion.value(entry.score) is not None
 

@@ -1,9 +1,5 @@
 """Describe what a run has, so that tables, reports and displays need not know the kinds of runs.
 
-Runs differ in who trains: simulated users, sites (institutions with their own data) or the visitors of a website. They
-also differ in what an update is: trained weights, sums for a statistical model (a *fit*), or sums for a linear head
-(*class sums*). ``contents_of`` translates these settings into capabilities, and a display asks for the one it needs.
-
 ``browser_client/src/runs/contents.ts`` does the same for the dashboard. ``tests/vectors/run_views.json`` has the
 expected results for both.
 """
@@ -32,7 +28,7 @@ class RunContents(TaskTraits):
         predictions: clients predict their examples before they train. A simulation can skip that.
         user_figures: each update reports its predictions, losses, counts and times. A masked update does not.
         masks: the server gets only the sum of each round, with or without noise.
-        helpers: the names of the parties that must remove the masks from each round's sum. Empty without masks.
+        helpers: the names of the helpers. Empty without masks.
         backdoor: evaluations measure the backdoor of an attack.
         places: the tasks of a round are places that any client may take. So the client identifies a participant, and
             the task's user does not. Free places are normal, and the run can drop a round and go on.

@@ -2,8 +2,7 @@
 
 Up: the updates that make up the round's model, in the run's encoding, each with its user's state if the run keeps one.
 Down: the model for each user who gets a task, with the control variate and the user's state if the run has them. From
-round 2 on, a state counts for every selected user, also for one who has none yet. A user's *state* is a vector that the
-server keeps for them between rounds: their control variate in SCAFFOLD, or their personal model.
+round 2 on, a state counts for every selected user, also for one who has none yet.
 
 Papers count the same way. Examples, the one-time download of the artifacts, late or rejected updates, the messages of
 the protocol and those of secure aggregation do not count. Neither do states that a researcher's own training code
@@ -50,7 +49,7 @@ class RunCost:
 
     Attributes:
         rounds: the cost of each round that has a model, by number.
-        totals: the cost until the model of each round, by number. The base model, round 0, costs nothing.
+        totals: the cost until the model of each round, by number. The base model costs nothing.
         is_virtual: whether the seconds are those of simulated devices. Otherwise they are wall time.
     """
 

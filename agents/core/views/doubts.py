@@ -1,10 +1,6 @@
 """Explain why a run's figures may mean little, and what to try next.
 
-A *doubt* is a sentence that reports, ``fedbus watch`` and exported models show as a warning. Either the model is no
-better than a constant guess, or the checks of the data had *findings*, such as an input that gives the label away.
-
-A ``RunView`` is a run's state after its events. In an evaluation and its details, ``updated`` has the scores of the
-round's model on the held-out examples. Round 0 is the untrained base model.
+Either the model is no better than a constant guess, or the checks of the data had findings.
 """
 
 from __future__ import annotations
@@ -89,7 +85,7 @@ def model_doubts(
 
 def advice_on_rounds(view: RunView, doubts: tuple[str, ...]) -> str:
     """Return advice for a short run that only guesses or still learns quickly. Return an empty text for any other."""
-    # A run without ``interim_models`` is a regression that ends when it has converged, so more rounds would not help.
+    # A run without ``interim_models`` ends when it has converged, so more rounds would not help.
     if not (view.started and view.finished and view.has.interim_models):
         return ""
     last = view.newest_evaluation

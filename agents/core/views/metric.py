@@ -1,12 +1,5 @@
 """Choose and format the figures that texts and tables show of a model: its quality, and the privacy that it has cost.
 
-A *measure* is any figure of quality, such as the loss or F1. A run's *metric* is its main measure: the accuracy, or R²
-if the model estimates a *quantity* (regression). Its *criterion* is the measure that selects the best round. ``kind``
-is the name of the task type, and ``traits_of`` returns whether that type predicts classes or a quantity.
-
-A ``Measure`` reads its value from a model's figures with ``of``. It formats a value with ``text``, or with ``named`` to
-put its name in front. A ``Criterion`` names a measure, possibly for one class. ``Criterion()`` stands for the metric.
-
 ``browser_client/src/dashboard/metric.ts`` does the same for the dashboard.
 """
 

@@ -1,9 +1,5 @@
 """Estimate how long a run still takes, from its pace so far.
 
-A ``RunView`` is the run's state according to its events, with a ``RoundView`` for each round. A round is requested at
-``started_at``, and gets its tasks at ``planned_at``. It needs ``quorum`` updates, and has ``counted`` so far, the
-latest at ``counted_at``. ``about`` words the estimate.
-
 ``browser_client/src/runs/pace.ts`` does the same for the dashboard. ``tests/vectors/run_views.json`` has the expected
 results for both.
 """
@@ -36,16 +32,14 @@ def time_left(view: RunView, now: datetime) -> TimeLeft:
     """
     # A round can be requested while the one before it is open, so the newest planned one counts.
     newest_first = [round_ for _, round_ in sorted(view.rounds.items(), reverse=True) if round_.planned_at is not None]
-    # A run without ``pace`` waits for the visitors of a website, whose arrival cannot be foreseen.
     if view.finished is not None or not view.has.pace or not newest_first:
         return TimeLeft(None, None)
     newest = newest_first[0]
-    # ``seconds`` is None until a round has its model.
     finished = [round_ for round_ in newest_first if round_.seconds is not None]
     working_clients = sum(client.progress is not None for client in view.clients.values())
     in_round = _round_left(newest, now, working_clients)
-    # The later rounds cannot be estimated before one has finished, or for a statistical fit (no ``interim_models``),
-    # which ends when it converges. The run's time is then known only in its last round, ``rounds_planned``.
+    # The later rounds cannot be estimated before one has finished, or for a fit, which ends when it converges. The
+    # run's time is then known only in its last round.
     if not finished or not view.has.interim_models:
         return TimeLeft(in_round, in_round if newest.number == view.rounds_planned else None)
     overhead_s = server_s(finished)

@@ -44,8 +44,8 @@ class Compared(NamedTuple):
 def predicted_rounds(rounds: Collection[int], scores: Iterable[ScoredRound]) -> list[int]:
     """Return the trained rounds whose models have predictions, nearest to the best trained model first.
 
-    ``rounds`` are the finished rounds. A model has predictions if the round after it is among them. Round 0 is the
-    untrained base model. Without scores, the newest model counts as the best, and ties go to the later round.
+    ``rounds`` are the finished rounds. A model has predictions if the round after it is among them. Without scores, the
+    newest model counts as the best, and ties go to the later round.
     """
     best = best_round(scored for scored in scores if scored.round)
     wanted = best.round if best else max(rounds, default=0)
@@ -77,7 +77,7 @@ def predictions_of(events: Sequence[Payload], model: str, hostile: Collection[st
 def _has_examples_on_server(task: TaskAssigned) -> bool:
     """Return whether the server stores the task's examples (its shard).
 
-    They can instead stay on one client, the task's ``holder``, or in the folder of a remote location, its ``edge``.
+    They can instead stay on one client, the task's ``holder``, or in the folder of its ``edge``.
     """
     return task.shard is not None and not task.holder and not task.shard.edge
 

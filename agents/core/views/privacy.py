@@ -1,8 +1,5 @@
 """Summarise the privacy of a protected run: its figures, and sentences on what they do and do not promise.
 
-In a *protected* run, clients mask their updates, and *helpers* remove the masks only from a sum, to which they add
-noise. The *operator* runs the server. A *plain* run has no masks.
-
 ``browser_client/src/runs/privacy.ts`` selects the same sentences for the dashboard. ``tests/vectors/run_views.json``
 has the expected results for both.
 """
@@ -69,12 +66,10 @@ class Privacy(Frozen):
 
 
 def privacy_of(view: RunView) -> Privacy | None:
-    """Return the privacy of a run from the state after its events so far (``view``), or None for a plain run."""
+    """Return the privacy of a run so far, or None for a plain run."""
     started = view.started
-    # Every protected run has the flag ``budget``, even one without noise.
     if started is None or not view.has.masks:
         return None
-    # The terms are the limits that the helpers enforce. Their ``epsilon`` is for the whole run, and None without noise.
     terms = terms_of(started.config)
     rounds = [round_ for _, round_ in sorted(view.rounds.items())]
     # A round gets its ``privacy`` with its model. That ε includes all earlier rounds, so the last one is the total.
@@ -140,12 +135,10 @@ def _notes(view: RunView, terms: Terms) -> Iterator[str]:
     if terms.is_weak:
         yield NOTES["weak"]
     elif is_live:
-        # ``epsilon_note`` is "visitor_epsilon" if the visitors of a website train, and else "epsilon".
         yield NOTES[view.wording.epsilon_note if outside else "own_epsilon"]
     if view.finished:
         # A round spends privacy once a helper has sent its sum (``summed_at``), even if it then gets no model. The ε of
-        # a later model includes such a round, so only those after the last model need a note. ``cost.totals`` has an
-        # entry for each round with a model.
+        # a later model includes such a round, so only those after the last model need a note.
         last_model = max(view.cost.totals)
         for round_ in view.rounds.values():
             if round_.summed_at and round_.number > last_model:

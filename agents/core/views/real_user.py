@@ -1,9 +1,4 @@
-"""Follow one site through a run, for the tables and lines that show each site.
-
-A site is an institution that takes part as a *real user*: unlike a simulated one, it keeps its examples. So it scores
-each model itself, and can also train a model *alone*, on its own data, for comparison. Its *doubts* are codes of
-warnings about its data.
-"""
+"""Follow one site through a run, for the tables and lines that show each site."""
 
 from __future__ import annotations
 
@@ -25,9 +20,10 @@ class RealUserView:
     Attributes:
         joined: its latest ``user.joined``, in which it takes part or names a problem. It can send several in a run.
         examples, held_out: the numbers of its training and held-out examples, once it has reported them.
-        evaluations: its scores of each round's model, or why it has none. The base model counts as round 0.
+        evaluations: its scores of each round's model, or why it has none.
         excused: why a round went on without its update, by round.
-        doubts: all doubts so far. They stay after the site repairs its data, because earlier rounds used the old data.
+        doubts: the codes of all doubts so far. They stay after the site repairs its data, because earlier rounds used
+            the old data.
         is_withdrawn: whether the operator has erased what the site sent to the run.
     """
 

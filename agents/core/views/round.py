@@ -1,15 +1,12 @@
 """The view of one round: its times, its users' tasks and its model.
 
-``RunView`` passes the round's events to ``RoundView.fold``. A round is asked for, planned, and open for updates until
-it closes. Then its model is published and evaluated.
+A round is asked for, planned, and open for updates until it closes. Then its model is published and evaluated.
 
-A task is normally ``assigned``, ``working``, ``submitted``, and finally ``accepted`` when the round closes. Its update
-*counts* while it is due to go into the round's model. The view does not decide that. It passes each event to ``rules``,
-the state machine that the aggregator uses too, and copies the outcome to the task.
+A task is normally ``assigned``, ``working``, ``submitted``, and finally ``accepted`` when the round closes. The view
+does not decide whether an update counts. It passes each event to ``rules``, the state machine that the aggregator uses
+too, and copies the outcome to the task.
 
 In asynchronous runs, the tasks also include those of earlier rounds whose updates are part of this round's model.
-
-A *user* owns examples, and a *client* is the program that trains on them. A *site* is an institution that is both.
 """
 
 from __future__ import annotations
@@ -109,10 +106,7 @@ class RoundView:
     """One round.
 
     Attributes:
-        rules: decides which updates count. Its ``plan``, ``closed``, ``failed`` and ``published`` are the round's
-            events, or None until they arrive. Its ``counted`` has the counting updates by user. Its ``refused`` has
-            the rejections of the other updates, by their stream sequence.
-        has: flags for the kind of run, which are explained where they are used.
+        rules: decides which updates count, and keeps the round's events.
         tasks: the tasks by user, in the order of their assignment.
         counts: the number of tasks in each state.
         submitted: the number of updates in the stream.
@@ -122,8 +116,8 @@ class RoundView:
         counted_at: the time of the latest update that counted when it arrived.
         mismatched_examples, trained_examples, compared_examples: sums over the updates that count.
         agreeing_examples: those of ``compared_examples`` whose prediction is their label.
-        hostile: the users who carry out a simulated attack.
-        checked_at, summed_at: when each helper of secure aggregation gave its two answers (see ``_helper_replied``).
+        hostile: the names of the hostile users.
+        checked_at, summed_at: when each helper checked the seals, and when it sent its sum of masks.
     """
 
     rules: RoundState
@@ -190,14 +184,14 @@ class RoundView:
             # Simulations with the user's own data have no events about single users.
             return self.rules.closed.accepted
         if self.has.places:
-            # The tasks are taken by a website's visitors, who are told apart by their clients. A visitor can send
-            # several updates in a round, of which each replaces the one before. It counts once.
+            # Visitors are told apart by their clients. A visitor can send several updates in a round, of which each
+            # replaces the one before. It counts once.
             return len({task.client for task in self.tasks.values() if task.counts})
         return sum(self.counts[state] for state in _COUNTING_STATES)
 
     @property
     def awaited_helpers(self) -> tuple[str, ...]:
-        """The helpers of secure aggregation for whose next answer the closed round waits."""
+        """The helpers for whose next reply the closed round waits."""
         replies = self.rules.helper_replies
         return replies.awaited if replies is not None and self.phase == "closed" else ()
 
@@ -238,10 +232,8 @@ class RoundView:
         verdict = self.rules.fold(stored)
         match data:
             case RoundStarted():
-                # The round was asked for, and has no tasks yet.
                 self.started_at = self.started_at or time
             case RoundPlanned():
-                # The dispatcher has fixed the number of tasks, the quorum and the deadline.
                 self.planned_at = self.planned_at or time
             case TaskAssigned():
                 task = self._task(data.user)
@@ -252,16 +244,14 @@ class RoundView:
             case UpdateRejected():
                 self._rejected(data, time)
             case RoundExtended():
-                # The deadline has moved. Keep one time for each extension that the rules have counted.
+                # Keep one time for each extension that the rules have counted.
                 if self.rules.extensions > len(self.extended_at):
                     self.extended_at.append(time)
             case RoundClosed():
-                # No further update can count from now on.
                 if self.rules.closed is data:
                     self.ended_at = time
                     self._accept(time)
             case SealsChecked() | MasksSummed():
-                # These are the two answers of each helper to a closed round with masked updates.
                 self._helper_replied(data, time)
             case RoundFailed():
                 if self.rules.failed is data:
@@ -352,19 +342,13 @@ class RoundView:
             self._reject(task, data.code, data.reason, time)
 
     def _helper_replied(self, data: SealsChecked | MasksSummed, time: datetime) -> None:
-        """Note the time of a helper's answer if it counts, and reject the updates that the helper leaves out.
-
-        Helpers are the parties of secure aggregation. Each answers twice between the close of a round and its model.
-        First it checks the seals, which are the encrypted seeds of the users' masks. Then it sends the masks' sum.
-        ``rules.helper_replies`` stores the accepted event objects, and is None in a run without masks.
-        """
+        """Note the time of a helper's reply if it counts, and reject the updates that the helper leaves out."""
         if (replies := self.rules.helper_replies) is None:
             return
         if replies.sums.get(data.helper) is data:
             self.summed_at[data.helper] = time
         elif isinstance(data, SealsChecked) and replies.checks.get(data.helper) is data:
             self.checked_at[data.helper] = time
-            # ``data.bad`` lists the users whose seals the helper does not accept.
             for task in filter(None, map(self.tasks.get, data.bad)):
                 rejection = self.rules.refused.get(task.sequence or 0)
                 if task.counts and rejection is not None:

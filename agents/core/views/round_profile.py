@@ -1,9 +1,4 @@
-"""Summarise where the time of one round went, for ``fedbus profile``.
-
-A *step* is a stage such as fetching, training or uploading, whose times ``steps.py`` computes. A *profile* has the
-statistics of each step over the tasks whose updates *count*, which means that they are part of the round's model. It
-also has the CPU time of each agent (service) of the server.
-"""
+"""Summarise where the time of one round went, for ``fedbus profile``."""
 
 from __future__ import annotations
 

@@ -1,14 +1,6 @@
 """The view of one run, built from its events and from live progress messages.
 
-Terminal displays, reports, tables and exports all read a ``RunView``. Use ``RunView.of(events)`` for stored events, or
-pass each new event to ``fold``.
-
-In a run, the server first labels the examples of simulated users. *Real users* are sites that keep their examples, so
-they only join. Each round is then requested, planned (its phase is now ``open``) and closed, and its model is published
-and evaluated. A ``RoundView`` follows these steps for one round.
-
-The base class ``RunPhase`` follows the run's status in ``_follow``. It supplies ``finished`` (the run's last event),
-``users`` (their number) and ``has``, whose flags say what this kind of run provides.
+Use ``RunView.of(events)`` for stored events, or pass each new event to ``fold``.
 
 This module reads no clock. ``browser_client/src/runs/run_view.ts`` implements the same view for the dashboard, and
 ``tests/vectors/run_views.json`` has the expected results for both.
@@ -110,16 +102,14 @@ class RunView(RunPhase):
         last_at: time of the last applied event, at most that of ``run.finished``.
         labelled: when each user's examples were labelled, in that order.
         base: the score of the base model, from the first evaluation of the run.
-        base_halves: its scores on each half of the held-out examples. One half selects the best round. The other, the
-            report half, measures that round without the bias of the selection.
+        base_halves: its scores on each half of the held-out examples.
         base_evaluation: the event ``model.evaluated`` of round 0, which evaluates only the base model.
         rounds: the rounds by number, in the order of their first event.
         clients: the clients by name, in the order in which they were first seen.
         latest: round and user of the latest updates, newest first.
-        real_users: the users who keep their examples, such as sites, by name.
+        real_users: the real users by name.
         visitors: the figures that a website's visitors report, and the model that they get. None in other runs.
-        helper_keys: the public key of each helper that has joined. In a *protected* run, updates are masked, and these
-            parties unmask each round's sum.
+        helper_keys: the public key of each helper that has joined.
         cost: the bytes and seconds of the rounds.
         by_class: the results by class of the rounds whose details were given to ``note_details``.
         result_details: the details of the ``earlier_result`` of ``doubts.py``, once a report has fetched them.
@@ -148,7 +138,6 @@ class RunView(RunPhase):
     visitors: VisitorsView | None = None
     _router: RoundRouter | None = field(default=None, repr=False)
     _hostile: frozenset[str] = frozenset()
-    """The users who forge their updates in a simulated attack."""
 
     @classmethod
     def of(cls, events: Iterable[Stored]) -> RunView:
@@ -195,12 +184,12 @@ class RunView(RunPhase):
 
     def _owed_by(self, user: RealUserView) -> str:
         """Name the user's missing update, or else its oldest missing scores. Return "" if nothing is missing."""
-        # A site scores every model, beginning with the base model (round 0). ``name_of`` names a round's model.
+        # A site scores every model, beginning with the base model.
         owed = "" if 0 in user.evaluations else f"its scores of {name_of(0)}"
         for number, round_ in sorted(self.rounds.items()):
             if round_.phase == "open":
                 task = round_.tasks.get(user.user)
-                # A task ``counts`` once the round has accepted its update. The round does not wait for an excused site.
+                # The round does not wait for an excused site.
                 if task and not task.counts and task.state != "excused":
                     owed = f"its update of round {number}"
             elif not owed and self._has_model(number) and number not in user.evaluations:
@@ -214,27 +203,27 @@ class RunView(RunPhase):
 
     @property
     def evaluations(self) -> dict[int, ModelEvaluated]:
-        """The evaluations by round, in ascending order. The base model counts as round 0."""
+        """The evaluations by round, in ascending order from round 0."""
         by_round = {0: self.base_evaluation}
         by_round |= {number: round_.evaluation for number, round_ in sorted(self.rounds.items())}
         return {number: evaluation for number, evaluation in by_round.items() if evaluation is not None}
 
     @property
     def newest_evaluation(self) -> ModelEvaluated | None:
-        """The evaluation of the last evaluated round that ``is_kept``. The base model counts as round 0."""
+        """The evaluation of the last evaluated round that ``is_kept``, which can be round 0."""
         return next((data for data in reversed(self.evaluations.values()) if self.is_kept(data.round)), None)
 
     def is_kept(self, number: int) -> bool:
         """Return whether a round's model counts as a result.
 
-        That is always so, except in a run with the visitors of a website. Their pages use the model of
-        ``shared_round``. Later models do not count, because they await their evaluation, were worse, or were undone.
+        That is always so, except in a run with visitors. Their pages use the model of ``shared_round``. Later models do
+        not count, because they await their evaluation, were worse, or were undone.
         """
         return self.visitors is None or number <= self.visitors.shared_round
 
     @property
     def scored(self) -> dict[int, ScoredRound]:
-        """The scores of each evaluated model by round, in ascending order. The base model counts as round 0."""
+        """The scores of each evaluated model by round, in ascending order from round 0."""
         rounds = {}
         if self.base is not None:
             examples = next((evaluation.images for evaluation in self.evaluations.values()), 0)
@@ -248,7 +237,7 @@ class RunView(RunPhase):
 
     @property
     def best(self) -> ScoredRound | None:
-        """The round with the best model so far. The base model counts as round 0. See ``best_round``."""
+        """The round with the best model so far. See ``best_round``."""
         return best_round(self.scored.values())
 
     @property
@@ -297,12 +286,11 @@ class RunView(RunPhase):
 
     @property
     def own_accuracy(self) -> dict[int, float]:
-        """The accuracy of each model on the users' own labelled examples, by round. The base model counts as round 0.
+        """The accuracy of each model on the users' own labelled examples, by round.
 
         Clients measure a model before they train it, so its accuracy is known once the next round has closed. The last
         model of a run has none, and neither has any model of a protected run.
         """
-        # This needs a classifier, and updates that report its prediction for each example.
         if not (self.has.classes and self.has.user_predictions):
             return {}
         # ``base_agreement`` is the accuracy of the model that a round starts from, which is that of the round before.
@@ -323,27 +311,23 @@ class RunView(RunPhase):
             self.visitors.fold(data)
         match data:
             case RunStarted():
-                # A run has ``places`` if its tasks are open to any visitor of a website.
                 self.visitors = VisitorsView(data) if self.has.places else None
                 self.started = data
                 self._router = RoundRouter(data.config)
                 self._hostile = frozenset(data.attackers)
                 self.real_users = {name: RealUserView(name) for name in data.config.sites}
             case UserJoined() | UserEvaluated():
-                # A site reports whether it can take part, or its scores of a model. No round's view needs these.
+                # No round's view needs a site's joins or evaluations.
                 if user := self.real_users.get(data.user):
                     user.fold(data)
             case SiteWithdrawn():
-                # The operator has removed a site and its data.
                 self.real_users[data.user].is_withdrawn = True
             case ImagesLabelled():
-                # The server has labelled the examples of one simulated user.
                 self._count_labels(stored, data)
             case HelperJoined():
-                # A party of secure aggregation announces its public key. Its first one counts.
+                # A helper's first key counts.
                 self.helper_keys.setdefault(data.helper, data.signed.key)
             case RoundPayload():
-                # All other events with a round number: plans, tasks, updates, models and evaluations.
                 self._in_round(stored, data)
         return True
 
@@ -378,7 +362,6 @@ class RunView(RunPhase):
 
     def _has_model(self, number: int) -> bool:
         round_ = self.rounds.get(number)
-        # ``rules`` is the round's state machine, which keeps the event ``model.published``.
         return number == 0 or (round_ is not None and round_.rules.published is not None)
 
     def _client(self, name: str) -> ClientView:
@@ -425,7 +408,6 @@ class RunView(RunPhase):
                 if data.attempt == EXCUSED and not self.rounds[data.round].tasks[data.user].counts:
                     user.excused[data.round] = data.reason
             case RoundClosed():
-                # In an asynchronous run, the updates that the closed round has not used move on to the next round.
                 self._forget_postponed_updates()
             case ModelPublished() | RoundFailed():
                 if isinstance(data, ModelPublished) and data.fit:
@@ -461,8 +443,7 @@ class RunView(RunPhase):
         client.train_s += data.metrics.train_s
         if user := self.real_users.get(data.user):
             if not user.examples:
-                # The update has no true count if it is masked (no ``user_figures``), or if it consists of the sums for
-                # a statistical model (``coefficients``).
+                # The update has no true count if it is masked, or if it consists of the sums of a fit.
                 has_count = self.has.user_figures and not self.has.coefficients
                 user.examples = data.metrics.examples if has_count else None
             if self.rounds[data.round].tasks[data.user].counts:

@@ -1,12 +1,10 @@
 """Turn a round into the spans of an OpenTelemetry trace, for ``fedbus export --to otel``.
 
-The round is the root span. Its children are its own steps and its tasks, each of which has steps too. A step is named
-after the state in which it ends. Those of a round are planned, closed, unmasked (only with secure aggregation),
-published and evaluated. Those of a task run from assigned to counted. A masked update reports no times, so its task has
-the single step masked after the assignment. ``steps.py`` computes all times.
+The round is the root span. Its children are its own steps and its tasks, each of which has steps too (see
+``steps.py``).
 
-A span's id is a hash of the *subject* (the address on the bus) of the event that ends it. If there is no such event,
-the id is a hash of a related event's subject with a suffix, which only has to be unique and stable.
+A span's id is a hash of the subject of the event that ends it. If there is no such event, the id is a hash of a related
+event's subject with a suffix, which only has to be unique and stable.
 """
 
 from __future__ import annotations
@@ -76,8 +74,7 @@ class _Trace:
         self._view = view
         self._began = began
         self._ended_s = seconds_between(began, view.ended_at) or 0.0
-        # All events of a round have the same ``trace``, so this event is made only to read it. ``view.rules`` is the
-        # round's state machine, which has the run's name and any failure.
+        # All events of a round have the same ``trace``, so this event is made only to read it.
         self._id = trace_id(RoundStarted(run=view.rules.run, round=view.number).trace)
         self._root = span_id(self._subject(RoundStarted))
         self._attributes: dict[str, str | float] = {"fedbus.run": view.rules.run, "fedbus.round": view.number}

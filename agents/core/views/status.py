@@ -2,8 +2,7 @@
 
 ``RunPhase`` has only the status, and is also the base of the complete ``RunView``. ``RunSummary`` adds the scores.
 
-A *stop rule* ends a run early by its scores on one half of the held-out examples. Such a run shows its scores on the
-other half, the *report half*, which that choice has not biased.
+A run with a stop rule shows its scores on the report half, which that rule has not biased.
 """
 
 from __future__ import annotations
@@ -43,8 +42,7 @@ class RunPhase:
     Attributes:
         started_at: time of ``run.started``; None before it.
         users: the number of users, or 0 before the run starts.
-        has: the capabilities of the run. With ``labels``, the server labels the users' examples before the first
-            round. With ``shared_model``, the pages of a website use one of the run's models, not always the newest.
+        has: the capabilities of the run.
         wording: the phrases that depend on who takes part.
     """
 
@@ -97,7 +95,7 @@ class RunSummary(RunPhase):
         rounds: the number of rounds in the run's settings.
         kind: the task type.
         models: the number of rounds with a model.
-        evaluated: the newest round with an evaluated model, or the one that visitors' pages get. 0 is the base model.
+        evaluated: the newest round with an evaluated model, or the one that visitors' pages get.
         score, base: the scores of that model and of the base model; None until a model was evaluated.
         has_stop_rule: whether the run can stop early. The scores are then those on the report half.
     """
@@ -174,7 +172,7 @@ class RunSummary(RunPhase):
 
     @property
     def best(self) -> ScoredRound | None:
-        """The round with the best model so far. The base model counts as round 0."""
+        """The round with the best model so far."""
         return best_round(self._contenders)
 
     @property

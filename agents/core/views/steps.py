@@ -31,7 +31,9 @@ StepName = Literal[
     "evaluated",
 ]
 STEPS: tuple[StepName, ...] = get_args(StepName)
-"""All steps in their usual order. Those from ``assigned`` to ``masked`` are steps of a task.
+"""All steps in their usual order, each named after the state in which it ends.
+
+Those from ``assigned`` to ``masked`` are steps of a task.
 
 ``leased`` lasts until a client gets the task, ``waited`` until the client begins with it, and ``counted`` from the last
 byte of the upload until the update is validated, stored and published. ``closed`` lasts from the last update that
@@ -56,7 +58,7 @@ def round_steps(view: RoundView) -> Iterator[TimedStep]:
     planned, closed, published, evaluated = (seconds_between(view.started_at, time) for time in times)
     if planned is not None:
         yield TimedStep("planned", 0.0, planned)
-    # A failed round has an end time too. Only one that has really closed has the event in ``rules.closed``.
+    # A failed round has an end time too.
     if closed is not None and view.rules.closed is not None:
         submissions = (_since_start(view, task.submitted_at) for task in view.tasks.values() if task.counts)
         last_update = max(submissions, default=planned)
@@ -86,7 +88,6 @@ def task_steps(view: RoundView, task: TaskView) -> Iterator[TimedStep]:
     leased = assigned
     upload = complete = submitted
     if (times := task.times) is not None:
-        # The gateway has measured when the upload began, was complete and was stored, in seconds since the lease.
         leased = max(assigned, submitted - times.submitted_s)
         upload = min(leased + times.upload_s, submitted)
         complete = min(max(upload, leased + times.complete_s), submitted)

@@ -9,7 +9,7 @@ It is measured in one of two ways:
   that class occurs among the user's labels.
 
 If the users have personal models, these take the place of the newest model. Only the first way can measure them, and
-only if clients predict with them. Users that a simulated attack makes *hostile* are left out.
+only if clients predict with them. Hostile users are left out.
 
 ``browser_client/src/runs/user_results.ts`` computes the same for the dashboard, and ``tests/vectors/user_results.json``
 has the expected results for both. All sums are taken in the same order, so that both get the same bits.
@@ -87,7 +87,6 @@ class LabelledUsers:
     def wrong_labels(self) -> float:
         """The share of labels that the run made wrong on purpose."""
         labelling = self.started.config.labelling
-        # The provider "truth" copies the dataset's labels, and can simulate errors in them.
         return labelling.error_rate if self.provider == "truth" else 0.0
 
 
@@ -116,7 +115,6 @@ def labelled_users(events: Iterable[Stored]) -> LabelledUsers:
         raise NoUserResultsError("the model estimates a quantity, and the accuracy for each user needs classes")
     hostile = labels.keys() & set(started.attackers)
     honest = {user: labels[user] for user in sorted(labels) if user not in hostile}
-    # ``has.labels`` is false if the users keep their examples, as sites and the visitors of a website do.
     if not (has.labels and honest):
         raise NoUserResultsError(wording_of(started).no_user_results)
     return LabelledUsers(started, honest, len(hostile), provider)
@@ -151,10 +149,7 @@ def user_results(events: Sequence[Stored], details: EvaluationDetails | None) ->
 
 
 def _by_class(labelled: LabelledUsers, details: EvaluationDetails, newest: int) -> UserResults:
-    """Measure on the held-out examples, weighted by the classes of each user's labels.
-
-    ``details`` has the accuracy of each class for the ``base`` model and for the newest one, which is ``updated``.
-    """
+    """Measure on the held-out examples, weighted by the classes of each user's labels."""
     user_indices, classes = _flat(labelled.labels)
     base, updated = (_accuracies(scores.per_class) for scores in (details.base, details.updated))
     # An example counts if both models have an accuracy for its class.

@@ -1,7 +1,6 @@
 """Summarise the accuracies of a run's users: their means, their spread, and the users whom the model serves worst.
 
-``user_results.py`` measures the accuracies, and reports show the summary. The dashboard computes the same one, so all
-sums are taken in the same order as there.
+The dashboard computes the same summary, so all sums are taken in the same order as there.
 """
 
 from __future__ import annotations
@@ -17,8 +16,7 @@ from pydantic import Field
 from fedbus.bus.schemas.values import Frozen, optional
 
 MeasuredOn = Literal["held-back", "classes"]
-"""How a user's accuracy is measured. ``held-back``: on a part of the user's own examples, which the run did not train
-on. ``classes``: on the run's common test set, with each class weighted by its share of the user's labels."""
+"""How a user's accuracy is measured. ``user_results.py`` describes both ways."""
 Floats = NDArray[np.float64]
 BINS = 10
 """Ranges of accuracy in a distribution. Each covers 10 percentage points."""
@@ -36,7 +34,7 @@ class UserResults:
         users: the names of the users.
         examples: the number of labelled examples of each user, int64 [n]. It is the weight in the weighted mean.
         before, after: the accuracy with the base model and with the model of ``round``, 0 to 1, [n].
-        hostile: the number of users who carry out a simulated attack. They are left out.
+        hostile: the number of hostile users. They are left out.
         unmeasured: the number of other users who are left out, because nothing was measured for them.
         wrong_labels: the share of labels that the run made wrong on purpose, if it is measured on held-back examples.
         personal: whether ``after`` is the accuracy of each user's personal model.

@@ -4,8 +4,7 @@ A visitor's browser counts the predictions that the visitor has *judged*, and th
 Each update has both totals, so the increase since the visitor's last update scores the model on examples that it had
 not seen. One round has too few of them for a useful figure, so neighbouring rounds are combined into *pools*.
 
-The *operator*, who runs the server, can *go back*: start a round from an earlier model. A *protected* run masks its
-updates with secure aggregation. In an update's event, ``client`` names the visitor.
+The operator can *go back*: start a round from an earlier model. In an update's event, ``client`` names the visitor.
 
 ``browser_client/src/runs/visitors.ts`` does the same for the dashboard.
 """
@@ -57,14 +56,13 @@ class VisitorsView:
         self.corrections = Counter[int]()
         self.choice = ModelChoice(started)
         self._has = contents_of(started)
-        """Flags for what this kind of run contains, such as ``classes`` for a classifier."""
         self._most_examples = started.config.images_per_user
         self._scores: dict[int, Pool] = {}
         """The score of each round, as a pool of that round alone."""
 
     @property
     def shared_round(self) -> int:
-        """The round whose model pages get. The base model counts as round 0."""
+        """The round whose model pages get."""
         return self.choice.round
 
     @property

@@ -1,9 +1,4 @@
-"""Choose the phrases of displays that depend on who takes part in a run.
-
-The participants are simulated users, sites (institutions with their own data) or the visitors of a website.
-``wording_of`` chooses once, and views keep the result as ``view.wording``. Whether a display shows something at all is
-a question for ``contents.py``.
-"""
+"""Choose the phrases of displays that depend on who takes part in a run."""
 
 from __future__ import annotations
 

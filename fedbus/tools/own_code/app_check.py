@@ -21,7 +21,6 @@ _HANDLERS = ("train", "evaluate", "query")
 def check_app(source: Source) -> None:
     """Raise OwnCodeError if the code is a Flower app that works only with its ServerApp."""
     if not source.app:
-        # The code is a plain Python file. For a Flower app, ``app`` names the ClientApp as ``module:attribute``.
         return
     if refusal := _refusal(source):
         message, hint = refusal

@@ -1,7 +1,7 @@
 """Turn the metrics that a user's own code returns into sums that can be pooled over sites or simulated users.
 
 Each metric is a named mean over the examples. A round's score holds at most ``MAX_METRICS`` of them, from evaluation
-and training together. ``ScoreSums`` keeps the means with their number of examples, which weighs them in the pooling.
+and training together.
 """
 
 from __future__ import annotations

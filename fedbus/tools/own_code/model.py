@@ -1,9 +1,4 @@
-"""Write the first model of a run with own code (``--code``) as artifacts: one float32 vector and its manifest.
-
-*Own code* is a Python file or a Flower app of the user, which runs in a child process (``CodeProcess``). The model
-comes from the file of ``--initial``, or else from the code's function ``initial``. The command that starts the run
-writes it once.
-"""
+"""Write the first model of a run with own code (``--code``) as artifacts: one float32 vector and its manifest."""
 
 from __future__ import annotations
 

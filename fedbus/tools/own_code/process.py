@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from fedbus.tools.own_code.child.messages import Failure
 
 Check = Callable[[], None]
-"""Raises an error if the caller no longer needs the answer."""
+"""Raises an error if the caller no longer needs the result."""
 TIME_LIMIT_S = 24 * 3600.0
 """Longest call of the code, unless the run has its own limit."""
 _CHECK_EVERY_S = 0.1
@@ -115,8 +115,7 @@ class CodeProcess:
     def import_code(self, run: RunFacts | None = None, seeds: Seeds | None = None, check: Check = lambda: None) -> None:
         """Import the code, as it was when its ``Source`` was read. Without ``run``, it cannot load or train.
 
-        ``source.app`` is set if the code is an app of the framework Flower. The files travel as Latin-1 text, which
-        represents any bytes without loss.
+        The files travel as Latin-1 text, which represents any bytes without loss.
         """
         source = self._source
         folder = source.folder.absolute()
@@ -131,13 +130,13 @@ class CodeProcess:
         self.call(call, check)
 
     def call(self, call: Call[ResultT], check: Check = lambda: None, limit_s: float = TIME_LIMIT_S) -> ResultT:
-        """Return the answer to a call. Raise OwnCodeError, or the error of ``check``."""
+        """Return the result of a call. Raise OwnCodeError, or the error of ``check``."""
         return self.timed_call(call, check, limit_s).result
 
     def timed_call(
         self, call: Call[ResultT], check: Check = lambda: None, limit_s: float = TIME_LIMIT_S
     ) -> Succeeded[ResultT]:
-        """Do the same as ``call``, but return the child's CPU time with the answer."""
+        """Do the same as ``call``, but return the child's CPU time with the result."""
         what = f"{self._source.name}: {call.name}"
         deadline = time.monotonic() + limit_s
 
@@ -152,7 +151,7 @@ class CodeProcess:
         try:
             wire = Wire(self._socket, watch)
             wire.send(call)
-            # mypy checks in `child/main.py` that each call gets an answer of its type.
+            # mypy checks in `child/main.py` that each call gets a result of its type.
             reply = cast("Succeeded[ResultT] | Failure", wire.receive())
         except ConnectionError:
             self.close()
@@ -169,14 +168,10 @@ class CodeProcess:
     def _error_for(self, failure: Failure, what: str) -> OwnCodeError:
         match failure:
             case WroteOutside():
-                # For comparison, a site also trains a model on only its own data, in a second child. That child may
-                # write only to its own folder, so that it cannot change files that the real training uses.
                 return OwnCodeError(f"{what} writes {failure.path}, which the real training would share")
             case ReturnedWrongResult():
-                # The user's function has returned, but its result has the wrong form.
                 return OwnCodeError(f"{self._source.name}: {failure.message}", hint=failure.hint, problem="wrong_shape")
             case Raised():
-                # The user's code has raised an exception.
                 return OwnCodeError(f"{what} failed:\n{failure.traceback}", hint=self._hint_for(failure))
 
     def _hint_for(self, raised: Raised) -> str:

@@ -1,8 +1,8 @@
-"""Translate between a run's model and the training code that a user has written, which runs in a child process.
+"""Translate between a run's model and own code.
 
 The code gets and returns whole parameters. A run needs an update: the trained parameters minus those of the round's
 base model, with values that cannot overflow the round's fixed-point sum. The code can also return a *state*, which its
-next call gets back. A tensor's ``span`` is its slice of the flat parameter vector.
+next call gets back.
 """
 
 from __future__ import annotations

@@ -174,7 +174,6 @@ class _Values:
             # A variable is known only if the app assigns to its name exactly once.
             case ast.Name() if len(self._assigned[node.id]) == 1:
                 return self.of(self._assigned[node.id][0], steps)
-            # This is ``context.run_config``.
             case ast.Attribute(attr="run_config"):
                 return dict(self.config)
             case ast.Dict() if all(isinstance(key, ast.Constant) for key in node.keys):

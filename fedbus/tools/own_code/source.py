@@ -1,7 +1,6 @@
 """Read the code that ``--code`` names, a Python file or a Flower app, without running it.
 
-Code never travels from the coordinator, who starts a run, to the sites that train on their own data. Each party reads
-its own copy, and they compare the digests.
+Code never travels from the coordinator to the sites. Each party reads its own copy, and they compare the digests.
 """
 
 from __future__ import annotations

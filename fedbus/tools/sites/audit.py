@@ -1,9 +1,9 @@
 """Keep the audit trail of a site: what it was asked, what its operator decided, and what it sent.
 
-The trail is a file of JSON lines. ``connection.py`` appends the sent messages, and this module appends notes on
-requests and decisions. A note has an empty ``to`` and ``message``, so a program that reads only the messages can pass
-over it. A *study* is a run, or the summary of the site's data, that the coordinator has asked for. ``audit_text.py``
-has a sentence for each ``NoteKind``.
+The trail is a file of JSON lines. Each has a ``time``, and either a ``note``, or a ``message`` that the site sent
+``to`` a path of the gateway. ``connection.py`` appends the sent messages, and this module appends notes on requests and
+decisions. A note has an empty ``to`` and ``message``, so a program that reads only the messages can pass over it.
+``audit_text.py`` has a sentence for each ``NoteKind``.
 """
 
 from __future__ import annotations

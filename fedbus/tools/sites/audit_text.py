@@ -1,12 +1,4 @@
-"""Put a site's audit trail into words, for ``fedbus site audit``.
-
-A site is an institution that trains on its own data for a coordinator. Its trail is a file of JSON lines. Each line has
-a ``time``, and either a ``note`` on a request or a decision, or a ``message`` that the site sent ``to`` a path of the
-coordinator's gateway.
-
-A *study* is a run, or the summary of the site's data, that the coordinator has asked for. The site *holds back* changed
-data that it cannot use, and sends nothing about them.
-"""
+"""Put a site's audit trail into words, for ``fedbus site audit``."""
 
 from __future__ import annotations
 
@@ -48,13 +40,12 @@ def audit_lines(folder: Path) -> Iterator[str]:
                 yield from map(one_line, _entry_lines(json.loads(line)))
             except (ValueError, KeyError, TypeError, AttributeError):
                 yield f"line {number} of {SENT_LOG} is damaged, or from a later version of fedbus"
-    # A site with a privacy budget ends with what it has spent.
     if ledger := Ledger.of_site(folder):
         yield from ledger.in_words()
 
 
 def _entry_lines(entry: dict[str, Any]) -> list[str]:
-    """Return an entry in words, or no line for a routine one. ``to`` is the path at the gateway that got a message."""
+    """Return an entry in words, or no line for a routine one."""
     if "note" in entry:
         text = _NOTES[entry["note"]].format_map(entry | {"digest": entry["digest"][:SHOWN_DIGEST]})
     elif entry["to"] == "/ws":

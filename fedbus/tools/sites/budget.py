@@ -1,12 +1,8 @@
-"""Keep a site's privacy budget (``--epsilon``) in its folder. Each answer is paid for on the disk before it leaves.
+"""Keep a site's privacy budget (``--epsilon``) in its folder. Each release is paid for on the disk before it leaves.
 
-A site is an institution that keeps its data. An *answer* is anything that it computes from its rows for the server (the
-coordinator): the *summary* of its columns, or sums for a run, which is called a *study* here.
-
-Answers have Gaussian noise. The *cost* of one is 1 / (noise multiplier)². Unlike values of ε, costs add up, so the
-ledger counts in costs, and converts them to ε only for people (``row_budget``). With secure aggregation, several sites
-can *share* the noise, so that each adds only a part. They then rely on each other, and on the helper that unmasks their
-sum.
+The ledger counts in costs, and converts them to ε only for people (``row_budget``). With secure aggregation, several
+sites can *share* the noise, so that each adds only a part. They then rely on each other, and on the helper that unmasks
+their sum.
 """
 
 from __future__ import annotations
@@ -45,8 +41,8 @@ class Account(BaseModel):
         unshared: the higher cost in case the sites that should add the rest of its noise have added none.
         seed: decides which rows the study holds out.
         versions: the digests of the files on which it has answered.
-        answers: the digests of the answers that are paid for.
-        is_scored: whether its held-out rows have been used. It then gets no further answer.
+        answers: the digests of the releases that are paid for.
+        is_scored: whether its held-out rows have been used. It then gets no further release.
         rows: the noisy number of rows in a summary.
     """
 
@@ -98,7 +94,7 @@ class Ledger(BaseModel):
 
     @property
     def cost(self) -> float:
-        """The cost of all answers so far."""
+        """The cost of all releases so far."""
         return math.fsum(account.cost for account in self.accounts.values())
 
     def epsilon_for(self, rest: float) -> float:
@@ -125,7 +121,6 @@ class Ledger(BaseModel):
             "with the whole budget, somebody who knows all other rows can guess a yes or no of one row in up to about "
             f"{best_guess(max(whole, self.cost)):.0%} of all cases, and without this site's answers in 50%",
         ]
-        # This is the cost if only the site's own part of any shared noise was really added.
         unshared = math.fsum(account.unshared for account in self.accounts.values())
         if unshared > self.cost * ROUNDING:
             lines.append(f"if the other sites or the helper have cheated, ε = {epsilon_spent(unshared):.2f} is spent")
@@ -160,8 +155,8 @@ def _had_budget(folder: Path) -> bool:
 class RowBudget:
     """The budget of a running site. Several threads may use it, but only the process that has locked the folder.
 
-    A study calls ``reserve`` before it begins, ``pay`` for each answer, and ``release`` at its end. Their ``key``
-    identifies its account. Reservations exist only in memory.
+    A study calls ``reserve`` before it begins, ``pay`` before each release leaves, and the method ``release`` at its
+    end. Their ``key`` identifies its account. Reservations exist only in memory.
 
     Each account claims the larger of its paid cost and its reservation. ``reserve`` and ``pay`` succeed only if all
     claims together then stay within the budget. Both take an account's whole cost, and not an increase.

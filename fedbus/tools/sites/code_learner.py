@@ -1,13 +1,7 @@
 """Train and evaluate with a site's own code (``--code``), in child processes that start again after a failure.
 
-A site is an institution that keeps its data, and the *coordinator* runs the server.
-
-A child process first imports the code and gets the examples. It then serves ``Train``, ``Evaluate`` and ``Save``, each
-of which calls the code's function of that name. ``process.call`` sends such a message and waits for the reply.
-Meanwhile it calls ``check``, a function that raises an error once the result is no longer needed.
-
-For comparison, a site can also train a model on its data alone (``is_alone``). That model has a process and a working
-folder of its own, because code can keep its state in global variables or in files.
+The model alone has a process and a working folder of its own, because code can keep its state in global variables or in
+files.
 """
 
 from __future__ import annotations
@@ -120,7 +114,6 @@ class SiteCodeLearner:
             if is_alone:
                 folder = run.folder.absolute() / "alone"
                 folder.mkdir(exist_ok=True)
-                # From now on, the process may write only in this folder.
                 process.call(Confine(str(folder)), check)
             facts = RunFacts(run.site, sorted(config.sites), config.params, layout_of(run.manifest.trainable))
             process.import_code(facts, self._seeds(config.seed, "import"), check)
@@ -138,9 +131,8 @@ class SiteCodeLearner:
             take = Take(training.examples, _labels_of(training), held_out.examples, _labels_of(held_out))
             return process.call(take, check)
         check_options(setup, process)
-        # The site's secret goes into the seeds, so that the coordinator cannot compute the code's random numbers.
-        # A run that an earlier version began without a secret is marked by ``by_position`` in its stored split. It
-        # goes on without one, because another seed would change which examples the code holds out.
+        # A run that an earlier version began without a secret is marked by ``by_position`` in its stored split. It goes
+        # on without a secret, because another seed would change which examples the code holds out.
         began_without_secret = read_split(self._run).by_position
         secret = b"" if began_without_secret else setup.secret
         load = Load(
@@ -211,7 +203,6 @@ class SiteCodeLearner:
         trained = self._run_task(Train, parameters, task)
         tensors = self._run.manifest.trainable
         with as_site_problem():
-            # This checks the code's result, and subtracts the parameters that it began with.
             delta, state = update_in(trained, parameters, tensors, has_control=task.spec.has_control)
         # If loading gave no count, as in a Flower app, use the one that came with the result.
         examples = self._loaded.training or trained.measured.examples

@@ -3,9 +3,8 @@
 ``SiteGateway`` does this for HTTP requests, and ``SiteSocket`` for the frames of the WebSocket. The site's operator can
 withdraw the approval of a run at any time, so both call a ``Check`` right before they send.
 
-A site is an institution that keeps its data, and is upgraded separately from the gateway. A gateway with revision 1 of
-the protocol refuses unknown fields. So messages to it are reduced to its *vocabulary*, the messages and fields that
-this revision defines.
+A site is upgraded separately from the gateway. A gateway with revision 1 of the protocol refuses unknown fields. So
+messages to it are reduced to its *vocabulary*, the messages and fields that this revision defines.
 """
 
 from __future__ import annotations
@@ -83,11 +82,10 @@ class SiteGateway(GatewayConnection):
 
     async def send(self, message: UserJoined | SiteEvaluation, check: Check = lambda: None) -> None:
         """Send a message about a run, and repeat that until the gateway has it or does not need it any more."""
-        # ``UserJoined`` is the site's reply to a run, with a ``problem`` if it does not take part. Those in ``WAITING``
-        # are temporary, such as a missing approval of the site's operator.
         reports_waiting = isinstance(message, UserJoined) and message.problem in WAITING
         if reports_waiting and not self._supports_waiting:
-            # An older gateway would take this report for an error, and fail a run that no site has approved yet.
+            # An older gateway would take a report of waiting for an error, and fail a run that no site has approved
+            # yet.
             return
         path = "/site/joined" if isinstance(message, UserJoined) else "/site/evaluations"
         text = self.readable(message)
@@ -138,7 +136,6 @@ class SiteGateway(GatewayConnection):
         async with self._posting:
             check()
             self.record(path, json.loads(body))
-            # ``patiently`` repeats a request while the gateway is unreachable.
             await patiently(attempt)
 
 
@@ -151,7 +148,7 @@ def _without_training(message: SiteEvaluation) -> SiteEvaluation:
     score = message.event.score
     if not (score and message.sums and message.sums.training):
         return message
-    # `parts` are the sums over the held-out examples. Only the names of their metrics are needed, so one part suffices.
+    # Only the names of the held-out metrics are needed, so one part suffices.
     held_out_means = message.sums.parts[0].means
     metrics = {name: mean for name, mean in score.metrics.items() if name in held_out_means}
     score = score.model_copy(update={"metrics": metrics})

@@ -2,9 +2,6 @@
 
 The operator approves the start of a run, but the coordinator sends each task later, and could change it. So the site
 derives the expected settings of each task itself, and answers no more tasks and models than the run has announced.
-
-A *site* is an institution with its own data, and the *coordinator* runs the server. A *request* asks the site's
-operator to join a run (a *study*), or to send the summary of the site's data.
 """
 
 from __future__ import annotations
@@ -43,12 +40,7 @@ class PausedError(TaskGivenUpError):
 
 
 class Consent:
-    """The operator's present decision on one request.
-
-    The ``book`` stores requests and decisions in the site's folder. A request is "undecided" until the operator has
-    "approved" or "declined" it. The operator can change that at any time, so the decision is read anew for each check.
-    At a site that needs no approvals, the verdict is "unasked".
-    """
+    """The operator's present decision on one request. It can change at any time, so each check reads it anew."""
 
     def __init__(self, book: StudyBook, request: Request) -> None:
         self._book = book
@@ -68,7 +60,7 @@ class Consent:
         return self._book.approves_small_cells(self._request)
 
     def why_waiting(self, *, has_usable_data: bool) -> Waiting | None:
-        """Return why the site must not answer now, or None. "held_back" means that it cannot use its changed data.
+        """Return why the site must not answer now, or None.
 
         The coordinator learns the reason. A lacking approval comes first, because it reveals nothing about the data.
         """
@@ -106,7 +98,7 @@ class Consent:
         """Check and count a task before the site trains it. A run that needs no approval has no such limits.
 
         Args:
-            helpers: what the helpers of secure aggregation have promised for the run.
+            helpers: what the helpers have promised for the run.
 
         Raises:
             SiteProblemError: the task departs from the approved run.
@@ -142,7 +134,7 @@ class Consent:
         coordinator that was restored from a backup repeats rounds with other models.
         """
         request = self._request
-        # ``ApprovalUse`` stores the hashes of the tasks and models that the site has admitted, so a restart keeps them.
+        # The count is stored, so that a restart keeps it.
         use = self._book.load(request.name, ApprovalUse)
         # A changed or renewed request has another identity, and its count begins again.
         if use is None or use.identity != request.identity:
@@ -178,17 +170,12 @@ def _task_departures(started: RunStarted, task: TaskAssigned, spec: TaskSpec) ->
     # Only a strategy with control variates, such as SCAFFOLD, sends a state with its tasks.
     if (spec.control or task.state) and not expected.has_control:
         yield "state"
-    # ``spec.sums`` asks for sums over the examples instead of trained weights.
     if spec.sums and not started.config.sends_sums:
         yield "sums"
 
 
 def _mask_departures(started: RunStarted, helpers: Sequence[Statement]) -> Iterator[str]:
-    """Yield the settings of secure aggregation in which the helpers promise less than the approved run does.
-
-    Helpers are the parties that unmask a round's sum. ``helpers`` contains their actual promises, and ``started`` the
-    approved names and limits (``terms``). A run without secure aggregation has no helpers.
-    """
+    """Yield the settings of secure aggregation in which the helpers promise less than the approved run does."""
     if {statement.helper for statement in helpers} != set(contents_of(started).helpers):
         yield "helpers"
     elif helpers:

@@ -1,8 +1,4 @@
-"""Hold what all runs of a live site share. ``service.py`` creates it once the gateway has answered.
-
-A site is an institution that trains on its own data, with ``fedbus site join``. The coordinator is the server that runs
-the federation, and the site reaches it through its gateway.
-"""
+"""Hold what all runs of a live site share."""
 
 from __future__ import annotations
 
@@ -26,7 +22,7 @@ class SiteContext:
 
     Attributes:
         coordinator: the address of the gateway, without any login.
-        setup: the options that the site's operator has chosen, such as the data file and the privacy limits.
+        setup: the options that the site's operator has chosen.
         folder: contains the site's log, its records, and a folder for each run.
         policy: the secure aggregation and the noise that the site demands from each run.
         only_run: the only run to which it consents, if it names one.

@@ -1,11 +1,7 @@
 """Track which version of its data a running site may use, while other programs change the files.
 
-A site, such as a hospital, *answers* when it sends the coordinator anything computed from its data. It reads changed
-files once they are completely written. It *holds back* the new version, and so sends no answers, in two cases: the
-files are unreadable, or so few rows have changed that the difference of two answers would reveal these rows.
-
-``SiteSetup`` has the options of ``fedbus site join``, such as the paths ``data`` and ``held_out`` (the test set).
-*Own code* is a training script that reads these files itself, so that fedbus makes no summary of them.
+The site reads changed files once they are completely written. It holds back the new version in two cases: the files are
+unreadable, or so few rows have changed that the difference of two releases would reveal these rows.
 """
 
 from __future__ import annotations
@@ -65,7 +61,7 @@ class DataVersion:
         return self.summary is None and self.rows is None
 
     def remember(self) -> None:
-        """Store the row hashes on disk, to compare later versions with them. Call this before an answer leaves."""
+        """Store the row hashes on disk, to compare later versions with them. Call this before a release leaves."""
         if self.rows:
             self.rows.remember()
 
@@ -133,7 +129,7 @@ class DataWatch:
             return listing_s
 
     def _reason_to_hold_back(self) -> str:
-        """Return why the files are unreadable or differ in too few rows from an answered version, or else ""."""
+        """Return why the files are unreadable or differ in too few rows from a released version, or else ""."""
         if self._unreadable:
             return self._unreadable
         rows = self._version.rows
@@ -206,7 +202,6 @@ class DataWatch:
         """Log why the data are held back, and store it for the site's operator. An empty reason means they are not."""
         if reason == self._reported_reason:
             return
-        # The command ``fedbus site studies`` prints this note.
         StudyBook(self._folder).note_held_back(reason)
         if reason:
             log.warning("the site holds back its data: %s", reason)

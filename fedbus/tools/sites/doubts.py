@@ -1,7 +1,6 @@
 """Find the doubts that a site reports when it joins a run: codes that warn the coordinator about its scores.
 
-A *site* is an institution that keeps its data, and the *coordinator* runs the server. A *finding* is a warning from
-the checks of the site's data. A doubt names only its kind, and the evidence stays at the site.
+A doubt names only the kind of a finding, and the evidence stays at the site.
 """
 
 from __future__ import annotations

@@ -1,11 +1,7 @@
 """Encode a site's table, photos or texts as the inputs of a run's model.
 
-A site is an institution that keeps its data. The coordinator (the server) has sent a schema, which names the columns,
-their encoding and the classes, so that all sites encode alike. The site checks it against its data, and encodes its two
-*parts*: the training data and the held-out data.
-
-The site does not trust the schema. The coordinator learns whether the site refuses a run, and could craft a schema to
-probe for single rows. A value or class is *rare* if fewer than ``--min-count`` rows have it.
+The site does not trust the run's schema. The coordinator learns whether the site refuses a run, and could craft a
+schema to probe for single rows.
 """
 
 from __future__ import annotations
@@ -59,10 +55,7 @@ class Encoder:
     Call ``examples`` for the training part first. That call fixes the format of photos for the held-out part.
 
     Args:
-        setup: the options of the site's operator.
-        run: the run's schema and model. Its ``check`` raises an error once the site has left the run, to end slow work.
         source: all of the site's data, before they were divided into parts.
-        note: receives sentences for the site's own log.
     """
 
     def __init__(self, setup: SiteSetup, run: SiteRun, source: SiteSource, note: Note) -> None:
@@ -78,7 +71,6 @@ class Encoder:
         """The number of cells that do not fit, by column of the table, in the parts so far."""
         self._has_own_schema = False
         """Whether the schema was saved under the site's own column names, for use with the exported model."""
-        # With ``--map``, the operator replaces some of the site's values. Record these for users of the exported model.
         note_mapped_values(setup, run, source)
 
     def examples(self, part: SitePart) -> Examples:
@@ -86,7 +78,6 @@ class Encoder:
         self._run.check()
         examples = self._encoded(part)
         if self._graph:
-            # A form is the kind and shape of one example.
             form = form_of(self._graph.model)
             if examples.form != form:
                 message = f"{self._setup.data} has {examples.form}, but the model takes {form}"
@@ -121,7 +112,6 @@ class Encoder:
         few of the site's rows have it.
         """
         classes = self._run.dataset.classes
-        # ``as_classes`` converts the site's labels to the run's spelling, and leaves unknown ones as they are.
         counts = Counter(as_classes([*filter(None, labels)], classes))
         unknown = sorted(name for name in counts.keys() - {*classes} if counts[name] >= self._setup.min_count)
         if classes and unknown:
@@ -171,7 +161,6 @@ class Encoder:
         target = Target(model_input.image, model_input.resizing) if model_input else Target(image_format, Resizing())
         # A file that a virus scanner has open stays until the run's folder is deleted.
         with TemporaryDirectory(dir=self._run.folder, ignore_cleanup_errors=True) as folder:
-            # ``prepare`` writes the decoded images to the folder as a dataset, and returns its manifest.
             written = prepare(images, Path(folder), self._target or target, progress=lambda *_: self._run.check())
             self._target = replace(target, grey_range=written.grey_range)
             if written.skipped:

@@ -3,8 +3,7 @@
 That code reads from a bus, and a site has no access to the coordinator's. So it gets a bus in memory, with the events
 that the site has followed and the objects that it has downloaded.
 
-A site is an institution that trains on its own data. It has a working folder for each run, ``run.folder``, which it
-deletes after the export. The exported models are therefore written beside that folder.
+The site deletes ``run.folder`` after the export. The exported models are therefore written beside that folder.
 """
 
 from __future__ import annotations
@@ -56,12 +55,10 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
     run = participant.run
     started = run.started
     folder = run.folder.parent
-    # This schema has the site's own column names and notation, so that the exported model can read the site's files.
     own_schema = SchemaFile.model_validate_json(run.own_schema.read_bytes()) if run.own_schema.exists() else None
     doubts = _doubts(run)
     shared = _shared_objects(run)
-    # A fit is a statistical model whose rounds are only iterations towards one result. So it has no best round. This
-    # is the reference to that result, or None for other runs and before convergence.
+    # A fit's rounds are only iterations towards one result, so it has no best round.
     fit_result = result_in(events)
     if fit_result:
         shared.append(fit_result)
@@ -74,7 +71,7 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
     # ``pick(None)`` returns the newest round.
     last = found.pick(None)
     folders = {last: folder / "model"}
-    # Skip ``best`` if that is the base model (round 0), or if it is the last model anyway.
+    # Skip ``best`` if that is the base model, or if it is the last model anyway.
     if found.best and found.best.round and not fit_result:
         folders.setdefault(found.best.round, folder / "best")
     # What the site's own code keeps between rounds can be a part of the model, like the batch norms of FedBN. Copy that
@@ -116,11 +113,7 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
 
 
 def _doubts(run: SiteRun) -> list[str]:
-    """Return warnings for the exported model's README, from two files that the site wrote when it read its data.
-
-    ``own_findings`` has a line for each fault in the data that makes the scores doubtful. ``own_values`` has one
-    sentence on the cell values that the option ``--map`` has replaced.
-    """
+    """Return warnings for the exported model's README, from two files that the site wrote when it read its data."""
     findings = []
     if run.own_findings.exists():
         findings += run.own_findings.read_text("utf-8").splitlines()

@@ -1,6 +1,5 @@
 """Take a site through one run, from the coordinator's request to the exported model.
 
-A site is an institution that trains on its own data, and the coordinator is the server. A run is also called a *study*.
 ``FollowedRun.follow`` goes through these steps:
 
 1. Read what the run asks for, and record it as a request for the site's operator.
@@ -9,12 +8,7 @@ A site is an institution that trains on its own data, and the coordinator is the
 4. Score each model that the run publishes. Meanwhile, the site's WebSocket client calls ``train`` for each task.
 5. Export the last and the best model.
 
-Three things can interrupt them. After a *problem*, such as data that do not fit, the site reports its kind and stays
-out of the run. A *pause* means that the approval has ended or the data have changed. A *rewind* means that the
-coordinator was restored from a backup, and has lost events. After a pause or a rewind, the caller starts over with a
-new ``FollowedRun``.
-
-An *answer* is any result that depends on the data and goes to the coordinator, such as an update or a score.
+After a pause or a rewind, the caller starts over with a new ``FollowedRun``.
 """
 
 from __future__ import annotations
@@ -99,12 +93,8 @@ class _Stage(enum.Enum):
 class FollowedRun:
     """A run of a site. After a problem, the site stays out of it until the site is started again.
 
-    Args:
-        site: what all runs of the site share. Its ``setup`` has the options of ``fedbus site join``, and its ``policy``
-            the secure aggregation that the site demands. Its ``book`` stores requests and the operator's decisions.
-
     Attributes:
-        feed: the run's events so far. Its ``finished`` is None until the run has ended.
+        feed: the run's events so far.
         problem: why the site does not take part.
     """
 
@@ -120,11 +110,9 @@ class FollowedRun:
         self._waiting: RunWaiting | None = None
         """Why the site waits, as it has last told the coordinator: for an approval, or for data that it can use."""
         self._consent: Consent | None = None
-        """Checks the operator's approval, which can end at any time. Its ``lacking`` says why there is none now."""
         self._version: DataVersion | None = None
         """The data on which the site answers. A run keeps those that it has read, even if the files change."""
         self._participant: Participant | None = None
-        """Holds the data that were read for this run, and trains and scores on them."""
         self.feed = RunFeed(site.gateway, run)
         self.problem: SiteProblemError | None = None
 
@@ -151,10 +139,9 @@ class FollowedRun:
             has_read_with_small_cells = self._participant.run.has_approved_small_cells
             if has_read_with_small_cells != self._consent.approves_small_cells:
                 raise PausedError("the decision on the small cells has changed")
-        # fedbus reads the data once, so later changes do no harm. But the site's custom training code can read its
-        # file again at any time, and would then use data that were never checked.
-        # ``data.usable`` is the files' present version, or None if that may not be used. It stays the same object until
-        # the files change, so versions are compared by identity.
+        # fedbus reads the data once, so later changes do no harm. But the site's own code can read its file again at
+        # any time, and would then use data that were never checked. ``data.usable`` stays the same object until the
+        # files change, so versions are compared by identity.
         version = self._version
         if version and version.is_read_by_code and version is not self._site.data.usable:
             raise PausedError("the data have changed")
@@ -209,7 +196,6 @@ class FollowedRun:
     async def _report(self, problem: SiteProblemError) -> None:
         """Send the kind of a problem to the coordinator. Its message stays at the site, because it can quote data."""
         column = problem.column[:_MAX_COLUMN_NAME]
-        # A site reports on its participation with ``UserJoined``. With a ``problem``, that means it has not joined.
         refusal = UserJoined(run=self._run, user=self._site.name, problem=problem.problem, column=column)
         try:
             await self._site.gateway.send(refusal, self.check_consent)
@@ -247,7 +233,6 @@ class FollowedRun:
             raise outdated_error("this site cannot read the start of the run")
         if site.only_run not in (None, self._run):
             raise SiteProblemError("other_run", f"this site takes part only in {site.only_run}")
-        # Helpers are the parties that unmask the sum in secure aggregation. A run without them sends plain updates.
         if not site.policy.accepts_plain_runs and not contents_of(started).helpers:
             raise ProtectionRefusedError("the run does not mask updates, and this site requires it")
         dataset = self._objects.document(RunDataset, started.dataset)
@@ -263,7 +248,6 @@ class FollowedRun:
     async def _enter_request(self, run: SiteRun) -> Consent:
         """Record the request for the operator. Raise SiteProblemError if the site's privacy budget rules it out."""
         site = self._site
-        # ``terms`` are the site's side of the request: its setup, its policy and the coordinator's address.
         request = await self._in_thread("reading the study", partial(run_request, site.terms, run, self.feed.start_id))
         if site.book.asks and self.feed.finished is None:
             # Without --ask, the site reads its rows at once anyway, and records its cells then.
@@ -272,7 +256,6 @@ class FollowedRun:
                 request.small_cells = [*cells.small]
                 request.misfits = [*cells.misfits]
         consent = Consent(site.book, site.book.enter(request))
-        # A misfit is a sentence on cells of the site's table that do not fit the run's schema.
         for misfit in request.misfits:
             log.warning("%s: %s", self._run, misfit)
         if self.feed.finished is None:
@@ -286,7 +269,6 @@ class FollowedRun:
     async def _await_permission(self, consent: Consent) -> DataVersion | None:
         """Return the data once the run is approved and they are usable, or None if the run ends before that."""
         site = self._site
-        # This checks the files for changes. ``usable`` is then None if they are being written, or may not be used.
         await site.data.look()
         while self.feed.finished is None:
             waiting = consent.why_waiting(has_usable_data=site.data.usable is not None)
@@ -318,7 +300,7 @@ class FollowedRun:
             await self._check_unchanged(version)
             raise
         await self._check_unchanged(version)
-        # Store the hashes of the rows before any answer leaves, so that later versions can be compared with them.
+        # Store the hashes of the rows before any release leaves, so that later versions can be compared with them.
         version.remember()
         self._version = version
         if (cells := self._participant.own_cells) is not None:
@@ -335,8 +317,6 @@ class FollowedRun:
         """Create the run's work folder, and return a participant that has read the data."""
         site = self._site
         folder = self._work_folder
-        # The split decides which rows are held out. A run that continues an earlier model inherits that model's split,
-        # so that it is not scored on rows that it has trained on. ``untrained`` is the digest of the fresh weights.
         untrained = run.manifest.files[TRAINABLE].sha256
         run = replace(run, split_file=choose_split(site.folder / SENT_LOG, folder, run.started, untrained))
         run = replace(run, has_approved_small_cells=bool(self._consent and self._consent.approves_small_cells))
@@ -373,7 +353,6 @@ class FollowedRun:
         for line in describe_study(participant.run):
             log.info("%s: %s", self._run, line)
         joined = participant.joined
-        # ``send`` calls ``check_consent`` before the message leaves, because the approval can end at any time.
         await self._site.gateway.send(joined, self.check_consent)
         self._stage = _Stage.JOINED
         self._waiting = None
@@ -396,7 +375,7 @@ class FollowedRun:
                 await feed.changed.wait()
 
     async def _score_next(self, participant: Participant) -> None:
-        """Score the oldest model that has no answer yet, and send the result."""
+        """Score the oldest model that has no evaluation yet, and send the result."""
         number, model = min(self.feed.unscored.items())
         del self.feed.unscored[number]
 
@@ -407,7 +386,6 @@ class FollowedRun:
 
         def work() -> SiteScores:
             assert self._consent is not None
-            # This counts the model against the number that the operator has approved, and raises beyond it.
             self._consent.admit_model(participant.run.started, number, model)
             return participant.evaluate(number, model, check)
 
@@ -436,7 +414,6 @@ class FollowedRun:
 
         await self._decided.wait()
         if self._waiting:
-            # The site still lacks an approval or usable data. ``PROBLEMS`` has the sentence for each such code.
             # The client trains one task at a time, so a task that waited here would hold up the other runs.
             raise ProtectionRefusedError(PROBLEMS[self._waiting])
         # Tasks and events come over separate connections. After a rewind, a task can arrive before the feed has noticed
@@ -466,8 +443,6 @@ class FollowedRun:
 
         assert self._consent is not None
         spec = self._objects.document(TaskSpec, task.spec)
-        # The first check raises if the task protects updates less than the site demands. The second raises if the task
-        # differs from the approved study, or exceeds the approved number of updates.
         helpers = check_task(task, spec, self._site.policy)
         self._consent.admit_task(participant.run.started, task, spec, helpers)
         # In a run with helpers, the encoder also masks the update.
@@ -505,7 +480,8 @@ class FollowedRun:
         log.info("%s: %s", self._run, outcome)
         if finished.rounds and not consent.lacking:
             if self._participant is None:
-                # The export sends nothing to the coordinator, so it may also read data that are not usable for answers.
+                # The export sends nothing to the coordinator, so it may also read data that are not usable for
+                # releases.
                 self._participant = await self._in_thread("reading the data", partial(self._open, run))
             await self._export(self._participant)
             if finished.status == "completed" and self.feed.newest_model:
@@ -540,7 +516,7 @@ class FollowedRun:
         self.feed.changed.set()
 
     async def _compute(self, step: str, work: Callable[[], T]) -> T:
-        """Return an answer for the coordinator. Raise PausedError if own code may have read a changed file for it."""
+        """Return a release for the coordinator. Raise PausedError if own code may have read a changed file for it."""
         result = await self._in_thread(step, work)
         if self._version and self._version.is_read_by_code:
             await self._check_unchanged(self._version)
@@ -579,7 +555,7 @@ def _as_problem(error: Exception) -> SiteProblemError:
 
 
 def _round_in_words(measured: SiteScores) -> str:
-    """Describe a round's scores for the log. ``alone`` is that of a baseline trained only on this site's data."""
+    """Describe a round's scores for the log."""
     parts = []
     if measured.score:
         parts.append(_in_words(measured.score))

@@ -1,11 +1,7 @@
 """Train and evaluate a run's ONNX model (its graph) on a site's data, with the engines of all native clients.
 
-This is the learner of a site without own code. A class is *full* if it has ``--min-count`` examples. A site without a
-full class sends updates of zeros, because a real update could reveal its few examples.
-
-A *site* is an institution that keeps its examples. An *engine* is the library that runs the model, and the *task type*,
-such as image classification, converts examples to its inputs. A ``LocalTask`` contains the round's settings (``spec``),
-the ``state`` that the site's last training returned, and a function ``check`` that raises an error to cancel the work.
+This is the learner of a site without own code. A site without a full class sends updates of zeros, because a real
+update could reveal its few examples.
 """
 
 from __future__ import annotations
@@ -31,10 +27,7 @@ from fedbus.tools.sites.site_data import read_site_examples
 
 
 class GraphLearner:
-    """A ``SiteLearner`` that needs no code. ``examples`` are those for training and the held-out ones.
-
-    The site calls ``train`` for each task, ``evaluate`` for each model, and ``save`` after it has exported a model.
-    """
+    """A ``SiteLearner`` that needs no code. ``examples`` are those for training and the held-out ones."""
 
     read = staticmethod(mapped_vector)
 
@@ -55,8 +48,6 @@ class GraphLearner:
         self._labels = tuple(training.labels.tolist())
         self._tensors = manifest.trainable
         self._type = open_task_type(run.started.config.kind, manifest.model)
-        # Choose an engine that runs here and for which the model has files. ``open_remembering`` opens it with a cache
-        # for the outputs of the frozen layers, which are the same in every round.
         choice = choose(offered=manifest.offered)
         self._files = {role: run.file_of(file.ref) for role, file in choice.files(manifest).items()}
         self._engine = open_remembering(manifest, self._files, choice=choice)
@@ -94,7 +85,6 @@ class GraphLearner:
             seed=task.seed,
         )
         state = decode_state(task.state, len(parameters)) if task.state else None
-        # SCAFFOLD and personal layers need vectors besides the model. ``task.control`` is the server's control variate.
         vectors = UserVectors(state, task.control, personal_parameters(self._tensors, spec.personal))
         examples = self._training_examples
         base = np.array(parameters)
@@ -111,7 +101,7 @@ class GraphLearner:
     def evaluate(self, parameters: Vector, task: LocalTask) -> UserSums | Problem:
         """Return the sums from which the server computes scores, or the code of the reason why there are none.
 
-        Each half of the held-out examples has its own sums. One half chooses the best round, and the other scores it.
+        Each half of the held-out examples has its own sums.
         """
         labels = self._scorer.labels
         if self._halves is None:

@@ -1,8 +1,6 @@
 """Do a site's work in a run with class sums, in which the coordinator solves a linear head without any training.
 
-A *site* is an institution that keeps its examples. A frozen encoder turns each of them into a vector of features. The
-site sends the sum of these vectors for each class, and their Gram matrix. For comparison, it also solves the head that
-its own sums would give alone.
+For comparison, the site also solves the head that its own sums would give alone.
 """
 
 from __future__ import annotations
@@ -29,11 +27,7 @@ _EXAMPLES_AT_ONCE = 32
 
 
 class HeadLearner(GraphLearner):
-    """A learner that computes its class sums once, and sends them for each task. So a second task reveals no more.
-
-    ``GraphLearner`` reads ``_training_examples`` and their ``_labels``. It also provides ``_type``, which turns
-    examples into the encoder's inputs, ``_engine``, which runs the encoder, and ``_files``, the paths of its files.
-    """
+    """A learner that computes its class sums once, and sends them for each task. So a second task reveals no more."""
 
     def __init__(self, setup: SiteSetup, run: SiteRun) -> None:
         if not isinstance(run.manifest, ArtifactManifest):
@@ -45,16 +39,12 @@ class HeadLearner(GraphLearner):
         super().__init__(setup, run)
 
     def _pass_frozen_layers(self, check: Callable[[], None]) -> None:
-        """Add up the features of the training examples. ``GraphLearner.__init__`` calls this after reading the data.
-
-        ``check`` raises an error if the site has to stop.
-        """
+        """Add up the features of the training examples. ``GraphLearner.__init__`` calls this after reading the data."""
         # If no class has --min-count examples, the sums would describe too few people, so they stay zero.
         count = len(self._labels) if self._has_full_class else 0
         if count > MAX_WEIGHT:
             message = f"this site has {count:,} training examples, and class sums take up to {MAX_WEIGHT:,}"
             raise SiteProblemError("too_large", message, hint="join with a sample of them")
-        # Begin with sums of zeros. Below, ``at(slice(None))`` returns the features of a whole batch.
         self._sums = ClassSums.read(np.zeros(self._shape.sums(with_gram=True)), self._shape)
         for start in range(0, count, _EXAMPLES_AT_ONCE):
             check()
@@ -68,7 +58,6 @@ class HeadLearner(GraphLearner):
         if task.spec.sums != self._shape.sums(with_gram=True):
             hint = "ask the coordinator whether your versions differ"
             raise SiteProblemError("failed", "the task does not ask for the sums of the run's head", hint=hint)
-        # Nothing is trained, so the update has no change of the weights.
         return Trained(NO_DELTA, len(self._labels), sums=self._sums.integers())
 
     def head_alone(self) -> Vector:
@@ -88,9 +77,6 @@ class HeadParticipant(Participant):
     learner: HeadLearner
 
     def _alone(self, number: int, model: Ref, check: Callable[[], None]) -> Score | None:
-        """Score the head of this site alone. ``Participant`` calls this when it scores the model of round ``number``.
-
-        Return None if the evaluation reports a problem instead of sums.
-        """
+        """Score the head of this site alone. Return None if the evaluation reports a problem instead of sums."""
         sums = self.learner.evaluate(self.learner.head_alone(), self._own_task(number, model, check))
         return self._score(sums) if isinstance(sums, UserSums) else None

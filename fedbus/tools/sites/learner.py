@@ -1,10 +1,4 @@
-"""Define the interface of a site's learners, the objects that train and evaluate on its data.
-
-A *site* is an institution, such as a hospital, that keeps its data. The *coordinator* runs the server.
-
-A learner is made from the options of ``fedbus site join`` (``SiteSetup``) and from what one run asks for (``SiteRun``).
-``opening.py`` chooses its class, for example the one for ONNX models or the one for the site's own Python code.
-"""
+"""Define the interface of a site's learners, and what they are made from. ``opening.py`` chooses their class."""
 
 from __future__ import annotations
 

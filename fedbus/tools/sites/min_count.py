@@ -1,13 +1,7 @@
 """Apply a site's ``--min-count`` to its encoded examples, so that no input and no class rests on fewer rows.
 
-A site is an institution that keeps its data, and sends only model updates. But an update would reveal a row that is
-alone with its class or with a value. So rare values are merged with frequent ones, and the examples of rare classes are
-replaced by copies of others. A class with enough examples is called *full*. A *quantity* is a numeric label, whose
-values are stored like classes.
-
-``Examples`` have the model's inputs in ``values``, and an entry with the label's text for each. If they come from a
-table, ``table`` is the schema of its columns. ``setup`` has the site's options, and ``run`` what the server has sent of
-the run.
+An update would reveal a row that is alone with its class or with a value. So rare values are merged with frequent ones,
+and the examples of rare classes are replaced by copies of others.
 """
 
 from __future__ import annotations
@@ -65,8 +59,8 @@ class _Part:
 def guarded(parts: Sequence[Examples], setup: SiteSetup, run: SiteRun, note: Note) -> Guarded:
     """Return the labelled examples of the training part and of the held-out part, if there is one, without rare values.
 
-    ``parts`` has the training part first. ``note`` gets sentences for the site's log. The numbers of examples do not
-    change, because the server learns them and could otherwise tell how many were rare.
+    ``parts`` has the training part first. The numbers of examples do not change, because the server learns them and
+    could otherwise tell how many were rare.
     """
     first = parts[0]
     classes = run.dataset.classes or first.classes or ()
@@ -78,9 +72,9 @@ def guarded(parts: Sequence[Examples], setup: SiteSetup, run: SiteRun, note: Not
     schema = _schema_of(first, run)
     quantity = _quantity_in(schema, run)
 
-    # Rare classes stay in three cases. The site's custom training code (``setup.code``) may need each class. A quantity
-    # has no real classes, and is merged below. In windows of running text, the label is just the text's next token.
-    # Such windows are tokens without a ``vocabulary``, which only texts to classify have.
+    # Rare classes stay in three cases. The site's own code may need each class. A quantity has no real classes, and is
+    # merged below. In windows of running text, the label is just the text's next token. Such windows are tokens without
+    # a ``vocabulary``, which only texts to classify have.
     are_windows = first.form.name == "tokens" and not first.vocabulary
     keeps_rare_classes = setup.code or quantity or are_windows
     fewest = 1 if keeps_rare_classes else setup.min_count
@@ -102,7 +96,7 @@ def guarded(parts: Sequence[Examples], setup: SiteSetup, run: SiteRun, note: Not
 
     if schema is not None and setup.min_count > 1:
         values = [kept_training.values, kept_held_out.values]
-        # This changes both arrays in place, and returns the names of the changed columns.
+        # This changes both arrays in place.
         if changed := merge_rare_inputs(values, schema, first.scaling, setup.min_count):
             note(f"rare values of {listed(changed, 20)} join values that {setup.min_count} rows share (--min-count)")
         if quantity:

@@ -1,12 +1,5 @@
 """Choose how a site works with its data: with a privacy budget, with its own code, or with the run's model.
 
-The choice is made here, for each run and for the *summary*, which describes the site's data to the coordinator. For a
-run, a *learner* computes on the data, and a *participant* turns its results into the site's messages. Two kinds of runs
-ask for sums instead of training: a *fit* is a statistical model of a table, and *class sums* give a linear head.
-
-A *site* is an institution that keeps its data, and the *coordinator* runs the server. ``setup`` has the options of the
-site's operator, and ``run`` what the coordinator has sent: the settings, and the ``manifest`` of the model.
-
 Each way imports its modules only when it is chosen. So a site whose own code reads the data, with a function ``load``,
 imports no reader of files and no engine.
 """
@@ -41,7 +34,6 @@ def first_summary(setup: SiteSetup) -> bytes | None:
     if setup.code:
         with as_site_problem():
             source = read_source(setup.code)
-            # Refuse a Flower app that works only with its own ServerApp.
             check_app(source)
             with contextlib.closing(CodeProcess(source, setup.python)) as process:
                 process.import_code()

@@ -1,11 +1,7 @@
 """Turn the results of a site's learner into the updates and scores that may leave the site.
 
-A site is an institution that keeps its data. Its *learner* computes on them, with fedbus's engine or the site's *own
-code*. Live sites and their simulation (``rehearsal.py``) both use a ``Participant``.
-
 The caller first sends ``joined``. It then calls ``train`` for each task, and ``evaluate`` for each model, beginning
-with the base model as round 0. Evaluations can lag behind the training. Both methods get a function ``check``, which
-raises an error once the result is not needed any more, and so ends slow work early.
+with the base model. Evaluations can lag behind the training.
 """
 
 from __future__ import annotations
@@ -48,10 +44,7 @@ log = logging.getLogger(__name__)
 
 
 class SiteScores(NamedTuple):
-    """The message for the gateway, and the scores that the site itself sees, even if the message omits them.
-
-    ``alone`` scores a model trained on this site's data only, which shows what the site gains from the others.
-    """
+    """The message for the gateway, and the scores that the site itself sees, even if the message omits them."""
 
     message: SiteEvaluation
     score: Score | None = None
@@ -86,7 +79,6 @@ class Participant:
         """The event with which the site accepts the run."""
         examples, held_out = self.learner.sizes
         run = self.run
-        # Doubts are codes that warn the server about this site's results, such as that its data have changed.
         doubts = doubts_of(self._setup, run)
         return UserJoined(run=run.started.run, user=run.site, examples=examples, held_out=held_out, doubts=doubts)
 
@@ -114,7 +106,6 @@ class Participant:
         control = mapped_vector(self.run.file_of(spec.control))[: len(base)] if spec.control else None
         fetched = time.monotonic()
         trained = self.learner.train(base, LocalTask(spec, task.seed, check, state, control))
-        # A model that is solved from sums, such as a regression, has those in place of a change of weights.
         if trained.sums is None:
             self._check_update(trained.delta)
         # The number of examples is the update's weight in the average. ``own_examples`` marks an update on examples
@@ -169,7 +160,6 @@ class Participant:
         """Measure the model of a round, and one that the site has trained alone for as many rounds."""
         event = UserEvaluated(run=self.run.started.run, round=number, user=self.run.site, model=model.sha256)
         self._last_scored_round = number
-        # ``UserSums`` are counts and means that the server pools, usually in a part for each half of the examples.
         sums = self._held_out_sums(number, model, check)
         stored = self._metrics.of(number)
         training = ScoreSums.model_validate_json(stored) if stored else None
@@ -177,7 +167,6 @@ class Participant:
             # The site's own code has no ``evaluate``, so the metrics of its training serve as the scores.
             return self._measured(event, UserSums(parts=(training,)), alone=None)
         if not isinstance(sums, UserSums):
-            # ``sums`` is the code of the reason why there are no scores.
             return SiteScores(_without_scores(event, sums))
         alone = None
         if number > 0 and self._trains_alone:
@@ -197,7 +186,7 @@ class Participant:
     def own_scores(self, model: Ref) -> dict[str, Score]:
         """Return further scores of the last model by name, which only the site's operator sees.
 
-        There are none by default. The subclass for a site with a privacy budget overrides this.
+        There are none by default.
         """
         return {}
 
@@ -221,7 +210,6 @@ class Participant:
         score = self._score(sums)
         examples = sum(part.examples for part in sums.parts)
         if self._setup.keeps_scores:
-            # The site's operator has chosen never to send scores.
             return SiteScores(_without_scores(event, "kept"), score, alone)
         if not self._are_enough(examples, "scores"):
             return SiteScores(_without_scores(event, "too_few"), score, alone)

@@ -1,8 +1,7 @@
 """Simulate a run at sites on one machine. The sites work as live ones do, so the run ends with the same model.
 
-A site is an institution with its own data. Its *learner* computes on them, and its ``Participant`` makes its messages.
-Unlike live sites, these mix no secret into the seeds of their own code, and none is ever absent.
-A problem ends the simulation with the full error, which a live site keeps to itself.
+Unlike live sites, these mix no secret into the seeds of their own code, and none is ever absent. A problem ends the
+simulation with the full error, which a live site keeps to itself.
 """
 
 from __future__ import annotations
@@ -66,7 +65,6 @@ def rehearse(
     arrivals = InOrder()
     objects = MemoryObjects()
     bus = MemoryBus(EventLog(arrivals.clock), objects)
-    # ``run_to_end`` only runs this coroutine, which publishes ``run.started``. ``simulation.finish`` runs the rounds.
     started = run_to_end(begin_run(bus, run, config, sources, simulated=Simulated()))
     dataset = RunDataset.model_validate_json(objects.read(started.dataset))
     with temporary_folder("sites") as folder, ExitStack() as learners:
@@ -123,7 +121,6 @@ def _budget_of(site: str, config: RunConfig, folder: Path) -> RowBudget | None:
     if config.row_epsilon is None:
         return None
     seed = hashlib.sha256(f"{config.seed} {site}".encode()).digest()
-    # ``noise_sharers`` is the number of sites that each add a share of the noise.
     return RowBudget(folder, config.row_epsilon, config.noise_sharers, key_stream(seed))
 
 
@@ -148,7 +145,7 @@ class _Sites:
         self._models = KeptModels(started, objects, keeps_all=keeps_models)
         """Frees the memory of old models after their evaluation, except for the base model and the best."""
         self._of_base: list[UserEvaluated] = []
-        """The sites' answers for the base model, which every later evaluation is compared with."""
+        """The sites' evaluations of the base model, which every later evaluation is compared with."""
         self._events = deque[Payload]()
         self.members: dict[str, Participant] = {}
 
@@ -160,10 +157,7 @@ class _Sites:
         return path
 
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
-        """Let each site train its task, and yield the updates in order.
-
-        ``shared`` has the round's settings (``spec``), and the bytes that each site keeps between rounds (``states``).
-        """
+        """Let each site train its task, and yield the updates in order."""
         for task in tasks:
             if task.state:
                 # Put the site's state from its previous round where ``file_of`` finds it.

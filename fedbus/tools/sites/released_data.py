@@ -1,12 +1,10 @@
 """Remember each version of a site's data from which the site has sent results, as a keyed hash for each row.
 
-A site, such as a hospital, *answers* when it sends the coordinator anything computed from its data. The coordinator can
-subtract two answers, and the difference describes just the rows that changed between them. If these rows are few, that
-reveals individuals. So ``DataWatch`` does not use new data that differ from an earlier version by fewer than
-``--min-count`` rows.
+The coordinator can subtract two releases, and the difference describes just the rows that changed between them. If
+these rows are few, that reveals individuals. So ``DataWatch`` does not use new data that differ from an earlier version
+by fewer than ``--min-count`` rows.
 
-``Keys`` is an array with a 64-bit fingerprint of each row's content. ``version_keys`` returns one for the data and one
-for separate held-out data. The fingerprints are stored only after they were hashed with the site's secret ``key``.
+The rows' 64-bit fingerprints are stored only after they were hashed with the site's secret ``key``.
 """
 
 from __future__ import annotations

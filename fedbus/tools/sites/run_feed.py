@@ -1,7 +1,5 @@
 """Keep a site's copy of the events of one run, which it reads from the gateway's feed.
 
-A *site* is an institution that trains on its own data, for a server called the *coordinator*.
-
 After a restore from a backup, the coordinator lacks the run's latest events, and reuses their sequence numbers. So the
 site cannot resume at a number. Each connection reads the feed from its start, and looks for the ID of the newest event
 that the site has read.
@@ -43,7 +41,7 @@ class RunFeed:
     Attributes:
         started: the run's first event. It is None until it is read, and if this version cannot read it.
         start_id: the id of that event.
-        unscored: the models for which the coordinator has no evaluation of this site, by round. 0 is the base model.
+        unscored: the models for which the coordinator has no evaluation of this site, by round.
         caught_up: is set when the events that were stored at the start are read.
         changed: is set after each event. The one task that waits for it clears it.
     """

@@ -1,7 +1,6 @@
 """Give a site's worker threads the stored objects of a run, such as its models and the settings of its tasks.
 
-A site is an institution that trains on its own data, and downloads these objects from the coordinator's gateway. It
-trains and reads in threads, but downloads in the event loop. This module connects the two.
+A site trains and reads in threads, but downloads in the event loop. This module connects the two.
 """
 
 from __future__ import annotations

@@ -1,13 +1,9 @@
 """Keep one ``FollowedRun`` for each run of a site, and replace it when that run has to start over.
 
-A site is an institution that trains on its own data, and the *coordinator* runs the server. A ``FollowedRun`` reads one
-run's events from its ``feed``, and does the site's work for it.
-
 The site follows a run from when the gateway first lists it or sends a task of it. That ends in one of three ways:
 
-- The run *starts over* with a new ``FollowedRun``. This happens after a pause (the site's operator has withdrawn the
-  approval, or the data have changed), and after a rewind (the coordinator was restored from a backup).
-- The site *leaves* the run, because it has finished or because of a problem, such as unusable data or failing code.
+- The run *starts over* with a new ``FollowedRun``, after a pause or a rewind.
+- The site *leaves* the run, because it has finished or because of a problem.
 - The site forgets the run, because the gateway no longer has it.
 """
 
@@ -89,7 +85,6 @@ class RunRoster:
         except RequestRefusedError as error:
             if error.status != HTTPStatus.NOT_FOUND:
                 raise
-            # The book records each run's state for ``fedbus site studies``.
             self._site.book.note_progress(name, "gone from the server", is_over=True)
             run = self._runs.pop(name)
             if run.feed.started is not None:
@@ -113,7 +108,6 @@ class RunRoster:
         if ended := run.feed.finished:
             self._site.book.note_progress(name, ended.status, is_over=True)
         elif run.problem:
-            # ``run.problem`` is an error, and its ``problem`` is a code that ``PROBLEMS`` puts into words.
             self._site.book.note_progress(name, PROBLEMS[run.problem.problem])
         if name == self._site.only_run:
             _end_site(name, finished, run.problem)

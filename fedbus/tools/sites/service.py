@@ -80,11 +80,9 @@ async def serve_site(
     async with contextlib.AsyncExitStack() as stack:
         stack.enter_context(_locked(folder))
         protections.keep(folder)
-        # The book stores in the folder which runs (studies) were requested, and what the site's operator has decided.
         book = StudyBook(folder)
         _choose_asking(book, asks)
         _keep_budget(setup.budget, folder)
-        # A secret in the folder keeps the coordinator from computing the random numbers of the site's own code.
         setup = with_secret(setup, folder)
 
         gateway = SiteGateway(await stack.enter_async_context(http_client(address)), partial(append_entry, folder))
@@ -156,8 +154,8 @@ def _choose_asking(book: StudyBook, asks: bool | None) -> None:
 async def _introduce(gateway: SiteGateway, *, is_known: bool) -> SiteRuns:
     """Return the gateway's first list of runs, which also has the site's name. Wait while it is unreachable.
 
-    An answer from something other than a gateway counts as a refusal here, because the address may be wrong. Later
-    requests only retry after such an answer. So does this one if the address ``is_known`` from an earlier start,
+    A response from something other than a gateway counts as a refusal here, because the address may be wrong. Later
+    requests only retry after such a response. So does this one if the address ``is_known`` from an earlier start,
     because a site's machine can boot while a proxy shows its maintenance page.
 
     Raises:
@@ -188,7 +186,6 @@ async def _introduce(gateway: SiteGateway, *, is_known: bool) -> SiteRuns:
 
 async def _serve(address: Address, site: SiteContext, listed: SiteRuns) -> None:
     """Run the site's tasks until one of them raises an error or ``OnlyRunEnded``."""
-    # The summary describes the site's data to the coordinator. It is updated once now, and later by ``offer.serve``.
     await site.data.begin()
     offer = SummaryOffer(site, listed)
     await offer.update()
@@ -201,7 +198,6 @@ async def _serve(address: Address, site: SiteContext, listed: SiteRuns) -> None:
             group.create_task(site.data.watch())
             group.create_task(offer.serve())
             for name in _runs_to_resume(site):
-                # This begins to follow the run, unless the site already does.
                 runs.followed(name)
             await _watch_list(site.gateway, runs, listed, offer)
     except BaseExceptionGroup as failures:
@@ -226,7 +222,6 @@ async def _watch_list(gateway: SiteGateway, runs: RunRoster, listed: SiteRuns, o
         failures_before = gateway.failures
         # The gateway should answer only after a change. The pause prevents a busy loop if it answers at once.
         await asyncio.sleep(FIRST_PAUSE_S)
-        # ``patiently`` repeats this long poll during an outage. ``gateway.failures`` counts failed requests.
         listed = await patiently(partial(gateway.site_runs, waits=True))
         # Another list or an outage can mean that the coordinator was restored from a backup. Runs that the site has
         # left can then be open again, which ``review`` checks.

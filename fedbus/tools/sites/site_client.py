@@ -1,8 +1,7 @@
 """Adapt the native WebSocket client, which receives tasks and uploads updates, to a site.
 
-A site is an institution that trains on its own data, and whose operator can approve or refuse each run. Unlike other
-clients, it logs each frame (``SiteSocket``), reports no progress, stops an upload when its operator withdraws the
-approval, and can come back to a run that it has refused.
+Unlike other clients, a site logs each frame (``SiteSocket``), reports no progress, stops an upload when its operator
+withdraws the approval, and can come back to a run that it has refused.
 """
 
 from __future__ import annotations
@@ -52,7 +51,7 @@ class SiteTrainer(TaskTrainer, Protocol):
 
 
 class SiteClient(Client):
-    """The WebSocket of a site. ``Client`` runs the protocol, and calls the methods that this class overrides.
+    """The WebSocket of a site.
 
     Args:
         on_rejection: gets each update that the gateway rejects.
@@ -71,7 +70,7 @@ class SiteClient(Client):
         self._runs = trainer
         self._on_rejection = on_rejection
         self._reported_lease = ""
-        """The lease, which identifies one assignment of a task, whose start was reported last."""
+        """The lease whose start was reported last."""
         self._is_resuming = False
         """Whether the site has closed the last connection on purpose, so that reconnecting is not worth a log line."""
 

@@ -1,12 +1,7 @@
 """Turn a site's files into the examples of a run.
 
-A site is an institution that keeps its data. It divides them into training and held-out examples, the two *sides*, and
-encodes both as the run's schema demands. It checks them for mistakes such as a leaked label, and these *findings* stay
-at the site. Last, it *guards* them: it removes the values that fewer than ``--min-count`` rows share, because updates
-could reveal those rows.
-
-The *split* records the side of each example for restarts and later runs, so that no model is scored on its training
-examples.
+The site divides its data into the two sides, encodes and checks them, and last *guards* them against rare values
+(``min_count.py``).
 """
 
 from __future__ import annotations
@@ -63,7 +58,6 @@ def read_examples(setup: SiteSetup, run: SiteRun) -> tuple[DecodedDataset, Decod
 
 def read_site_examples(setup: SiteSetup, run: SiteRun) -> SiteExamples:
     """Divide, encode, check and guard the site's data. Raise SiteProblemError if they do not fit the run."""
-    # ``source`` has the content of the files, and ``note`` logs a sentence for the site's operator.
     with opened_data(setup) as (source, note):
         recorded_split = read_split(run)
         division = source.divided(recorded_split)
@@ -88,7 +82,7 @@ def read_site_examples(setup: SiteSetup, run: SiteRun) -> SiteExamples:
             setup.min_count,
         )
 
-    # Each key is a hash of one held-out example. Two halves need at least two examples.
+    # Two halves need at least two examples.
     keys = examples.held_out_keys
     if len(keys) < 2 or not examples.has_full_class:
         halves = None

@@ -1,7 +1,7 @@
-"""Remember each run's *split* of a site's examples into training and held-out ones.
+"""Remember each run's split of a site's examples into training and held-out ones.
 
-A site is an institution that trains and scores models on its own data. A run that continues another one must use the
-same split. Otherwise, the site would score a model on examples that it has trained on in the earlier run.
+A run that continues another one must use the same split. Otherwise, the site would score a model on examples that it
+has trained on in the earlier run.
 
 The site finds that earlier run without help from the server: its log of sent messages names each model that it has
 scored. Older versions of fedbus kept no records, and split the examples by their position instead of their content. So
@@ -58,10 +58,8 @@ def choose_split(sent_log: Path, work: Path, started: RunStarted, untrained: str
         # Only an earlier version makes a work folder without a record.
         split = Split(by_position=True)
     elif origin := _origin([*_scored_models(sent_log)], started, untrained):
-        # The run continues an earlier one, and inherits its split.
         split = _split_of(origin, path.parent)
     else:
-        # The run continues none that the site knows, so the examples will be split anew by their content.
         split = Split()
     # `since` is compared with times in the log, which has only whole seconds.
     record = _Record(run=started.run, since=datetime.now(UTC).replace(microsecond=0), split=split)

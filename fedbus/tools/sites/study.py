@@ -1,8 +1,4 @@
-"""Describe a run for the operator of a site: what its model predicts, from which columns, and with which settings.
-
-A *site* is an institution that trains on its own data, and the *coordinator* runs the server. The site logs these lines
-when it joins, and ``study_request.py`` uses them in the request for an approval.
-"""
+"""Describe a run for the operator of a site: what its model predicts, from which columns, and with which settings."""
 
 from __future__ import annotations
 
@@ -70,12 +66,7 @@ def _names(names: Sequence[str]) -> str:
 
 
 def model_line(run: SiteRun) -> str:
-    """Return a line that names the model, and tells the operator whose program will run on the site's data.
-
-    There are four cases. A regression (``fit``) needs only the site's installation of fedbus. With ``code_digest``, the
-    site runs its own copy of a training program. With class sums, it runs a frozen network from the coordinator, and
-    sends the summed features of each class. Otherwise, it runs the coordinator's ONNX graph of a training step.
-    """
+    """Return a line that names the model, and tells the operator whose program will run on the site's data."""
     started = run.started
     if fit := started.config.fit:
         rows = "all complete rows, also the held-out ones" if started.config.uses_all_rows else "the training rows"

@@ -1,12 +1,11 @@
 """Keep the requests to a site, and its operator's decisions, in the site's folder.
 
-A site is an institution that keeps its data. The coordinator (the server) requests two things from it: a *summary* with
-counts and sums of the data, and a part in each run (a *study*). A request has the name of its run, and this life cycle:
+A request has the name of its run, and this life cycle:
 
 1. The site records it with ``enter``. If approvals are on, its ``verdict`` is "undecided", and the site waits.
 2. The operator calls ``decide`` through ``fedbus site approve`` or ``refuse``.
-3. An approval covers a fixed number of *answers*, which are trained tasks and scored models. If the run wants more,
-   ``ask_again`` makes the request undecided again.
+3. An approval covers a fixed number of trained tasks and scored models. If the run wants more, ``ask_again`` makes the
+   request undecided again.
 4. ``note_progress`` marks it as over at the end of the run.
 
 These steps also go into the site's audit log (``write_note``).
@@ -65,7 +64,7 @@ class Request(BaseModel):
         small_cells: such sentences on the small cells of a fit. None if the study has no such cells to approve.
         content: the whole request, or the summary, as JSON. It has a file of its own.
         replaces: whether the site has had other content under this name.
-        renewals: how often the run has asked for more answers than were approved. Each needs a new approval.
+        renewals: how often the run has asked for more releases than were approved. Each needs a new approval.
         progress: what has come of it, in a few words.
     """
 
@@ -73,7 +72,6 @@ class Request(BaseModel):
     by: str
     digest: str
     lines: list[str]
-    # Sentences on the cells of the site's table that do not match what the run expects.
     misfits: list[str] = []
     small_cells: list[str] | None = None
     content: str = Field(default="", exclude=True)
@@ -204,7 +202,7 @@ class StudyBook:
         return request
 
     def ask_again(self, request: Request) -> Request:
-        """End the approval of a run that wants more answers than it has announced, and return its new request."""
+        """End the approval of a run that wants more releases than it has announced, and return its new request."""
         renewed = request.model_copy(update={"renewals": request.renewals + 1})
         self._note_request(renewed)
         self.save(request.name, renewed)

@@ -1,9 +1,7 @@
 """Word the request that a site's operator approves or refuses: to send the summary of the data, or to join a run.
 
 A request lists in plain words everything that would leave the site. Its digest covers the coordinator's settings and
-the site's own options, so an approval ends when either changes. ``study_book.py`` stores requests and decisions.
-
-A *site* is an institution with its own data, and the *coordinator* runs the server.
+the site's own options, so an approval ends when either changes.
 """
 
 from __future__ import annotations
@@ -35,11 +33,7 @@ _COLUMN_KINDS = {"number": "numbers", "yes-no": "yes or no", "date": "dates"}
 
 @dataclass(frozen=True)
 class SiteTerms:
-    """The site's side of a request: the coordinator's address, and the site's own options.
-
-    ``policy`` has its demands on secure aggregation, in which separate parties, the *helpers*, remove the masks from
-    the total of the updates. Its ``pins`` are the helpers whose keys the site insists on.
-    """
+    """The site's side of a request: the coordinator's address, and the site's own options."""
 
     coordinator: str
     setup: SiteSetup
@@ -47,11 +41,7 @@ class SiteTerms:
 
     @property
     def choices(self) -> dict[str, object]:
-        """The options that decide what leaves in a run. An approval does not outlast a change of these.
-
-        ``min_count`` is the fewest rows that must share a value. ``without`` drops columns, ``allowed`` releases
-        columns that could identify a person, and ``mapping`` replaces values.
-        """
+        """The options that decide what leaves in a run. An approval does not outlast a change of these."""
         setup = self.setup
         choices = {
             "min_count": setup.min_count,
@@ -186,10 +176,9 @@ def _summary_lines(setup: SiteSetup) -> Iterator[str]:
 
 def _release_lines(terms: SiteTerms, run: SiteRun) -> Iterable[str]:
     """Describe what the site would send in a run, and which noise protects it."""
-    # The site adds noise itself if it has a privacy budget, or if the run sets an ε for each row.
     if not adds_noise(terms.setup, run):
         return [*_sent_lines(terms, run), _noise_line(run.started)]
-    # Imported here, because it loads the readers of data files, which a site with custom training code does not need.
+    # Imported here, because it loads the readers of data files, which a site with own code does not need.
     from fedbus.tools.sites.private.terms import noisy_lines
 
     return noisy_lines(terms.setup, run)
@@ -200,10 +189,8 @@ def _sent_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
     config = run.started.config
     yield "sends on joining: its numbers of examples, and the kinds of any problems or doubts"
     if config.fit:
-        # The run estimates a statistical model from sums over a table's rows.
         update = "counts, sums and histograms of these columns, and the model's gradient and Hessian over all rows"
     elif config.has_class_sums:
-        # The run solves for a linear classifier from the summed vectors of a frozen encoder.
         update = (
             f"for each class with at least {number_of(terms.setup.min_count, 'examples')}, their number and the sum of "
             "their vectors from the encoder; over all these vectors, the total length and the sums of products (the "
@@ -255,11 +242,10 @@ def _revealed_line(run: SiteRun) -> str:
 
 
 def _mask_line(terms: SiteTerms, started: RunStarted) -> str:
-    """Describe the secure aggregation, in which helpers hold the keys to the masks of the updates."""
+    """Describe the secure aggregation."""
     helpers = contents_of(started).helpers
     if not helpers:
         return "masks: none; the coordinator sees what this site sends"
-    # ``terms_of`` returns the limits that the run's helpers enforce. It is unrelated to the site's ``terms``.
     promise = (
         f"masks: the coordinator gets only the total of at least {terms_of(started.config).min_users} sites' updates "
         f"(helpers: {_names(helpers)}); scores have no masks"

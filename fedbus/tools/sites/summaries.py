@@ -1,8 +1,4 @@
-"""Write the summary of a site's data: the names, types, counts and sums of its columns, as JSON.
-
-A site is an institution that keeps its rows, and ``SiteSetup`` contains its command-line options. The coordinator
-merges the summaries of all sites into a common schema with ``fedbus site schema``.
-"""
+"""Write the summary of a site's data: the names, types, counts and sums of its columns, as JSON."""
 
 from __future__ import annotations
 

@@ -1,8 +1,6 @@
 """Keep the gateway's copy of a site's summary up to date, as far as the site's operator allows.
 
-A site is an institution that keeps its data. Its *summary* describes its columns, so that the coordinator, who runs the
-server, can derive one schema for all sites. A separate message, the *status*, states why a summary is withheld and how
-much of the site's privacy budget is left.
+A separate message, the *status*, states why a summary is withheld and how much of the site's privacy budget is left.
 """
 
 from __future__ import annotations
@@ -30,7 +28,7 @@ class SummaryOffer:
     site has a privacy budget, and is sent. A new version of the data begins again at the first step.
 
     Args:
-        listed: the gateway's reply with the SHA-256 of the summary that it has, and with the status that it has.
+        listed: the gateway's response with the SHA-256 of the summary that it has, and with the status that it has.
     """
 
     def __init__(self, site: SiteContext, listed: SiteRuns) -> None:
@@ -43,15 +41,14 @@ class SummaryOffer:
         """The SHA-256 of a summary that the gateway or the budget has refused, so that it is not tried again."""
         self._explained: Waiting | None = None
         """The latest reason to withhold the summary, so that it is logged only once."""
-        # ``site.book`` stores requests to the site's operator on the disk, this one under the name ``SUMMARY``. After a
-        # restart, continue with the stored one.
+        # After a restart, continue with the stored request.
         earlier = site.book.load(SUMMARY, Request)
         self._consent = Consent(site.book, earlier) if earlier else None
         """Reads the operator's decision on the present summary. None if there is no summary."""
         self.compare_with(listed)
 
     def compare_with(self, listed: SiteRuns) -> None:
-        """Note the summary and the status that the gateway has. The site calls this with each list of its runs."""
+        """Note the summary and the status that the gateway has."""
         # A gateway has no summary after its restart, and may then accept one that it has refused before.
         if listed.summary is None:
             self._rejected = ""
@@ -68,7 +65,7 @@ class SummaryOffer:
         """Send the summary if the gateway lacks it and the operator allows it. Then send the status if it changed."""
         self._offer_newest()
         withheld = self._why_withheld()
-        # "held_back" means that the site cannot use its changed files. `DataWatch` logs the reason itself.
+        # ``DataWatch`` itself logs why data are held back.
         needs_explaining = withheld not in (self._explained, "held_back")
         if self._consent and withheld and needs_explaining:
             self._consent.explain(withheld)
@@ -100,16 +97,14 @@ class SummaryOffer:
         """Record a request for the operator if the data have a new usable version."""
         site = self._site
         version = site.data.usable
-        # ``usable`` is None while the files may not be used. It stays the same object until they change.
+        # ``usable`` stays the same object until the files change.
         if version is None or version is self._version:
             return
         self._version = version
         self._consent = None
         self._explained = None
-        # Data that only the site's own code reads have no summary.
         if version.summary is not None:
             self._digest = hashlib.sha256(version.summary).hexdigest()
-            # ``site.terms`` are the site's own conditions, which the operator approves together with the summary.
             request = summary_request(site.terms, version.summary)
             if self._would_pay_again():
                 # A restart that omits an option such as --allow changes the summary, and would spend budget again by
@@ -120,7 +115,7 @@ class SummaryOffer:
     def _would_pay_again(self) -> bool:
         """Return whether the site has paid for another summary than the present one."""
         budget = self._site.setup.budget
-        # The ledger has an account for each paid summary, under its digest. ``share_of`` adds up their cost.
+        # The ledger has an account for each paid summary, under its digest.
         if budget is None or self._digest in budget.ledger.accounts:
             return False
         return budget.ledger.share_of(SUMMARY) > 0

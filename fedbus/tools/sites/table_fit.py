@@ -1,9 +1,8 @@
 """Check that the schema of a run matches a site's table, before its rows are used.
 
-A site is an institution that keeps its data, and the schema comes from the coordinator, which it does not trust. The
-site refuses a column that it lacks or withholds (``--without``), one with ids or free text (unless ``--allow`` names
-it), and one that it has in another type or unit. Each check raises SiteProblemError. The coordinator learns the kind of
-each refusal, so none of them may depend on a value that only a few rows have.
+The site does not trust the schema. It refuses a column that it lacks or withholds (``--without``), one with ids or free
+text (unless ``--allow`` names it), and one that it has in another type or unit. Each check raises SiteProblemError. The
+coordinator learns the kind of each refusal, so none of them may depend on a value that only a few rows have.
 
 A column's *name* is its spelling in the schema, and its *header* that in the site's table. They match if they are equal
 when ``folded``, which ignores case and blanks.
@@ -67,10 +66,7 @@ def check_names_once(names: Sequence[str]) -> None:
 
 
 def check_allowed(contents: Contents, names: Sequence[str], setup: SiteSetup) -> None:
-    """Refuse to encode ids and free text, as an input or as the label, unless the site's operator allows the column.
-
-    ``contents`` has the parsed cells of each column, by header.
-    """
+    """Refuse to encode ids and free text, as an input or as the label, unless the site's operator allows the column."""
     for name, header in _headers(contents.table, names, setup).items():
         if is_id_column(header, contents):
             raise _withheld(name, header, "an id")
@@ -83,8 +79,7 @@ def check_allowed(contents: Contents, names: Sequence[str], setup: SiteSetup) ->
 def check_text_allowed(contents: Contents, text: str, label: str, setup: SiteSetup) -> None:
     """Refuse to train a text model on the column ``text``, unless these texts are what the table is about.
 
-    Ids are refused, and so are remarks beside measurements, such as a doctor's notes. ``is_own_text`` accepts a column
-    that is called "text", or one with varied words if no column but the ``label`` is left to learn from.
+    Ids are refused, and so are remarks beside measurements, such as a doctor's notes.
     """
     label = next((header for header in contents if folded(header) == folded(label)), label)
     for name, header in _headers(contents.table, [text], setup).items():
@@ -97,8 +92,7 @@ def check_text_allowed(contents: Contents, text: str, label: str, setup: SiteSet
 def check_prepared_allowed(examples: Examples, setup: SiteSetup) -> None:
     """Refuse an already encoded (*prepared*) table that contains ids.
 
-    `data prepare --like` with an edited schema can write such a table. ``examples.values`` is its array [rows,
-    positions], and ``examples.table`` its schema. A column can take several positions.
+    `data prepare --like` with an edited schema can write such a table.
     """
     assert examples.table is not None
     label = examples.table.label

@@ -1,14 +1,12 @@
-"""Compute the sums with which a site answers a fit with noise. One row moves each answer by at most 1 in the L2 norm.
+"""Compute the sums with which a site answers a fit with noise. One row moves them by at most 1 in the L2 norm.
 
-The fit is a regression with differential privacy for each row. A round asks for histogram counts, a Hessian or a
-gradient, and the site then adds Gaussian noise for the sensitivity 1.
+A round asks for histogram counts, a Hessian or a gradient, and the site then adds Gaussian noise for the sensitivity 1.
 
 The bound holds for any valid model, even one that a hostile server has crafted, because a row's contribution depends on
 no other row and is weighted to a norm of at most 1. The weight does not depend on the label, so it does not bias the
 estimates.
 
-The first rounds ask for histograms. After these, the server's ``NoisyState`` also contains the current model, the
-``NoisyPredictor``. In the shapes of arrays, ``n`` is the number of rows.
+In the shapes of arrays, ``n`` is the number of rows.
 """
 
 from __future__ import annotations
@@ -28,20 +26,25 @@ from fedbus.agents.core.fits.noisy_plan import Kind
 from fedbus.agents.core.fits.noisy_state import Histogram, NoisyPredictor, NoisyState
 
 SIDE_WEIGHT = 0.125
-"""The factor of the count and of the squared residuals in an answer. Together they take 2 * 0.125², or 3 %, of the
-squared norm that a row may add."""
+"""The factor of the count and of the squared residuals in a release.
+
+Together they take 2 * 0.125², or 3 %, of the squared norm that a row may add.
+"""
 MAIN_WEIGHT = math.sqrt(1 - 2 * SIDE_WEIGHT * SIDE_WEIGHT)
 """The factor of the gradient or the Hessian. The squares of the three factors add up to 1."""
 _SIDE_SUMS = 2
-"""The number of values before the gradient or the Hessian in an answer: the count and the squared residuals."""
+"""The number of values before the gradient or the Hessian in a release: the count and the squared residuals."""
 _SMALLEST_FEATURE = 1e-30
 _SMALLEST_LOGIT = -100.0
-"""These two limits prevent underflow, with which some processors are slow. A crafted model could otherwise make one
-particular row slow, and the time of the answer would reveal whether the site has that row."""
+"""These two limits prevent underflow, with which some processors are slow.
+
+A crafted model could otherwise make one particular row slow, and the time of the release would reveal whether the site
+has that row.
+"""
 
 
 class StepSums(NamedTuple):
-    """The answer in a round that asks for a gradient or a Hessian.
+    """The sums of a round that asks for a gradient or a Hessian.
 
     Attributes:
         rows: the number of rows.
@@ -67,7 +70,6 @@ class StepSums(NamedTuple):
 def sums_length(kind: Kind, state: NoisyState) -> int:
     """Return the length of ``bounded_sums``."""
     if kind == "counts":
-        # A histogram has a count at each of its points (knots), and one for missing values.
         return sum(len(histogram.knots) + 1 for histogram in state.histograms)
     assert state.predictor is not None
     size = len(state.predictor.coefficients)
@@ -98,8 +100,7 @@ def in_blocks(rows: Rows) -> Iterator[Rows]:
 def _neighbouring_knots(knots: Sequence[float], values: Floats) -> tuple[NDArray[np.intp], NDArray[np.intp], Floats]:
     """Return the indices of the knots below and above each value, and the interpolation weight of the one above.
 
-    *Knots* are the values of a variable at which a histogram or a feature is given. It is linear in between, and has a
-    further entry at the index ``len(knots)`` for *gaps*, the missing values. A gap gives that entry its whole weight.
+    A gap gives its whole weight to the index ``len(knots)``.
     """
     points = np.array(knots)
     is_gap = np.isnan(values)
@@ -121,7 +122,6 @@ def counts_at(knots: Sequence[float], values: Floats) -> Floats:
 
 def _counts(histograms: Sequence[Histogram], rows: Rows) -> Floats:
     """Return all histograms in one array. A row counts in each of the k histograms, so they are divided by √k."""
-    # ``rows.columns`` is the site's table as an array [variables, n], with NaN in gaps.
     counts = [counts_at(histogram.knots, values) for histogram, values in zip(histograms, rows.columns, strict=True)]
     return np.asarray(np.concatenate(counts) / math.sqrt(len(counts)))
 
@@ -151,7 +151,7 @@ def _by_row(matrix: Floats, columns: Floats) -> Floats:
 
 
 def outputs_of(predictor: NoisyPredictor, features: Floats) -> Floats:
-    """Return the linear predictors [outputs, n]: one for a numeric label, or one fewer than there are classes."""
+    """Return the linear predictors [outputs, n]."""
     return _by_row(np.reshape(predictor.coefficients, (-1, predictor.width)), features)
 
 
@@ -234,15 +234,12 @@ class _Block:
     """Some rows, each with the largest weight up to 1 that keeps its gradient and its Hessian within the bound."""
 
     def __init__(self, predictor: NoisyPredictor, rows: Rows) -> None:
-        # The server chooses this factor of the Hessian, so that a typical row's share has nearly the norm 1.
         self._scale = predictor.hessian_scale
         self._features = features_of(predictor, rows)
         outputs = outputs_of(predictor, self._features)
         if rows.formula.label.levels:
-            # The label has classes (``levels``), and ``rows.labels`` contains their indices.
             self._errors = _class_errors(outputs, rows.labels)
         else:
-            # The label is a number. ``reach`` is the residual, in the label's unit, at which clipping begins.
             self._errors = _quantity_errors((rows.labels - predictor.centre) / predictor.reach - outputs)
         # A row's gradient is the outer product of its residual and its features, so their norms multiply. Its Hessian
         # contains the features twice.

@@ -1,8 +1,7 @@
 """Derive the features, the first model and the prior of a differentially private regression from noisy histograms.
 
-Sites send noisy sums over their rows. Each row may add at most the norm 1 to a sum, which is its *bound*. A longer
-row is weighted down, and a shorter one adds less signal against the same noise. So the inputs are encoded as
-*features*, and these are scaled until a typical row nearly fills the bound.
+A row that exceeds its bound is weighted down, and a shorter one adds less signal against the same noise. So the
+features are scaled until a typical row nearly fills the bound.
 
 ``fit.py`` uses a ``Design`` in this order:
 
@@ -10,13 +9,6 @@ row is weighted down, and a shorter one adds less signal against the same noise.
 2. They send the *first* Hessian, which is ``cleaned`` of noise, and then gradients for a series of steps.
 3. Near the optimum, they send the *second* Hessian (``second_hessian_scale``), and another series of gradients.
 4. The intervals use the ``cautious`` Hessian, and ``to_basis`` converts the coefficients for the report.
-
-The label is a class (it then has ``levels``) or a number, called a *quantity*. k classes are coded as the *corners* of
-a simplex with k - 1 dimensions and edges of length 1, so no residual is longer than 1. The model has one *output* for
-each dimension.
-
-``product(a, b)`` and ``applied(a, vector)`` stand for ``@``, and ``dot`` sums the products of all elements. Unlike
-numpy's, they give the same bits on every processor, which the replay of a run needs.
 """
 
 from __future__ import annotations
@@ -66,7 +58,7 @@ _WEAK_PRIOR = 2.5
 
 
 class Design(ABC):
-    """The features of a study's inputs. The constructor raises FitFailedError if the histograms allow none.
+    """The features of a formula's inputs. The constructor raises FitFailedError if the histograms allow none.
 
     Attributes:
         basis: the usual columns of the design matrix, in which the result is reported.
@@ -115,9 +107,7 @@ class Design(ABC):
     def first_predictor(self) -> NoisyPredictor:
         """Return the first model for the sites, which predicts the same for all rows.
 
-        Its ``constant`` is the feature that the intercept multiplies. Sites subtract ``centre`` from a quantity, and
-        divide it by the predictor's ``reach``. That is ``self.reach`` converted to the label's own unit, so a residual
-        is cut off at 1. They multiply their Hessian by ``hessian_scale``, so that a typical row nearly fills its bound.
+        Its ``reach`` is ``self.reach`` converted to the label's own unit.
         """
         coefficients = np.zeros((self.formula.outputs, len(self._moments)))
         centre = 0.0
@@ -224,7 +214,7 @@ class _AdditiveDesign(Design):
         """Keep only those differences from the expected Hessian that stand out from the noise."""
         expected = self.expected_hessian(rows)
         # Scale the expectation to the measurement by least squares. Then shrink the eigenvalues of their difference
-        # towards 0 from both sides. ``positive_part`` sets the negative eigenvalues of a matrix to 0.
+        # towards 0 from both sides.
         expected *= max(dot(hessian, expected) / dot(expected, expected), _EXPECTED_FLOOR)
         cut = _NOISE_CUT * noise * np.eye(len(hessian))
         above = positive_part(hessian - expected - cut)

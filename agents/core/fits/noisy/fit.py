@@ -1,18 +1,15 @@
 """Lead a fit with noise through a fixed plan of rounds, each of which spends a share of the sites' privacy budget.
 
-The fit is a regression whose sites add noise to their sums, for the differential privacy of each row. Each round of the
-plan is a ``Stage`` of one of three kinds:
+Each round of the plan is a ``Stage`` of one of three kinds:
 
-1. "counts": the first rounds count each column's values at *knots*, which are categories or points on a numeric axis.
-   The model's features follow from these histograms.
+1. "counts": the first rounds count each column's values at its knots. The model's features follow from these
+   histograms.
 2. "hessian": one round measures the Hessian at the present coefficients.
 3. "gradient": a series of rounds each measure a gradient, and take a step with that Hessian.
 
 Steps 2 and 3 run twice, and the result is the average of the second series.
 
-In each round, every site calls ``sums``, and the aggregator calls ``solve`` with the noisy total. Unlike the exact fit,
-this one does not start over when a site is absent, because the budget cannot be spent twice.
-All progress is kept in a ``NoisyState``, which travels inside each round's model.
+Unlike the exact fit, this one does not start over when a site is absent, because the budget cannot be spent twice.
 """
 
 from __future__ import annotations
@@ -63,7 +60,7 @@ class NoisyFit(Fit[Rows]):
     """A fit whose sites add noise. It begins with the base model of the exact fit.
 
     Attributes:
-        exact: the same regression without noise. It ``has_curves`` if it is additive, and not if it is linear.
+        exact: the same regression without noise.
         epsilon: what the whole fit spends of each site's budget.
         sharing: how many sites together add the noise that this ε needs.
     """
@@ -95,14 +92,13 @@ class NoisyFit(Fit[Rows]):
         return self.noise_in(self.stages[0].share, absent) * math.sqrt(len(formula.variables))
 
     def start(self, formula: Formula) -> Solved:
-        """Return the base model. Raise FitFailedError if the study is too large, or its family allows no noise."""
+        """Return the base model. Raise FitFailedError if the formula is too large, or its family allows no noise."""
         if refusal := family_of(formula).against_noise:
             raise FitFailedError(refusal.message, hint=refusal.hint)
         # Even the simplest curves, with two knots, must stay within the limit for coefficients.
         failures.check_size(formula, _coefficients(formula, knots=2) if self.exact.has_curves else 0)
         base = self.exact.start(formula)
         first_state = state_of(read_model(base.model))
-        # ``Solved.sums`` is the number of values that each site must send in the next round.
         return base._replace(sums=sums_length("counts", first_state))
 
     @one_thread()
@@ -113,21 +109,19 @@ class NoisyFit(Fit[Rows]):
 
     @one_thread()
     def solve(self, total: Floats, model: bytes, absent: Sequence[str]) -> Solved:
-        """Return the next model, from the ``total`` of the answers to ``model``. The ``absent`` sites sent none."""
+        """Return the next model, from the noisy ``total`` of the sums for ``model``."""
         parent = read_model(model)
         formula = parent.formula
         state = state_of(parent)
-        # ``state.stage`` counts the finished rounds. From the update below on, it includes the present one.
-        # ``missed`` collects the sites that were absent from any round.
+        # From the update below on, ``state.stage`` includes the present round.
         stage = self.stages[state.stage]
         state = state.model_copy(update={"stage": state.stage + 1, "missed": tuple(sorted({*state.missed, *absent}))})
         if stage.kind == "counts":
             return self._solved(formula, self._counted(formula, state, total, len(absent)))
-        # The design derives the features of each input from the histograms.
         design = design_of(self.exact.name, formula, state)
         sums = StepSums.unpacked(total)
-        # ``sums.main`` is the gradient or the Hessian's triangle. The sites multiply it by ``MAIN_WEIGHT`` before they
-        # add noise. Unpacking has divided it, and so its noise, by that weight.
+        # The sites multiply ``sums.main`` by ``MAIN_WEIGHT`` before they add noise. Unpacking has divided it, and so
+        # its noise, by that weight.
         noise = self.noise_in(stage.share, len(absent)) / MAIN_WEIGHT
         if stage.kind == "hessian":
             return self._solved(formula, _with_hessian(design, state, sums, noise, tuple(absent)))
@@ -159,12 +153,10 @@ class NoisyFit(Fit[Rows]):
                 # also those without an input. So this count is only noise.
                 new_counts[-1] = 0
             if histograms.fixed_knots(variable):
-                # Categories are the same in each round, so their counts are averaged. In the end, counts that may be
-                # mere noise become 0.
+                # Categories are the same in each round, so their counts are averaged.
                 mean = histograms.averaged(histogram, new_counts, state.stage)
                 updated.append(histograms.clear_levels(mean, noise / math.sqrt(COUNT_ROUNDS)) if is_last else mean)
             else:
-                # For a number, drop the knots whose counts may be mere noise. Then move the knots to the quantiles.
                 denoised = histograms.clear_knots(histogram, new_counts, noise)
                 updated.append(denoised if is_last else histograms.refined(denoised, noise, most_knots))
         state = state.model_copy(update={"histograms": tuple(updated), "rows": max(rows, 1.0)})
@@ -176,12 +168,10 @@ class NoisyFit(Fit[Rows]):
         """Return the model after a gradient: the next step, or after the last gradient of a series their average."""
         assert state.predictor is not None
         assert state.curvature is not None
-        # ``predictor`` holds the present coefficients. ``curvature`` holds the newest Hessian, and the gradients since.
         remaining_gradients = [*takewhile(lambda stage: stage.kind == "gradient", self.stages[state.stage :])]
         steps = NoisySteps(design, state.curvature, planned=len(state.curvature.gradients) + len(remaining_gradients))
         coefficients = steps.next_coefficients() if remaining_gradients else steps.estimate()
-        # Sites scale their Hessian so that a typical row nearly reaches the bound on its contribution. After a series,
-        # the next Hessian is measured near the optimum, where that takes another scale.
+        # After a series, the next Hessian is measured near the optimum, where it needs another scale to fill its bound.
         scale = state.predictor.hessian_scale if remaining_gradients else design.second_hessian_scale()
         changes = {"coefficients": tuple(coefficients.tolist()), "hessian_scale": scale}
         state = state.model_copy(update={"predictor": state.predictor.model_copy(update=changes)})
@@ -202,7 +192,7 @@ def noisy_fit_of(config: RunConfig) -> NoisyFit | None:
 
 
 def state_of(model: TableModel) -> NoisyState:
-    """Return the state in a model. That of the base model follows from its study."""
+    """Return the state in a model. That of the base model follows from its formula."""
     if model.noisy is not None:
         return model.noisy
     return NoisyState(stage=0, histograms=tuple(map(histograms.first_histogram, model.formula.variables)))

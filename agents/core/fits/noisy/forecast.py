@@ -1,11 +1,7 @@
-"""Estimate how much precision a *fit*, which is a regression solved from the sums of several sites, loses to noise.
+"""Estimate how much precision a fit loses to noise.
 
-The sites add noise to their sums, for the differential privacy of each row. The estimate compares the variance of that
-noise with the sampling variance of the rows, so that people can decide before they spend any privacy budget.
-``benchmarks.fits.coverage`` compares the estimate with simulations.
-
-*Effects* are the estimated coefficients. The ``Formula`` lists the inputs and the label. A row may add at most the norm
-1 to a sum, which is its *bound*.
+The estimate compares the variance of the noise with the sampling variance of the rows, so that people can decide before
+they spend any privacy budget. ``benchmarks.fits.coverage`` compares the estimate with simulations.
 """
 
 from __future__ import annotations
@@ -32,8 +28,7 @@ def widening(fit: NoisyFit, formula: Formula, rows: float) -> float:
     # A row's squared norm of at most 1 is spread over all effects, so each gets only a part of the rows' variance. The
     # noise is added to each effect in full.
     sampling_variance = max(rows, 1) * _USUAL_VARIANCE / effects
-    # The result is computed from the mean gradient of the last Newton steps. ``SHARES`` has their part of the privacy
-    # budget for each kind of model, and ``noise_in`` returns the standard deviation of the noise at that cost.
+    # The result is computed from the mean gradient of the last Newton steps.
     budget_share = SHARES[fit.exact.name].late_steps
     noise_variance = fit.noise_in(budget_share) ** 2
     return _WEIGHTS_LOSS * math.sqrt(1 + noise_variance / sampling_variance)

@@ -1,14 +1,7 @@
 """Find the distribution of each variable from noisy counts. Each round moves a number's knots to its quantiles.
 
-With differential privacy, a site cannot send quantiles. So the server sends it a histogram with *knots*, which are
-points on the variable's axis (``asked``). The site returns a noisy count for each knot, and a last count for *gaps*,
-which are missing values. A value between two knots counts partly for each.
-
-``fit.py`` begins with ``first_histogram``, and divides each round's total with ``split_counts``. Then:
-
-- A variable with categories keeps one knot for each. Its counts are ``averaged`` over the rounds, and go through
-  ``clear_levels`` after the last one.
-- A numeric variable loses its empty knots in ``clear_knots``. If another round follows, ``refined`` chooses new knots.
+With differential privacy, a site cannot send quantiles. So the server sends it a histogram with knots (``asked``), and
+the site returns noisy counts.
 
 ``noise`` is always the standard deviation of one count in the total of all sites.
 """
@@ -46,7 +39,7 @@ _ROUNDING_SHARE = 0.5
 
 
 def fixed_knots(variable: Variable) -> int:
-    """Return the number of a variable's categories (``levels``), or 0 for a numeric variable, whose knots move."""
+    """Return the number of a variable's categories, or 0 for a numeric variable, whose knots move."""
     return 2 if variable.is_yes_no else len(variable.levels)
 
 
@@ -141,7 +134,6 @@ def _beyond_ends(histogram: Histogram, noise: float) -> Iterator[float]:
     """
     _, deviation = moments_of(histogram)
     counts = histogram.counts[:-1]
-    # Look above the last knot, and then below the first one.
     for end, direction in ((-1, 1), (0, -1)):
         knot = histogram.knots[end]
         if counts[end] > _ROWS_PER_KNOT * noise and knot not in _COMMON_VALUES:
@@ -161,7 +153,6 @@ def _rounded(knots: Floats) -> tuple[float, ...]:
     if len(knots) < 2:
         return tuple(knots)
     distances = np.gradient(knots)
-    # ``adjusted`` is the exponent of the leading digit, such as -2 for 0.03.
     decimals = [-Decimal(distance * _ROUNDING_SHARE).adjusted() for distance in distances]
     # Adding 0.0 turns -0.0 into 0.0.
     return tuple(sorted({round(knot, digits) + 0.0 for knot, digits in zip(knots.tolist(), decimals, strict=True)}))

@@ -1,14 +1,4 @@
-"""Turn the last state of a fit with noise into a model and a result like those of an exact fit.
-
-A fit with noise is a regression with differential privacy. It works with its own scaled features, which its ``Design``
-defines. Reports and exports need the *basis* of an exact fit instead: an intercept, and a *term* for each input.
-
-The *study* describes the variables, which are the inputs and then the label. The ``NoisyState`` has the coefficients of
-the scaled features in ``predictor``, the noisy number of ``rows``, and a histogram for each variable.
-
-A variable's noisy histogram has a count for each *knot*, which is a category or a point on the axis of a number. Its
-last count is that of the *gaps* (missing values).
-"""
+"""Turn the last state of a fit with noise into a model and a result like those of an exact fit."""
 
 from __future__ import annotations
 
@@ -44,7 +34,6 @@ def finished(fit: TableFit, design: Design, state: NoisyState, covariance: Float
     """
     assert state.predictor is not None
     formula = design.formula
-    # ``applied`` and ``product`` multiply a matrix by a vector and by a matrix.
     conversion = design.to_basis(state.predictor)
     coefficients = applied(conversion, np.array(state.predictor.coefficients))
     # A numeric label was measured from this centre, which now joins the intercept. For classes, it is 0.
@@ -65,7 +54,6 @@ def finished(fit: TableFit, design: Design, state: NoisyState, covariance: Float
         # Only further steps would need the curvature.
         noisy=state.model_copy(update={"curvature": None}),
     )
-    # A flag is a variable whose only values are 0 and 1.
     are_flags = [histogram.knots == (0, 1) for histogram in state.histograms]
     result = FitResult(
         title=f"{fit.title(formula)} of {_outcome(formula)}",

@@ -1,8 +1,8 @@
 """Score a model on a site's held-out rows with differential privacy.
 
-A site is an institution that keeps its rows. It calls ``bounded_scores`` for a vector of sums, which one row changes by
-an L2 norm of at most 1. It adds Gaussian noise to that vector, and ``scores_in`` derives the scores that it sends.
-A classifier gets its accuracy and AUC. A model of a *quantity*, which is a numeric label, gets what R² follows from.
+The site calls ``bounded_scores`` for a vector of sums, which one row changes by an L2 norm of at most 1. It adds
+Gaussian noise to that vector, and ``scores_in`` derives the scores that it sends. A classifier gets its accuracy and
+AUC. A model of a quantity gets what R² follows from.
 """
 
 from __future__ import annotations
@@ -37,13 +37,11 @@ def bounded_scores(predictor: NoisyPredictor, rows: Rows) -> Floats:
     """Return the sums that score a model (``predictor``) on labelled rows, still without noise."""
     parts = [outputs_of(predictor, features_of(predictor, part)) for part in in_blocks(rows)]
     outputs = np.hstack(parts)
-    # ``outputs`` are the linear predictors [outputs, rows]. A quantity has only one, and no classes (``levels``).
     return _class_sums(outputs, rows) if rows.formula.label.levels else _quantity_sums(outputs[0], predictor, rows)
 
 
 def _ranked_classes(formula: Formula) -> range:
     """Return the classes that get an AUC. Of only two classes, the second is enough, because their AUCs are equal."""
-    # A classifier has one output fewer than classes.
     return range(1, 2) if formula.outputs == 1 else range(len(formula.label.levels))
 
 

@@ -1,14 +1,10 @@
 """Step towards the optimum of a regression with noisy gradients, and estimate the coefficients from their average.
 
-Sites add noise to their sums for differential privacy. They send a Hessian H in one round, and a gradient in each of
-the following rounds.
+Sites send a Hessian H in one round, and a gradient in each of the following rounds.
 
 Near the optimum b, the gradient at c is H (b - c) plus two errors. The sampling error of the rows has the variance φ H,
 where φ is the dispersion, and the noise has the variance s². With a prior of the variance t², the best estimate has the
 penalty (φ + s² / H) / t². So it is shrunk most in those directions in which the noise outweighs the data.
-
-``product(a, b)`` and ``applied(a, vector)`` stand for ``@``, and ``dot`` is the inner product. Unlike numpy's, they
-give the same bits on every processor, which the replay of a run needs.
 """
 
 from __future__ import annotations
@@ -39,12 +35,7 @@ _SMALLEST_DISPERSION = 1e-3
 class NoisySteps:
     """Computes the next step and the estimate from the newest Hessian and all gradients since then.
 
-    Args:
-        design: the model's features. Its ``prior`` returns t for each coefficient.
-        curvature: the Hessian and the gradients. Its ``noise`` is the largest eigenvalue of the Hessian's noise. Each
-            gradient has the coefficients ``at`` which it was measured, and the standard deviation of its own ``noise``.
-            Its ``values`` are the gradient itself, and ``squares`` is the noisy sum of the squared residuals.
-        planned: the number of gradients that will follow this Hessian.
+    ``design.prior`` gives t for each coefficient. ``planned`` is the number of gradients that will follow this Hessian.
     """
 
     def __init__(self, design: Design, curvature: Curvature, planned: int) -> None:
@@ -106,8 +97,7 @@ class NoisySteps:
 
     def covariance(self) -> Floats:
         """Return the posterior covariance of ``estimate``, from the sampling error, the noise and the prior."""
-        # Intervals must not be too narrow. So ``cautious`` removes curvature that may be due to noise, and the factor
-        # ``interval_prior`` can widen the prior.
+        # Intervals must not be too narrow, so they use the cautious Hessian, and may use a wider prior.
         hessian = self._design.cautious(self._hessian, self._curvature.noise)
         gradient_covariance = self._dispersion * hessian + self._noise_variance * self._identity
         information = product(hessian, product(inverse(gradient_covariance), hessian))

@@ -1,12 +1,5 @@
 """Encode each input as a few features for the fit, and as the term in which the result is reported.
 
-This is for a regression with differential privacy, in which each row may add at most the norm 1 to a sum: its *bound*.
-A ``Histogram`` has a noisy count for each knot of an input, and a last one for *gaps*, which are missing values.
-A *knot* is a category, or a point on the axis of a number. Between such points, features are interpolated linearly.
-
-Sites compute their sums with the *features*. Reports need a *term* instead, which has the input's usual columns in a
-design matrix: one for a ``Slope``, one for each category of ``Levels``, or one for each knot of a ``Curve``.
-
 A large feature takes much of a row's bound, which leaves the other features less signal against the same noise.
 Features are therefore centred, and those that probably matter little are scaled down. With this scaling, one prior
 suits all coefficients.
@@ -27,8 +20,10 @@ from fedbus.agents.core.fits.noisy.histograms import fixed_knots, moments_of, ra
 from fedbus.agents.core.fits.noisy_state import Histogram
 
 _FLAG_HEIGHT = math.sqrt(2)
-"""A *flag* is a feature with only two values, and its height is the difference between them. This height equals the
-distance between two categories in a one-hot encoding."""
+"""The difference between the two values of a flag's feature.
+
+This height equals the distance between two categories in a one-hot encoding.
+"""
 _SLOPE_HEIGHT = math.sqrt(0.5)
 """The rise of a slope's feature in one standard deviation. Its variance is then 1/2, as for a curve's first cosine."""
 _TREND_HEIGHT = 0.4
@@ -67,7 +62,7 @@ def additive_encoding(index: int, variable: Variable, histogram: Histogram) -> I
         return None
     if not variable.levels:
         return _curve(index, histogram)
-    # The variable has ``levels``, which are categories. Each one that occurs gets a feature, and so do gaps.
+    # Each level that occurs gets a feature, and so do gaps.
     values = np.eye(len(histogram.counts))[present]
     if len(present) == 2:
         # Two categories need only one feature, a flag. It lies half of its height below or above 0.
@@ -79,7 +74,6 @@ def additive_encoding(index: int, variable: Variable, histogram: Histogram) -> I
 def _curve(index: int, histogram: Histogram) -> InputFeatures:
     """Return a straight line, and cosines over the knots. Each further cosine is smaller, so the curve is smooth."""
     knots = len(histogram.knots)
-    # A knot's rank is the share of the rows below it.
     ranks = ranks_of(histogram)
     # As in a discrete cosine transform, the knots sit at the middles of equal parts of [0, 1]. A constant and
     # knots - 1 cosines can then take any values there.
@@ -89,7 +83,7 @@ def _curve(index: int, histogram: Histogram) -> InputFeatures:
         # Cosines flatten towards the ends, where a straight effect is largest.
         mean, deviation = moments_of(histogram)
         waves = np.vstack([waves, (np.array(histogram.knots) - mean) * (_TREND_HEIGHT / deviation)])
-    # Centre each feature over the rows that have a value (``applied`` is ``@``). Then append a 0 as its entry for gaps.
+    # Centre each feature over the rows that have a value. Then append a 0 as its entry for gaps.
     waves -= applied(waves, shares_of(histogram.counts[:-1]))[:, None]
     values = np.pad(waves, ((0, 0), (0, 1)))
     median = int(np.abs(ranks - 0.5).argmin())
@@ -167,7 +161,7 @@ def _centred(term: Term, histogram: Histogram, values: Floats, columns: Floats) 
     """Return the encoding whose features are ``values`` minus their means over the rows of the histogram.
 
     ``columns`` has the uncentred features that each column of the term contributes. For a category, these are simply
-    its ``values``. ``applied`` and ``product`` both stand for ``@``.
+    its ``values``.
     """
     shares = shares_of(histogram.counts)
     means = applied(values, shares)

@@ -1,6 +1,6 @@
 """The task types, one module each: ``image_classification.py`` is the task type ``image-classification``.
 
-A task type defines how examples are decoded, and what the model predicts for them.
+``vectors.py`` is the shortest example.
 
 To add a task type, add a module whose ``TASK_TYPE`` is a subclass of ``TaskType``. The module's name is that of the
 task type, with ``_`` for ``-``. Unless it is an ordinary classifier, also add it to ``TRAITS``.

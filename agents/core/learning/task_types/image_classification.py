@@ -4,9 +4,6 @@ A run trains in one of two ways. If it trains on all images, its spec has a ``ba
 If it only corrects misclassified images, ``batch_size`` is None, and a step is one image with its augmented copies.
 ``spec.augmentations`` is the number of these copies, and ``spec.augmentation`` has the ranges of their random changes.
 
-A ``Batch`` consists of the indices of original images (``own``), the inputs of the copies (``made``), and the targets
-of both. ``repeated`` is the number of its entries that the client does not report as trained.
-
 The setting ``corrections`` can *thin* copies: the frozen layers of a vision transformer then skip some patches.
 """
 
@@ -60,8 +57,6 @@ class ImageClassification(TaskType):
     ) -> Iterator[Batch]:
         """Yield each chosen image with its augmented copies, or plain batches if the spec has a batch size.
 
-        ``chosen`` are the indices of the images to train on, such as the misclassified ones.
-
         The special seed ``FROM_IMAGES`` gives an image the same copies in every task, so that the engine can cache
         their features. With that seed, the labelled images that were not chosen follow, one in each batch, so that the
         model forgets less of what it knows.
@@ -105,4 +100,3 @@ class ImageClassification(TaskType):
 
 
 TASK_TYPE = ImageClassification
-"""The package looks up this name when it opens a task type."""

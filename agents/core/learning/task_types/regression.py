@@ -1,10 +1,9 @@
 """Estimate a quantity, such as a price, from vectors.
 
-A level is one of the values that a label can have. The levels are the classes of the dataset, in ascending order, so
-that events, engines and the gateway's checks are those of classifiers. The drawback is that each label is rounded to
-the nearest level.
+Its levels are the classes of the dataset, in ascending order, so that events, engines and the gateway's checks are
+those of classifiers. The drawback is that each label is rounded to the nearest level.
 
-A range is a group of neighbouring levels. Results by class are reported by range, because there can be many levels.
+Results by class are reported by ranges of levels, because there can be many levels.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ _LARGEST_ERROR = MAX_LOSS**0.5
 
 
 class Regression(Vectors):
-    """The task type for a numeric label, which clients and the evaluator call to predict and to score.
+    """The task type for a quantity.
 
     Examples are float32 [n, values]. Outputs are float32 [n, levels]: the negative squared distance of the model's
     estimate from each level.
@@ -50,8 +49,7 @@ class Regression(Vectors):
     def output_slice(self, outputs: NDArray[np.float32]) -> NDArray[np.float32]:
         """Return the outputs for the first and the last level.
 
-        An output is the negative squared distance of the estimate from a level. The distances from two levels determine
-        the estimate, so the other outputs are not needed.
+        The distances from two levels determine the estimate, so the other outputs are not needed.
         """
         return outputs[:, [0, -1]]
 
@@ -65,11 +63,7 @@ class Regression(Vectors):
         return self._errors(outputs, labels) ** 2
 
     def scores(self, outputs: NDArray[np.float32], labels: NDArray[np.int64]) -> ModelScores:
-        """Return R², the mean absolute error, the mean loss, and the numbers of examples by true and estimated range.
-
-        R² is 1 - (sum of squared errors) / (sum of squared differences from the mean label).
-        ``halves`` scores two halves of the examples separately: one selects the best round, and the other reports it.
-        """
+        """Return R², the mean absolute error, the mean loss, and the counts by true and estimated range."""
         errors = self._errors(outputs, labels)
         true = self._levels[labels].astype(np.float64)
         count = self._ranges[-1] + 1

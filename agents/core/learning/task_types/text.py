@@ -50,4 +50,3 @@ class Text(TaskType):
 
 
 TASK_TYPE = Text
-"""The name under which each module of this package exports its task type."""

@@ -15,8 +15,8 @@ from fedbus.data.user_dataset import decode_examples
 class TextClassification(TaskType):
     """Examples are int32 [n, tokens], inputs float32 of the same shape, and outputs logits [n, classes].
 
-    *Examples* are what ``decode`` reads from a stored dataset, and ``inputs`` converts them for the model. In examples,
-    the positions after the end of a text are ``PADDING`` (-1). In inputs, they have the model's own padding token.
+    In examples, the positions after the end of a text are ``PADDING`` (-1). In inputs, they have the model's own
+    padding token.
     """
 
     def __init__(self, model: ModelFacts) -> None:
@@ -42,4 +42,3 @@ class TextClassification(TaskType):
 
 
 TASK_TYPE = TextClassification
-"""The name under which ``open_task_type`` finds this class."""

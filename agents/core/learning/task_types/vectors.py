@@ -1,7 +1,4 @@
-"""Classify vectors, such as the rows of a table or small flattened images.
-
-``TaskType`` already makes the batches and the predictions of a classifier, so only the decoding of a dataset is here.
-"""
+"""Classify vectors, such as the rows of a table or small flattened images."""
 
 from __future__ import annotations
 
@@ -29,4 +26,3 @@ class Vectors(TaskType):
 
 
 TASK_TYPE = Vectors
-"""The package looks up this name when it opens a task type."""

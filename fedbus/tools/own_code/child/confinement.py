@@ -1,9 +1,9 @@
 """Keep a user's own code from writing outside of one folder.
 
-For comparison, a site can also train a model on its own data alone. That second process runs the same code, and must
-not change the files of the real, federated training, such as checkpoints. So it gets a working folder of its own, and
-an audit hook (PEP 578) raises an error before it writes anywhere else. This prevents mistakes, but it is not a sandbox.
-The hook misses the writes of other programs and of most compiled libraries.
+The process that trains a site's model alone runs the same code, and must not change the files of the real, federated
+training, such as checkpoints. So it gets a working folder of its own, and an audit hook (PEP 578) raises an error
+before it writes anywhere else. This prevents mistakes, but it is not a sandbox. The hook misses the writes of other
+programs and of most compiled libraries.
 """
 
 from __future__ import annotations
@@ -77,7 +77,7 @@ class Confinement:
         setattr(module, name, checked)
 
     def _audit(self, event: str, arguments: tuple[Any, ...]) -> None:
-        """Check the paths that an operation would change. Python calls this before each audited operation."""
+        """Check the paths that an operation would change."""
         if event == "open":
             path, _, flags = arguments
             # The module tempfile opens a folder to create a file in it.

@@ -1,11 +1,7 @@
 """Call the ClientApp of a user's Flower app, in place of Flower's runtime.
 
-fedbus runs a user's code in a child process. Each public method here answers the parent's call of the same name in
-``messages``. It builds the Flower message that a ServerApp would send, and unpacks the app's reply. Each *site*, an
-institution with its own data, is one of Flower's nodes. ``WrongResult`` takes a message and a hint for the user.
-
-The parent passes a model as one float32 vector. ``split`` and ``joined`` convert it to and from the named arrays of
-``run.layout``. ``run.params`` are the values of ``--param``.
+For each call, ``FlowerApp`` builds the Flower message that a ServerApp would send, and unpacks the app's reply. Each
+site is one of Flower's nodes.
 """
 
 from __future__ import annotations
@@ -76,7 +72,6 @@ class FlowerApp:
             **call.node_config,
         }
         self._node_config = {name: value for name, value in config.items() if value != ""}
-        # The numbers of examples are unknown, because a Flower app reports them only with its results.
         return Loaded(training=None, held_out=None)
 
     def _content(self, call: Train | Evaluate) -> Any:

@@ -1,8 +1,7 @@
 """Import the user's code from the sources that the parent has sent.
 
-This module runs in the child process in which fedbus executes a user's training code. The parent process has compared
-the digest of the sources with that of the run. The files on disk may have changed since then, so they only decide where
-Python finds a module, and not what it runs.
+The parent process has compared the digest of the sources with that of the run. The files on disk may have changed since
+then, so they only decide where Python finds a module, and not what it runs.
 """
 
 from __future__ import annotations

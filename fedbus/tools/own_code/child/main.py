@@ -1,8 +1,4 @@
-"""Answer the calls of fedbus in the child process that runs a user's own code.
-
-``CodeProcess`` in the parent starts ``serve``, and ``messages`` describes the calls. The user's code is either a Python
-file with functions such as ``train`` (a ``TrainingFile``) or a Flower app. Whatever it raises goes back as a reply.
-"""
+"""Answer the parent's calls in the child process. Whatever the user's code raises goes back as a reply."""
 
 from __future__ import annotations
 
@@ -45,11 +41,7 @@ def serve(connection: socket.socket) -> None:
 
 
 class _Session:
-    """The state of the child, which serves one site (an institution with its own data) or all users of a simulation.
-
-    The parent may first send ``Confine``, which restricts writes to one folder. ``Import`` follows. Then the code reads
-    its examples (``Load``) or is given them (``Take``), and can train and evaluate.
-    """
+    """The state of the child, which serves one site or all users of a simulation."""
 
     # `Import` sets these three.
     _run: RunFacts
@@ -64,7 +56,7 @@ class _Session:
         self._loaded_users: dict[str, tuple[Code, Loaded]] = {}
 
     def reply_to(self, call: Message) -> Succeeded[Message] | messages.Failure:
-        """Return the answer to a call, or the description of its failure."""
+        """Return the result of a call, or the description of its failure."""
         assert isinstance(call, Call)
         reply = self._attempt(call)
         # Report a forbidden write even if the call succeeded, because the user's code may have caught that error.
@@ -90,8 +82,6 @@ class _Session:
             )
 
     def _result_of(self, call: Call[Any]) -> Message:
-        """Carry out a call. ``self._code`` wraps the user's code, and converts its arguments and results."""
-        # The first three calls set the child up: restrict its writes, import the code, and switch to a simulated user.
         if isinstance(call, messages.Confine):
             return _as_result(call, self._confine(call))
         if isinstance(call, messages.Import):
@@ -99,30 +89,22 @@ class _Session:
         if isinstance(call, messages.Select):
             return _as_result(call, self._select(call))
         if isinstance(call, messages.ReadStateDict):
-            # Read a run's first model from a file of ``torch.save``, with the user's torch. This needs no ``Import``.
             return _as_result(call, _read_state_dict(call.path))
         if isinstance(call, messages.Describe):
-            # Report whether the code's ``load`` accepts a separate file of held-out examples.
             return _as_result(call, self._code.describe())
         if isinstance(call, messages.Load):
-            # Let the code read its own data files, and report the numbers of examples.
             return _as_result(call, self._load(call))
         if isinstance(call, messages.Train):
-            # Train the call's parameters on the training examples, and return the new ones.
             return _as_result(call, self._code.train(call))
         if isinstance(call, messages.Evaluate):
-            # Return the metrics of the call's parameters on the held-out examples.
             return _as_result(call, self._code.evaluate(call))
         # The parent sends none of the following to a Flower app.
         if isinstance(self._code, TrainingFile):
             if isinstance(call, messages.Initial):
-                # Return the model that a run starts from, which the file's ``initial`` creates.
                 return _as_result(call, self._code.initial())
             if isinstance(call, messages.Take):
-                # Keep the examples that fedbus has read, because the file has no ``load``.
                 return _as_result(call, self._code.take(call))
             if isinstance(call, messages.Save):
-                # Let the file's ``save`` write a trained model into a folder, in its own format.
                 return _as_result(call, self._code.save(call))
         raise NotImplementedError(call.name)
 
@@ -131,7 +113,6 @@ class _Session:
         return Done()
 
     def _import(self, call: messages.Import) -> Done:
-        """Import the user's code from the file contents in the call. ``call.app`` is set for a Flower app."""
         use_sources(call.folder, call.sources, after_import=self._prepare_library)
         if call.app:
             # This imports flwr, which the Python of a plain file need not have.
@@ -153,7 +134,6 @@ class _Session:
             self._confinement.guard(library)
 
     def _select(self, call: messages.Select) -> Selected:
-        """Direct later calls to a simulated user. The reply has the result of its earlier ``Load``, if any."""
         self._run = replace(self._run, site=call.user, layout=call.layout or self._run.layout)
         if call.user in self._loaded_users:
             self._code, loaded = self._loaded_users[call.user]
@@ -168,7 +148,7 @@ class _Session:
 
 
 def _as_result(call: Call[ResultT], result: ResultT) -> Message:
-    """Return the answer as it is. The signature makes mypy check that it has the type which the call names."""
+    """Return the result as it is. The signature makes mypy check that it has the type which the call names."""
     return result
 
 

@@ -1,12 +1,9 @@
 """Define the messages between fedbus (the parent) and the child process that runs a user's own code.
 
-The parent is a site, a simulation, or the command that starts a run. It sends one ``Call`` at a time, and the child
-replies with ``Succeeded`` or with a ``Failure``. Each call names the type of its result, as in ``Call[Loaded]``, so
-mypy checks both ends. A site sends ``Import``, then ``Load`` or ``Take``, and then ``Train`` and ``Evaluate`` in each
-round. A simulation serves all its users with one child, and sends ``Select`` to switch between them.
-
-The code is either a Flower app or a *file*: one Python module with ``train``, and any of ``initial``, ``load``,
-``evaluate`` and ``save``. A *site* is an institution that runs the code on its own data.
+The parent sends one ``Call`` at a time, and the child replies with ``Succeeded`` or with a ``Failure``. Each call names
+the type of its result, as in ``Call[Loaded]``, so mypy checks both ends. A site sends ``Import``, then ``Load`` or
+``Take``, and then ``Train`` and ``Evaluate`` in each round. A simulation serves all its users with one child, and sends
+``Select`` to switch between them.
 
 Both ends import this file from the same installation, so the messages have no version.
 """
@@ -73,11 +70,11 @@ class RunFacts(Message):
     layout: Layout = field(default_factory=Layout)
 
 
-# Answers
+# Results
 
 
 class Done(Message):
-    """The answer to a call that has no result."""
+    """The result of a call that returns nothing."""
 
 
 @dataclass
@@ -105,7 +102,7 @@ class Loaded(Message):
 
 @dataclass
 class Selected(Message):
-    """The answer to the selected user's earlier ``Load``, or None if there was none."""
+    """The result of the selected user's earlier ``Load``, or None if there was none."""
 
     loaded: Loaded | None
 
@@ -153,11 +150,7 @@ class SeededCall(Call[ResultT]):
 
 @dataclass
 class Confine(Call[Done]):
-    """Refuse all later writes outside of a folder. This comes before ``Import``.
-
-    A site sends it to the child that trains on its data alone for comparison, which must not change the files of the
-    federated training.
-    """
+    """Refuse all later writes outside of a folder. This comes before ``Import``."""
 
     name = "confine"
     folder: str

@@ -1,8 +1,8 @@
 """Seed the global generators of Python, numpy and torch before each call of the user's code.
 
-A simulation passes a seed of 32 bits. A live site, such as a hospital, also passes ``entropy``, a much longer secret
-number that replaces the seed. Its code may draw privacy noise, and the server's operator could otherwise try all 2**32
-seeds in a few hours, and subtract that noise.
+A simulation passes a seed of 32 bits. A live site also passes ``entropy``, a much longer secret number that replaces
+the seed. Its code may draw privacy noise, and the server's operator could otherwise try all 2**32 seeds in a few hours,
+and subtract that noise.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ import numpy as np
 _TORCH_STATE_BYTES = 5056
 """The size of the CPU generator's state in the layout that ``_TORCH_WORDS`` assumes. Any other state is left alone."""
 _TORCH_WORDS = slice(3, 3 + 624)
-"""The place of the Mersenne Twister's words in the state of torch's CPU generator, if that is read as uint64."""
+"""The position of the Mersenne Twister's words in the state of torch's CPU generator, if that is read as uint64."""
 
 
 class Seeder:

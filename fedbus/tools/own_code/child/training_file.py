@@ -1,8 +1,6 @@
-"""Call the functions of a Python file with a user's own training code, such as study.py.
+"""Call the functions of a training file, such as study.py.
 
-This module runs in a child process. The parent sends the calls that ``messages`` defines, and each public method
-answers the one of its name. Before any training, the examples come either from the file's ``load``, or from the parent
-by ``take``. If the user's code returns something of the wrong form, the method raises ``WrongResult``.
+If one returns something of the wrong form, its method here raises ``WrongResult``.
 """
 
 from __future__ import annotations
@@ -61,7 +59,7 @@ class TrainingFile:
     def _call(self, function: Callable[..., Any], *arguments: object, **offered: object) -> Any:
         """Call a function of the file, with those of the ``offered`` arguments that its signature names.
 
-        ``params``, the run's free-form settings for the code, are always on offer.
+        The run's ``params`` are always on offer.
         """
         offered["params"] = dict(self._run.params)
         further_names = list(inspect.signature(function).parameters)[len(arguments) :]
@@ -92,16 +90,11 @@ class TrainingFile:
         return Loaded(len(call.training), len(call.held_out))
 
     def _tensors(self, parameters: Vector) -> dict[str, NDArray[Any]]:
-        """Split the flat vector of parameters into the model's named arrays."""
         layout = self._run.layout
         return split(parameters, layout.shapes, layout.dtypes)
 
     def _task(self, call: Train | Evaluate, part: _Part) -> UserTask:
-        """Return the ``task`` argument of the user's ``train`` and ``evaluate``.
-
-        Its ``state`` is the vector that ``train`` has returned for this user before, and ``control`` is the server's
-        control variate in a run with SCAFFOLD.
-        """
+        """Return the ``task`` argument of the user's ``train`` and ``evaluate``."""
         return UserTask(
             user=self._run.site,
             round=call.round,

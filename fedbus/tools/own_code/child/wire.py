@@ -1,4 +1,4 @@
-"""Carry the messages of ``messages.py`` over a socket, between fedbus and the child process that runs a user's code.
+"""Carry the messages of ``messages.py`` over a socket.
 
 A message travels as the length of its head (8 bytes, little-endian), the head as JSON, and the raw bytes of its arrays.
 Unlike a pickle, this works between any two versions of Python and numpy, and does not copy a model.

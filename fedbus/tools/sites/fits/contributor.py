@@ -36,17 +36,12 @@ log = logging.getLogger(__name__)
 class _ReleasedSteps(BaseModel):
     """The digests of the steps that the site has answered in each attempt, and whether it has refused one."""
 
-    # The key is the model's ``attempt``, which counts how often the coordinator has begun the fit.
     steps: dict[int, set[str]] = {}
     has_refused: bool = False
 
 
 class GuardedContributor(Contributor):
-    """Adds a site's privacy checks to ``Contributor``. The record of steps survives a restart.
-
-    Args:
-        has_grids: whether the description has histograms of the numeric inputs, which a fit with splines needs.
-    """
+    """Adds a site's privacy checks to ``Contributor``. The record of steps survives a restart."""
 
     def __init__(self, admission: Admission, run: SiteRun, min_count: int, *, has_grids: bool) -> None:
         rows = admission.rows
@@ -81,8 +76,8 @@ class GuardedContributor(Contributor):
     def sums_at(self, model: TableModel) -> Floats:
         """Return the description and the derivatives as one array. Raise SiteProblemError after too many steps.
 
-        The answers of all sites are added up, so each has the same length. Flags in ``Totals`` thus count the sites
-        that have too few rows (``abstaining``), refuse the step (``refusing``), or simplify curves (``coarsening``).
+        The arrays of all sites are added up, so each has the same length. A site that withholds sums says so in
+        ``Totals``.
         """
         length = packed_length(len(model.coefficients)) if model.basis else 0
         if not self.sends_sums:

@@ -42,10 +42,7 @@ log = logging.getLogger(__name__)
 
 
 def checked_model(content: bytes, name: FitName, formula: Formula) -> TableModel:
-    """Parse the coordinator's model.
-
-    Raise SiteProblemError unless it has this ``name`` and ``formula``, the description of the columns and the label.
-    """
+    """Parse the coordinator's model. Raise SiteProblemError unless it has this ``name`` and ``formula``."""
     try:
         model = read_model(content)
     except ValidationError as error:
@@ -93,7 +90,7 @@ class FitLearner:
             log.warning("%s: %s sends no sums: %s; %s", run.started.run, run.site, shortage.message, _REMEDY)
 
     def model_in(self, content: bytes) -> TableModel:
-        """Return a model of the run. Raise SiteProblemError if it is one of another study."""
+        """Return a model of the run. Raise SiteProblemError if it has another name or formula."""
         return checked_model(content, self._fit.name, self._formula)
 
     def is_included_in(self, model: TableModel) -> bool:
@@ -102,7 +99,6 @@ class FitLearner:
 
     def train(self, content: bytes, task: LocalTask) -> Trained:
         """Return the site's gradient and Hessian at a model, together with the counts and moments of its columns."""
-        # This refuses a model of another study.
         model = self.model_in(content)
         if self.admission.is_refused:
             raise SiteProblemError("inexact", PROBLEMS["inexact"])
@@ -110,11 +106,10 @@ class FitLearner:
             self._check_total(model, task.spec)
         try:
             float_sums = self._solver.sums(self.contributor, content)
-            # Sums travel in fixed point, and must be small enough that those of all sites can be added.
             sums = as_integers(float_sums, self._run.started.config.users)
         except SumsTooLargeError as error:
             raise SiteProblemError("too_large", error.message, hint=error.hint) from None
-        # A fit changes no parameters here, so its delta is empty. The gateway demands at least one example.
+        # The gateway demands at least one example.
         return Trained(NO_DELTA, examples=max(1, len(self.rows.used)), sums=sums)
 
     def _check_total(self, model: TableModel, spec: TaskSpec) -> None:
@@ -142,10 +137,8 @@ class FitLearner:
         if not model.has_converged and len(rows) > 2 * _ROWS_FOR_PROGRESS:
             rows = rows[:: len(rows) // _ROWS_FOR_PROGRESS]
         has_seen_held_out = self._fit.is_for_estimates and self.is_included_in(model)
-        # ``origin`` has the coefficients from which the model's last step began, and ``basis`` its design columns. A
-        # model that lacks one of them has taken no step yet, so there is no influence to remove.
+        # A model without a basis or an origin has taken no step yet, so there is no influence to remove.
         if has_seen_held_out and model.basis and model.origin:
-            # Compute again the derivatives that the site has sent for that step.
             sent, _ = self.contributor.step(model.basis, model.origin.coefficients)
             model = without_held_out(model, self.rows.training, rows, sent)
         sums = self.sums_of(model, rows)
@@ -201,8 +194,6 @@ class FitParticipant(Participant):
 
         The coordinator got that description with the site's first sums. With secure aggregation, it saw only the total
         of all sites, so the site's own description must not leave.
-
-        ``number`` is the round, and ``check`` raises an error once the result is no longer needed.
         """
         measured = super().evaluate(number, model, check)
         fitted = self.learner.model_in(self.read(model))
@@ -215,12 +206,11 @@ class FitParticipant(Participant):
                 "%s: the report gets no column for this site, because the schema is too large", self.run.started.run
             )
             return measured
-        # The result contains the message to the coordinator, which contains the event. All three are immutable.
         event = measured.message.event.model_copy(update={"description": description})
         return measured._replace(message=measured.message.model_copy(update={"event": event}))
 
     def _alone(self, number: int, model: Ref, check: Callable[[], None]) -> Score | None:
-        """Return the score of a fit on this site's training rows only. ``Participant.evaluate`` asks in each round."""
+        """Return the score of a fit on this site's training rows only."""
         together = self.learner.model_in(self.read(model))
         if not together.has_converged:
             return None

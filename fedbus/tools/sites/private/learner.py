@@ -1,12 +1,4 @@
-"""Do a site's work in a differentially private fit (``--row-epsilon``) of a linear or additive model.
-
-A site is an institution that keeps its rows, and a *fit* is a model that the coordinator solves from sums over them. A
-private fit has ``ROUNDS`` stages, one in each round, and each gets a share of the run's privacy cost. The site computes
-bounded sums over its rows, and ``Releases`` adds the noise and pays for it from the site's budget (``--epsilon``).
-
-``NoisyParticipant`` builds the site's messages. It calls ``NoisyLearner.train`` for each task, and ``evaluate`` for
-each published model. Only the model after the last stage gets scores.
-"""
+"""Do a site's work in a differentially private fit (``--row-epsilon``) of a linear or additive model."""
 
 from __future__ import annotations
 
@@ -64,16 +56,13 @@ class NoisyLearner:
 
     def __init__(self, setup: SiteSetup, run: SiteRun) -> None:
         self._setup = setup
-        # This refuses a run whose noise is too weak for the site, or that costs more than its budget has left.
         fit = admitted_fit(setup, run)
         self._fit = fit
         assert run.dataset.table is not None
         self._formula = formula_of(run.dataset.table, run.dataset.scaling)
-        # The study describes the model's variables. Building its first model refuses one that is too large, before the
-        # site reads its table.
+        # This refuses a formula that is too large, before the site reads its table.
         fit.start(self._formula)
         budget = setup.budget or RowBudget(run.folder, fit.epsilon)
-        # With secure aggregation, ``fit.sharing`` sites each add a part of the noise. With 1, each adds all of it.
         self._releases = Releases(budget, run, fit.epsilon, fit.sharing)
         self.rows = self._all_usable_rows(run) if setup.budget else self._guarded_rows(run)
         self._releases.reserve()  # Set the run's whole cost aside. ``close`` frees what is left of it.
@@ -84,9 +73,7 @@ class NoisyLearner:
         The noise covers the influence of one row. With ``--min-count 10``, a tenth row with some value would also
         change what the nine others add, and so have more influence than that.
         """
-        # ``version`` is a digest of the site's files. The seed decides which rows are held out.
         training, held_out, version = read_divided(self._setup, run, self._formula, self._releases.seed)
-        # ``exact`` is the same kind of fit without noise.
         are_usable = self._fit.exact.are_usable
         return DividedRows(training[are_usable(training)], held_out[are_usable(held_out)], version)
 
@@ -124,20 +111,19 @@ class NoisyLearner:
             raise SiteProblemError("many_steps", "the coordinator asks for a step after the last one")
         sums = self._fit.sums(self.rows.training, content)
         share = self._fit.stages[stage].share
-        # A repeated question gets the stored answer at no cost. With fresh noise, repeats could be averaged.
         release = self._releases.of_training(self._question(task.spec), share, self.rows.version, sums)
-        # The update consists only of sums. The constant 1 stands in for the number of rows, which must stay secret.
+        # The constant 1 stands in for the number of rows, which must stay secret.
         return Trained(NO_DELTA, examples=1, sums=release)
 
     def _question(self, spec: TaskSpec) -> str:
-        """Return a text that identifies a task, so that a repeated one gets the same answer.
+        """Return a text that identifies a task, so that a repeated one gets the same release.
 
         Raises:
-            SiteProblemError: the helpers, which unmask the sum in secure aggregation, allow a sum of fewer sites than
-                share the noise, or one with updates of several rounds. Such a sum could have too little noise.
+            SiteProblemError: the helpers allow a sum of fewer sites than share the noise, or one with updates of
+                several rounds. Such a sum could have too little noise.
         """
         if self._fit.sharing == 1:
-            # The answer has the whole noise, so it may be repeated for any task with the same model.
+            # The release has the whole noise, so it may be repeated for any task with the same model.
             return spec.base_model.sha256
         # Each helper has signed the fewest sites in a sum, and by how many rounds an update in it may be late.
         helpers = statements_in(spec)
@@ -146,7 +132,7 @@ class NoisyLearner:
         if fewest_sites < self._fit.sharing or mixes_rounds:
             message = f"the helpers do not promise that each sum has {self._fit.sharing} sites"
             raise SiteProblemError("own_noise", message, hint="ask the coordinator why")
-        # With shared noise, the whole task identifies the question. If one answer went into two different sums, the
+        # With shared noise, the whole task identifies the question. If one release went into two different sums, the
         # coordinator could subtract them, and see sums with only a part of the noise.
         return spec.model_dump_json()
 
@@ -157,7 +143,6 @@ class NoisyLearner:
         or "too_noisy" if they would be mostly noise.
         """
         state = state_of(self.model_in(content))
-        # ``predictor`` has the coefficients so far, if there are any.
         if state.stage < ROUNDS or state.predictor is None:
             return "last_only"
         if self._setup.keeps_scores:
@@ -168,7 +153,6 @@ class NoisyLearner:
             # The budget pays for one scoring, on rows that no training step has used. Either the run was scored before,
             # or its training has divided the rows differently.
             return "kept"
-        # The answer is in fixed point, where ``UNIT`` stands for 1.
         scores = scores_in(release / UNIT, deviation_for(self._releases.cost), state.predictor, self._formula)
         return UserSums(parts=(scores,)) if scores else "too_noisy"
 
@@ -203,7 +187,6 @@ class NoisyParticipant(Participant):
         event = UserEvaluated(run=self.run.started.run, round=number, user=self.run.site, model=model.sha256)
         sums = self._held_out_sums(number, model, check)
         if not isinstance(sums, UserSums):
-            # The learner has returned the reason why it sends no scores.
             return SiteScores(SiteEvaluation(event=event.model_copy(update={"problem": sums})))
         score = self._score(sums)
         # The learner returns a single part, whose number of examples has noise too.

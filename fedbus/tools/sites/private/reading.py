@@ -1,9 +1,8 @@
 """Read the table of a site with a privacy budget (``--epsilon``), for a differentially private fit.
 
-A *fit* is a linear or additive model, and its ``Formula`` lists the inputs and the label. The run's *schema* says how
-to read each column. The coordinator, who runs the server, learns the kind of each error, and no noise covers that. So
-no error here depends on a cell, and the files are read in a fixed format (``fixed_formats.py``). A cell that does not
-match the schema counts as missing (a *gap*) or as "other", and only the site's operator is told (``misfits``).
+The coordinator learns the kind of each error, and no noise covers that. So no error here depends on a cell, and the
+files are read in a fixed format (``fixed_formats.py``). A cell that does not match the schema counts as a gap or as
+"other", and only the site's operator is told (``misfits``).
 """
 
 from __future__ import annotations
@@ -77,7 +76,6 @@ def _digest_of_files(setup: SiteSetup) -> str:
 def _read_columns(table: Table, schema: TableSchema, setup: SiteSetup) -> Iterator[tuple[Declared, ReadColumn]]:
     """Yield the inputs and the label. Raise SiteProblemError if the header lacks one, or shows that it has ids."""
     columns = (*schema.columns, schema.label)
-    # ``folded`` normalises the spelling of names. ``allowed`` has the columns that --allow declares harmless.
     id_columns = {folded(name) for name in table.columns if is_named_id(table, name)}
     withheld = id_columns - set(map(folded, setup.allowed))
     table = with_columns(table, [column.name for column in columns], setup)

@@ -1,16 +1,14 @@
-"""Release the answers of one differentially private study from a site.
+"""Release the sums of one differentially private study from a site.
 
-A *study* is a run, and an *answer* is a vector of sums over the site's rows, which one row changes by at most 1. Each
-answer gets Gaussian noise, and is paid for from the site's privacy budget. Its *cost* is 1 / variance of the noise.
-Unlike values of ε, costs add up. A *question* is a text that identifies the coordinator's request, and a repeated
-question gets the stored answer. A *version* is a digest of the site's files.
+Here, a release is a vector of sums over the site's rows, which one row changes by at most 1. Each release gets Gaussian
+noise, and is paid for from the site's privacy budget.
 
 A row is either a training row or a held-out row, so both groups can spend the study's whole cost (parallel
 composition). That holds only if no row changes its group. So if the files change during a study, the site releases no
 sums over held-out rows, and the study gets no scores.
 
 A study goes through four steps: ``reserve``, any number of ``of_training``, at most one new ``of_held_out``, and
-``close``. After the held-out answer, the study counts as *scored*, and the site only repeats stored answers.
+``close``. After the held-out release, the study counts as *scored*, and the site only repeats stored releases.
 """
 
 from __future__ import annotations
@@ -45,11 +43,11 @@ def too_costly(budget: RowBudget, run: SiteRun) -> SiteProblemError:
 
 
 class Releases:
-    """The answers of one study.
+    """The releases of one study.
 
     Args:
-        sharing: the number of sites that each add a share of the noise of a training answer. Secure aggregation
-            reveals only the total of their answers, which has the whole noise.
+        sharing: the number of sites that each add a share of the noise of a training release. Secure aggregation
+            reveals only the total of their releases, which has the whole noise.
 
     Attributes:
         cost: the most that the whole study may cost.
@@ -94,11 +92,9 @@ class Releases:
                 return earlier
             account = self._account.model_copy()
             account.cost += cost
-            # `unshared` is the higher cost in case the other sites do not add their shares of the noise.
             account.unshared += cost * self._sharing
             # Record each division into training and held-out rows that was used. ``of_held_out`` requires a single one.
             account.versions |= {self._division(version)}
-            # ROUNDING is slightly above 1, because the shares may add up to a little more than the whole.
             if account.is_scored or account.cost > self.cost * ROUNDING:
                 message = "the coordinator asks for more answers than the study's ε pays for"
                 raise SiteProblemError("many_steps", message, hint="ask the coordinator why")
@@ -109,7 +105,7 @@ class Releases:
     def of_held_out(self, question: str, version: str, sums: Floats) -> Integers | None:
         """Return sums over the held-out rows, to which this site adds the whole noise itself.
 
-        Return None if the study was scored before, or unless all its training answers had this division of the rows.
+        Return None if the study was scored before, or unless all its training releases had this division of the rows.
         """
         with self._budget.lock:
             earlier = self._earlier(question)
@@ -130,24 +126,23 @@ class Releases:
         return _digest(f"{self.seed} {version}".encode())
 
     def _file(self, question: str) -> Path:
-        """Return the file for the answer to a question."""
         # The name depends on all of the run's settings. Otherwise, a coordinator could repeat the run without secure
-        # aggregation, and would get a stored answer unmasked, although it has only a share of the noise.
+        # aggregation, and would get a stored release unmasked, although it has only a share of the noise.
         asked = f"{self._run.started.model_dump_json()} {question}"
         return self._run.folder / f"answer-{_digest(asked.encode())}"
 
     def _earlier(self, question: str) -> Integers | None:
-        """Return the stored answer to a question if it is paid for, or else None.
+        """Return the stored release for a question if it is paid for, or else None.
 
         A repeated question must not get fresh noise, because the coordinator could average the noise away.
         """
         path = self._file(question)
         content = path.read_bytes() if path.exists() else b""
-        # The account lists the digests of paid answers. Any other file was never sent, and can be replaced.
+        # The account lists the digests of paid releases. Any other file was never sent, and can be replaced.
         return np.frombuffer(content, "<i8") if _digest(content) in self._account.answers else None
 
     def _paid(self, question: str, release: Integers, account: Account) -> Integers:
-        """Store an answer, and then pay for it. In the other order, a crash would make the site pay twice."""
+        """Store a release, and then pay for it. In the other order, a crash would make the site pay twice."""
         content = release.astype("<i8").tobytes()
         write_atomically(self._file(question), content)
         account.answers |= {_digest(content)}

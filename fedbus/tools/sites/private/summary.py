@@ -1,10 +1,8 @@
 """Provide the summary of a site's columns with noise, for a site with a privacy budget (``--epsilon``).
 
-The coordinator needs the summaries of all sites to agree on a schema. The noise is drawn once and stored as a draft,
-so that the operator can read it first. Its cost is entered in the budget's *ledger* only when it leaves. New rows get
-no new summary: that would cost budget, and each run measures the distributions again anyway.
-
-A *cost* is 1/σ² for the noise multiplier σ, so the costs of several releases add up.
+The noise is drawn once and stored as a draft, so that the operator can read it first. Its cost is entered in the
+budget's ledger only when it leaves. New rows get no new summary: that would cost budget, and each run measures the
+distributions again anyway.
 """
 
 from __future__ import annotations
@@ -61,7 +59,6 @@ def private_summary(setup: SiteSetup, budget: RowBudget) -> bytes:
     cost = SUMMARY_SHARE * cost_of(budget.epsilon)
     drafts = _drafts(budget)
     with opened_data(replace(setup, budget=budget)) as (source, _):
-        # The first table has the training rows. A second one would have held-out rows from a file of their own.
         table = tables_of(source)[0]
         notation = source.contents.notation
         # This raises an error for a column of ``--allow`` that does not exist.
@@ -77,7 +74,6 @@ def private_summary(setup: SiteSetup, budget: RowBudget) -> bytes:
                 return draft.content
         number = len(drafts) + 1
         noise = Noise(
-            # The noise is added in fixed point, where ``UNIT`` stands for 1.
             add=lambda counts: with_noise(counts, cost, budget.random_bytes) / UNIT,
             deviation=deviation_for(cost),
             # ``WORDS_DELTA`` bounds the chance that any summary names a category that only one row has. The drafts get
@@ -100,7 +96,7 @@ def pay_for_summary(content: bytes, budget: RowBudget) -> bool:
         if draft.content == content:
             if draft.key in budget.ledger.accounts:
                 return True
-            # ``unshared`` is the cost without the noise of other sites. It is the same, because this site adds all.
+            # Both costs are the same, because this site adds all the noise.
             account = Account(name=SUMMARY, cost=draft.cost, unshared=draft.cost, rows=draft.rows)
             return budget.pay(draft.key, account)
     return False

@@ -1,13 +1,4 @@
-"""Weigh the noise of a run (``--row-epsilon``) against a site's privacy budget (``--epsilon``).
-
-A site is an institution that keeps its rows. Only a *fit*, a statistical model that is solved from sums over these
-rows, can have such noise. ``admitted_fit`` refuses a run that the site cannot accept, and ``noisy_lines`` describes the
-run for the operator who has to approve it.
-
-Budgets are compared as *costs*, 1 / (noise multiplier)², because these add up while values of ε do not. With secure
-aggregation, ``sharing`` sites each add only a part of the noise. They then have to trust each other, and the *helper*
-that unmasks their sum.
-"""
+"""Weigh the noise of a run (``--row-epsilon``) against a site's privacy budget (``--epsilon``)."""
 
 from __future__ import annotations
 
