@@ -187,7 +187,7 @@ class RoundAggregation:
                 continue
             # All models of a run have the same size and bucket, so the digest is enough to refer to one.
             model = base.model_copy(update={"name": f"sha256-{digest}", "sha256": digest})
-            scale = self.sum.scale_of(pending)  # The discount for the update's staleness, or None if it has none.
+            scale = self.sum.scale_of(pending)
             factor = 1.0 if scale is None else float(scale)
             shares[model] = shares.get(model, 0.0) + factor * pending.weight / total_weight
         return shares
