@@ -2,6 +2,19 @@
 
 It is independent of federated learning. An application declares its messages as classes that derive from ``Payload`` or
 ``Live``. Begin with ``Bus`` in ``fedbus.bus.client``.
+
+All events are in one stream. Each has a NATS subject of its own, which follows from its data. Only the first valid
+event on a subject counts, so publishing is safe to repeat. A *filter* is a subject with wildcards. *Live* messages are
+not stored, and only current subscribers receive them. A *document* is an object in JSON, which may refer to further
+objects. A *foreign* event is one that another program has written. Dead letters are in a stream of their own, the
+*DLQ*, and are *open* until they are handled or dismissed.
+
+- ``schemas`` declares messages and their subjects.
+- ``stream`` publishes and reads events, and ``workers`` shares them among processes.
+- ``objects`` is the object store.
+- ``broker`` has the connections, permissions and servers of NATS.
+- ``memory`` implements the same ``interface`` without a broker, and ``recording`` saves a run in a file.
+- ``process`` has the utilities that every process needs.
 """
 
 if __name__ == "bus":

@@ -1,9 +1,4 @@
-"""The client of the event bus: publish and follow events, share work, send live messages, store objects.
-
-Events are stored in one JetStream stream, and an event's sequence is its position there. A dead letter records a
-message that is malformed, or that a worker could not handle. It is open until it is handled or dismissed. The operator
-is the login that administers the broker.
-"""
+"""The client of the event bus: publish and follow events, share work, send live messages, store objects."""
 
 from __future__ import annotations
 
@@ -77,15 +72,12 @@ class BusStatistics:
 class Bus:
     """A connection to the event bus. Open it with ``Bus.connect``.
 
-    Events are durable and written once: the first event on a subject counts. Live messages are not stored, and only
-    current subscribers receive them.
-
     Requests to JetStream wait while the broker is unreachable, and are repeated after a reconnect.
 
     Attributes:
         objects: the object store, for data that is too large for an event.
         checks: decides whether the events of other programs are possible.
-        tokens: the records of the join tokens that clients present to the gateway.
+        tokens: the records of the join tokens.
         consumers: the durable consumers that this bus pulls from now.
         connection: the underlying NATS connection, for requests that ``Bus`` has no method for.
         pipeline: publishes to JetStream without waiting for each acknowledgement.
@@ -137,7 +129,6 @@ class Bus:
         load_settings = settings if callable(settings) else lambda: settings
         async with open_connection(load_settings, name=name, wait_s=wait_s, on_waiting=on_waiting) as link:
             await prepare_streams(link, create=create_streams, limited=wait_s is not None)
-            # Record the stream's identity, so that a reconnect can detect a broker whose stream was replaced.
             await link.remember_stream()
             yield Bus(link, name)
 

@@ -2,10 +2,6 @@
 
 ``fedbus.bus.client.Bus`` implements it with a broker, and ``fedbus.bus.memory.bus.MemoryBus`` in the memory of one
 process. A contract test runs against both. The functions here work with both.
-
-Each event has a NATS subject of its own, which follows from its data. Only the first event on a subject counts, so
-publishing is safe to repeat. A ``filter`` is a subject with wildcards, and a sequence is a position in the stream of
-all events. Large data, such as models, are stored as objects, to which events refer by a ``Ref``.
 """
 
 from __future__ import annotations
@@ -192,10 +188,7 @@ def reference_to(digest: str, size: int, media_type: str) -> Ref:
 
 
 def part_of(content: bytes, ref: Ref) -> bytes | None:
-    """Return the bytes that a reference names within the content of its object; ``None`` if they do not match.
-
-    A ``RefWithin`` names a range of bytes in an object into which several small ones were packed.
-    """
+    """Return the bytes that a reference names within the content of its object; ``None`` if they do not match."""
     if isinstance(ref, RefWithin):
         content = content[ref.offset : ref.offset + ref.size]
     return content if (len(content), hashlib.sha256(content).hexdigest()) == (ref.size, ref.sha256) else None

@@ -23,7 +23,7 @@ _LINK = re.compile(r"\]\(([\w./-]+\.md)[#)]")
 
 
 def is_checkout() -> bool:
-    """Return whether this fedbus runs from its repository, whose owner has ``docs/`` and can run ``make``."""
+    """Return whether this fedbus runs from its repository, where ``docs/`` and ``make`` are available."""
     return (_ROOT / "Makefile").is_file()
 
 

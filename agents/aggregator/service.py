@@ -1,12 +1,4 @@
-"""The aggregator agent: adds a round's updates, closes the round and publishes its model.
-
-``RoundAggregation`` makes the decisions. The base class ``LiveAgent`` follows the broker's stream of events, and calls
-the public methods of ``Aggregator``: ``begin`` once, ``take`` with each event, and ``decide`` after new events or at
-the time that ``due`` returns.
-
-A round is planned, and then collects updates until it is closed. Its deadline can be extended meanwhile. It is *over*
-once its model is published, or once it has failed.
-"""
+"""The aggregator agent, which carries out the decisions of ``RoundAggregation``."""
 
 from __future__ import annotations
 
@@ -63,7 +55,6 @@ class Aggregator(LiveAgent):
         super().__init__(bus, "aggregator")
         self._sharing = DistributedAggregation(bus, self._follower.wake)
         self._progress = ProgressListener(bus, self._note_progress)
-        """Calls ``_note_progress`` when a client reports progress in a run that was passed to its ``wait_for``."""
         self._runs: dict[str, RunAggregation] = {}
         self._open: dict[RoundAggregation, datetime] = {}
         """The rounds without a model or failure, each with the time of its first event.
@@ -138,16 +129,14 @@ class Aggregator(LiveAgent):
         for aggregation, delivered in run.deliveries(stored):
             if not aggregation.is_over:
                 self._open.setdefault(aggregation, stored.time)
-            # ``fold`` applies the event, and returns a ``PendingUpdate`` if it is an update that counts. Such an update
-            # is a sign of progress, and progress can extend the round's deadline.
+            # An update that counts is a sign of progress, which can extend the round's deadline.
             if isinstance(aggregation.fold(delivered), PendingUpdate):
                 crash_point("aggregator.received")
                 aggregation.state.has_progress = True
             self._changed[aggregation] = delivered.event
         if isinstance(data, RoundPlanned | RoundExtended):
             self._watch_period(data.run)
-        # Several aggregators can split the work of a newly planned round. An asynchronous round is not split, because
-        # it has few updates, and it is not known beforehand which ones.
+        # An asynchronous round is not split, because it has few updates, and it is not known beforehand which ones.
         if isinstance(data, RoundPlanned) and self.is_live and run.started.config.asynchronous is None:
             self._sharing.begin(run.rounds[data.round])
 
@@ -159,7 +148,6 @@ class Aggregator(LiveAgent):
 
     def _watch_period(self, run: str) -> None:
         """Find out whether clients make progress until the next deadline of the run's open round."""
-        # The agent is live once it has read the events that existed at its start.
         if self.is_live:
             self._progress.wait_for(run)
         else:

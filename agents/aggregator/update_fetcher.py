@@ -1,7 +1,4 @@
-"""Read a round's updates from the object store in batches, and read the next batch while the aggregator adds one.
-
-``pending.update`` is the event that submitted an update, and ``pending.update.update`` is the reference to its bytes.
-"""
+"""Read a round's updates from the object store in batches, and read the next batch while the aggregator adds one."""
 
 from __future__ import annotations
 
@@ -69,6 +66,5 @@ class _Download:
     async def _read(self, objects: ObjectStore, batch: Sequence[PendingUpdate]) -> list[FetchedUpdate]:
         refs = [pending.update.update for pending in batch]
         if all(ref.size <= SHORT_BYTES for ref in refs):
-            # The object store can read many small objects with few requests.
             return [FetchedUpdate(*pair) for pair in zip(batch, await objects.get_all(refs), strict=True)]
         return await gather_or_cancel(fetch_update(objects, pending, self.files) for pending in batch)

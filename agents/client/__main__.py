@@ -1,9 +1,4 @@
-"""Run one native client with ``python -m fedbus.agents.client``, until SIGTERM or SIGINT.
-
-A native client trains in this process, and not in a browser. Its *demands* are the privacy guarantees without which it
-refuses a run, such as masked updates or a minimum of noise. It can also *pin* a helper, which is a party of secure
-aggregation: it then trains only for runs that have this helper with the given public key.
-"""
+"""Run one native client with ``python -m fedbus.agents.client``, until SIGTERM or SIGINT."""
 
 from __future__ import annotations
 
@@ -97,7 +92,6 @@ def main() -> None:
     arguments = _parse_arguments()
     configure(arguments.name, json=ProcessSettings().log_json)
     try:
-        # Catch typos in the names of environment variables, and in the points at which tests let the process crash.
         warn_of_misspelled(log.warning)
         check_crash_points()
         keep_freed_memory()

@@ -1,7 +1,4 @@
-"""Measure how fast this machine computes.
-
-A native (Python) client reports the speed to the gateway, which takes it into account when it distributes tasks.
-"""
+"""Measure how fast this machine computes, which the gateway takes into account when it distributes tasks."""
 
 from __future__ import annotations
 

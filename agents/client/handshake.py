@@ -1,7 +1,4 @@
-"""Join a gateway over its WebSocket, for native clients and sites.
-
-The client's first message is ``hello``, with its token and its abilities. The gateway answers ``welcome`` or an error.
-"""
+"""Join a gateway over its WebSocket."""
 
 from __future__ import annotations
 
@@ -33,7 +30,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.logs import without_login
 
 REPLY_S = 30.0
-"""Seconds to wait for an answer of the gateway."""
+"""Seconds to wait for a reply of the gateway."""
 CLOSE_S = 2.0
 """Seconds to wait until the gateway confirms the end of a connection, so that a lost gateway cannot delay a client."""
 PROBE_S = 10.0
@@ -117,8 +114,8 @@ async def open_socket(
 async def send_hello(socket: Socket, hello: Hello, url: str, *, needs_protection: bool = False) -> Welcome:
     """Send ``hello`` to the gateway at ``url``, and return its ``welcome``.
 
-    Set ``needs_protection`` if the client trains only in protected runs, which mask its updates. A gateway that is too
-    old for such runs then causes an error. Otherwise the client joins it without announcing that it can mask.
+    Set ``needs_protection`` if the client trains only in protected runs. A gateway that is too old for such runs then
+    causes an error. Otherwise the client joins it without announcing that it can mask.
 
     Raises:
         GatewayRefusedError: the token is invalid or does not allow training, another client has the name, or the
@@ -158,8 +155,7 @@ async def send_hello(socket: Socket, hello: Hello, url: str, *, needs_protection
 def _ability_to_drop(hello: Hello, *, needs_protection: bool) -> str | None:
     """Return the newest ability that ``hello`` still announces, or None if the client cannot give up any.
 
-    From the newest to the oldest, a client can send sums of features by class (``class_sums``), mask its updates
-    (``protection``), and apply methods such as FedProx (``methods``). An ability that is False is not in the JSON.
+    An ability that is False is not in the JSON.
     """
     if hello.class_sums:
         return "class_sums"

@@ -1,8 +1,4 @@
-"""Give a native client the objects that its tasks refer to, from its cache or else from the gateway.
-
-An object is an immutable file, such as a model or a user's examples. A ``Ref`` names it by its digest and size, against
-which every download is checked.
-"""
+"""Get the objects of a client's tasks from its cache, or else download them and check their digest and size."""
 
 from __future__ import annotations
 

@@ -1,11 +1,8 @@
 """The main loop of a native client, which works through the tasks that a gateway assigns to it.
 
 Training runs for the client's whole life, and continues while the connection is lost. Each connection has its own
-asyncio tasks, which read, write, upload and send signs of life. The gateway assigns each task under a *lease*. After
-reconnecting, the client names its leases, and keeps those that the gateway confirms.
-
-A task is to train the model on one user's examples. Its *objects* are the files that it needs, such as the model. In a
-*protected* run, the trainer masks each update, and separate parties, the *helpers*, unmask only the round's sum.
+asyncio tasks, which read, write, upload and send signs of life. After reconnecting, the client names its leases, and
+keeps those that the gateway confirms.
 """
 
 from __future__ import annotations
@@ -75,8 +72,10 @@ LATEST_TASK_WEIGHT = 0.25
 PROGRESS_EVERY_S = 0.2
 """Minimum seconds between two reports of progress, so that fast training does not flood the gateway with them."""
 REPEAT_EVERY_S = 2.0
-"""Seconds after which the latest report is repeated while the *engine*, the library that runs the model, works on a
-task. Opening a large model or predicting all examples can take minutes, and the gateway must know that it goes on."""
+"""Seconds after which the latest report is repeated while the engine works on a task.
+
+Opening a large model or predicting all examples can take minutes, and the gateway must know that it goes on.
+"""
 LONGEST_STEP_S = 600.0
 """Seconds for which a report is repeated at most, so that an engine that hangs does not keep its task."""
 log = logging.getLogger(__name__)
@@ -107,8 +106,7 @@ class Client:
 
     It holds some tasks in advance, and uploads updates while it trains the next task.
 
-    ``SiteClient``, the client of an institution with its own data, overrides private methods such as ``_connect``,
-    ``_report``, ``_log_refusal`` and ``_log_rejection``.
+    ``SiteClient`` overrides private methods such as ``_connect``, ``_report``, ``_log_refusal`` and ``_log_rejection``.
 
     Args:
         gateway: the gateway to join.
@@ -140,7 +138,7 @@ class Client:
         self._name = name
         self._trainer = trainer
         self._held: dict[str, Work] = {}
-        """Tasks by lease, which is the id under which the gateway gave the task to this client."""
+        """Tasks by lease."""
         self._to_train: asyncio.Queue[Work] = asyncio.Queue()
         self._to_prepare: asyncio.Queue[Work] = asyncio.Queue()
         self._outbox: asyncio.Queue[Frozen] = asyncio.Queue()
@@ -157,7 +155,6 @@ class Client:
         self._uploading_at: asyncio.TimerHandle | None = None
         self._has_joined = False
         self._reminder = ThrottledLog(log.warning)
-        """Logs why the client cannot connect (``waits``), without repeating it often, until the outage is ``over``."""
         self.accepted = 0
         """Number of updates that the gateway has accepted."""
 
@@ -242,9 +239,6 @@ class Client:
 
     async def _join_gateway(self, socket: Socket) -> Welcome:
         """Send ``hello``, and forget what belonged to the previous connection."""
-        # ``several`` allows frames with several messages, and ``objects`` allows objects that were not requested.
-        # The other flags announce support for methods such as SCAFFOLD, for masked updates, and for tasks that sum the
-        # features of each class instead of training.
         hello = Hello(
             protocol=PROTOCOL_VERSION,
             token=self._gateway.token,
@@ -288,10 +282,8 @@ class Client:
                 self._handle(message)
 
     def _handle(self, message: ServerMessage) -> None:
-        """React to one message of the gateway."""
         match message:
             case Assignment():
-                # This is one of the tasks that ``_request_tasks`` has asked for.
                 self._requested = max(0, self._requested - 1)
                 crash_point("client.assigned")
                 work = Work(message)
@@ -299,15 +291,12 @@ class Client:
                 self._to_train.put_nowait(work)
                 self._to_prepare.put_nowait(work)
             case UploadOffset() | UploadAccepted() | UploadRejected():
-                # A running upload waits for these replies: the byte at which to continue, and the final verdict.
                 self._uploader.receive(message)
             case TaskRevoked():
-                # The gateway has taken the task back, for example because its round is over.
                 log.info("task revoked: %s", message.reason)
                 self._drop(message.lease)
             case ErrorMessage():
                 log.warning("the gateway refused a message: %s (%s)", message.message, message.code)
-                # If the refused message belongs to an upload, that upload must not wait for its reply.
                 self._uploader.receive_error(message)
             case _:
                 # Other messages, such as the reply to a ping, only show that the connection is alive.
@@ -365,7 +354,7 @@ class Client:
     def _return_task(self, assignment: Assignment, error: FedbusError) -> None:
         """Return a task that was not trained. If the client refuses its run, ask for no more tasks of that run."""
         task = assignment.task
-        # These errors concern the whole run: it offers too little privacy, or a helper's signed promise is invalid.
+        # These errors concern the whole run: it offers too little privacy, or a helper's statement is invalid.
         refuses_run = isinstance(error, ProtectionRefusedError | StatementError)
         if not refuses_run:
             log.warning("cannot train the task of %s: %s", task.user, error.message)

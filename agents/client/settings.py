@@ -1,9 +1,4 @@
-"""The settings of a native client, which trains in Python instead of a browser. They come from the environment.
-
-In a *protected* run, clients hide their updates under masks, which *helpers* remove only from a round's sum. Other runs
-are *plain*. A client's *demands* limit it to protected runs that meet its conditions. A *pin* is the name and public
-key of a helper that a run must have.
-"""
+"""The settings and demands of a native client, from the environment."""
 
 from __future__ import annotations
 

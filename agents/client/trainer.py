@@ -1,8 +1,4 @@
-"""Turn a task into an upload, for the native client in ``runner``.
-
-A task is one user's work in one round. It refers to the user's examples (the *shard*) and to the round's settings (the
-*spec*), which the trainer downloads. ``RoundUploads`` encodes the result. In a *protected* run, which uses secure
-aggregation, it also masks it. The ``ClientPolicy`` lists the privacy guarantees without which the client refuses a run.
+"""Turn a task into an upload.
 
 Longer tasks are trained in a thread, so that the connection to the gateway stays alive meanwhile.
 """
@@ -144,10 +140,10 @@ class _OpenModel(NamedTuple):
 
 
 class EngineTrainer(_BaseTrainer):
-    """Train with an engine, which is a program that computes training steps.
+    """Train with an engine.
 
     The argument ``engine`` is its name. By default, the best available engine is used. An engine stays open for further
-    tasks with the same training artifacts, which are the files of an exported model.
+    tasks with the same artifacts.
 
     Raises:
         EngineUnknownError: no engine has this name.
@@ -180,7 +176,6 @@ class EngineTrainer(_BaseTrainer):
         await gather_or_cancel([self._objects.get(ref) for ref in refs if ref is not None])
 
     async def _train(self, task: TaskAssigned, uploads: RoundUploads, progress: Progress, began: float) -> TaskUpload:
-        """Download what the task needs, train on the user's examples, and encode the update."""
         spec = uploads.spec
         check_task_type(spec.kind)
         manifest, engine = await self._open(spec)
@@ -290,7 +285,7 @@ class SyntheticTrainer(_BaseTrainer):
         zeros[: len(bits)] = (np.uint32(task.seed) >> bits) << np.uint32(31)
         state = np.zeros(len(zeros), np.float32) if spec.keeps_user_state else None
         predictions = tuple(label or 0 for label in task.labels)
-        # The gateway checks the counts in the metrics. ``account`` returns those that fit these predictions.
+        # The gateway checks the counts in the metrics, so they have to fit these predictions.
         counts = account(predictions, task.labels, spec.steps, task.epochs or spec.epochs)
         metrics = UpdateMetrics(
             predictions=predictions,

@@ -1,11 +1,8 @@
 """Upload updates to the gateway. After a lost connection, a large one resumes at the offset that the gateway names.
 
 A small update travels in one frame. For a large one, the client sends ``UploadBegin``, the chunks and ``UploadCommit``,
-and the gateway acknowledges the received bytes with ``UploadOffset``. In both cases, the gateway's last answer is its
+and the gateway acknowledges the received bytes with ``UploadOffset``. In both cases, the gateway's last reply is its
 *verdict*: ``UploadAccepted`` or ``UploadRejected``.
-
-A ``TaskUpload`` is the result of a task: the update's bytes (``data``), its ``metrics``, and for a masked update the
-encrypted seeds of its masks (``seals``). A ``crash_point`` does nothing, unless a test asks to kill the process there.
 """
 
 from __future__ import annotations
@@ -49,18 +46,18 @@ mean that both sides disagree about an upload: its number is unknown or in use, 
 
 
 class Uploader:
-    """Uploads of one client. Each has a number, unique across connections, which the gateway's answers repeat."""
+    """Uploads of one client. Each has a number, unique across connections, which the gateway's replies repeat."""
 
     def __init__(self) -> None:
         self._number = 0
         self._replies: dict[int, asyncio.Queue[ServerMessage]] = {}
 
     def forget(self) -> None:
-        """Forget all uploads in progress, because the answers to them are lost with the connection."""
+        """Forget all uploads in progress, because the replies to them are lost with the connection."""
         self._replies.clear()
 
     def receive(self, message: UploadOffset | UploadAccepted | UploadRejected) -> None:
-        """Pass an answer of the gateway to its upload."""
+        """Pass a reply of the gateway to its upload."""
         if (replies := self._replies.get(message.upload)) is not None:
             replies.put_nowait(message)
 
@@ -117,7 +114,7 @@ class Uploader:
     async def _attempt(
         self, socket: Socket, lease: str, finished: TaskUpload, chunk_bytes: int, is_revoked: Callable[[], bool]
     ) -> ServerMessage:
-        """Send an update under a new number, and return the gateway's last answer."""
+        """Send an update under a new number, and return the gateway's last reply."""
         self._number += 1
         number = self._number
         size = len(finished.data)
@@ -140,7 +137,7 @@ class Uploader:
             reply = await _next(replies, wait_s)
             crash_point("client.upload_begun")
 
-        # 2. Only a large update gets offsets as answers. Keep a window of chunks ahead of them, and commit at the end.
+        # 2. Only a large update gets offsets as replies. Keep a window of chunks ahead of them, and commit at the end.
         sent = reply.offset if isinstance(reply, UploadOffset) else size
         committed = False
         reported_at = time.monotonic()

@@ -66,7 +66,7 @@ class RoundRequests:
             reason = await self._explain_unknown(run)
             rejected += [(stored, reason) for stored in requests]
         for stored, reason in rejected:
-            # After a restart, the request may be a dead letter already. ``send_to_dlq`` then returns False.
+            # After a restart, the request may be a dead letter already.
             if await self._bus.send_to_dlq(stored, reason, by="dispatcher"):
                 log.warning("round not started: %s", reason, extra={"run": stored.event.data.run})
 

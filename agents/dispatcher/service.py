@@ -1,7 +1,4 @@
-"""Run the dispatcher, the agent that plans each round, assigns its tasks and ends the run.
-
-It follows the events of all open runs. The decisions come from ``RunState`` in ``fedbus.agents.core.rounds.plan``.
-"""
+"""The dispatcher agent, which follows all open runs and carries out the decisions of ``RunState``."""
 
 from __future__ import annotations
 
@@ -35,11 +32,7 @@ log = logging.getLogger(__name__)
 
 
 class Dispatcher(LiveAgent):
-    """Applies events to the ``RunState`` of each run, and carries out the actions that it returns.
-
-    ``LiveAgent`` calls ``take`` with each event, and ``decide`` once it has caught up with the stream. The inherited
-    ``dispatch`` carries out an action with ``store_spec``, ``publish`` and ``assign``.
-    """
+    """Applies events to the ``RunState`` of each run, and carries out the actions that it returns."""
 
     def __init__(self, bus: Bus) -> None:
         super().__init__(bus, "dispatcher")
@@ -50,11 +43,8 @@ class Dispatcher(LiveAgent):
         self._changed: dict[str, Event] = {}
         """The runs with new events since the last decision, each with its latest event."""
         self._open_runs = OpenRuns()
-        """Computes the checkpoints: events that list the open runs, so that agents start faster."""
         self._requests = RoundRequests(bus)
-        """Collects requests for rounds that cannot start, and moves them to the dead letter queue."""
         self._damage = StoreDamage(bus)
-        """Finds the runs that have to fail because the broker has lost one of their events."""
 
     async def take(self, stored: Stored) -> None:
         """Apply one event to its run."""
@@ -115,10 +105,7 @@ class Dispatcher(LiveAgent):
         self._open_runs = OpenRuns(past.runs)
 
     async def _publish_checkpoint(self) -> None:
-        """Publish a checkpoint if one is due, unless an event was lost that may have started a run.
-
-        A checkpoint lists the open runs, so that a starting agent need not read the events of finished ones.
-        """
+        """Publish a checkpoint if one is due, unless an event was lost that may have started a run."""
         due = self._open_runs.due
         self._open_runs.due = None
         has_lost_events = bool(self._bus.unreadable)

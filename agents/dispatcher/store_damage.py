@@ -1,7 +1,4 @@
-"""Find the runs that have lost an event because the broker's store is damaged. They have to fail.
-
-The bus lists the stream sequences of lost events in ``Bus.unreadable``.
-"""
+"""Find the runs that have lost an event because the broker's store is damaged. They have to fail."""
 
 from __future__ import annotations
 

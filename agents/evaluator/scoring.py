@@ -1,10 +1,6 @@
-"""Score a model on held-out examples, for the evaluator and for simulations.
+"""Score a model on held-out examples.
 
-The *engine* runs the model. The *task type*, such as image classification, turns examples into inputs and outputs into
-scores. Frozen layers give the same results for every model of a run, so these are computed once.
-
-``engine.begin`` loads the parameters, here with None as the learning rate because nothing is trained.
-``engine.features`` runs the frozen layers, and ``engine.predict`` runs the trainable ones on their result.
+Frozen layers give the same results for every model of a run, so these are computed once.
 """
 
 from __future__ import annotations

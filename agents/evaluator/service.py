@@ -1,11 +1,4 @@
-"""The evaluator agent: scores each round's model and the base model on the run's held-out examples.
-
-In a run at *sites*, such as hospitals, the server has no held-out examples. Each site scores the models on its own, and
-*answers* with a ``user.evaluated`` event. The evaluator pools the sums in these answers.
-
-The base model counts as round 0. An evaluation's *details* are a stored object with the results by class. A
-``crash_point`` does nothing, unless a test asks to kill the process there.
-"""
+"""The evaluator agent: scores each round's model and the base model on the run's held-out examples."""
 
 from __future__ import annotations
 
@@ -100,11 +93,10 @@ class Evaluator:
             await run_until(stop, working)
 
     async def handle(self, stored: Stored) -> None:
-        """Evaluate a base model or a round's model, or pool the sites' answers. Publish ``model.evaluated``."""
+        """Evaluate a base model or a round's model, or pool the sites' evaluations. Publish ``model.evaluated``."""
         crash_point("evaluator.received")
         match stored.event.data:
             case RunStarted() as started:
-                # A new run: its base model is scored as round 0.
                 number = 0
                 model = started.base_model
             case ModelPublished() as published:
@@ -112,13 +104,13 @@ class Evaluator:
                 number = published.round
                 model = published.model
             case UserEvaluated() as evaluation:
-                # A site has scored a model itself, so only the pooling is left to do.
                 await self._pool(await self._start_of(evaluation.run), evaluation.round, stored)
                 return
             case _:
                 return
         if not started.config.has_held_out:
-            # The server has no examples to score on. Either the sites answer later, or the run is not evaluated.
+            # The server has no examples to score on. Either the sites send their evaluations later, or the run is not
+            # evaluated.
             return
         evaluated = await self._evaluate(started, number, model)
         crash_point("evaluator.details_put")
@@ -138,7 +130,7 @@ class Evaluator:
             )
 
     async def _pool(self, started: RunStarted, number: int, cause: Stored) -> None:
-        """Publish the evaluation of a round if all sites have answered, also for the base model."""
+        """Publish the evaluation of a round if all sites have sent theirs, also for the base model."""
         if await self._bus.find(filter_of(ModelEvaluated, run=started.run, round=str(number))):
             return
         evaluations = await self._user_evaluations(started, number)
@@ -154,7 +146,7 @@ class Evaluator:
         crash_point("evaluator.published")
 
     async def _user_evaluations(self, started: RunStarted, number: int) -> list[UserEvaluated]:
-        """Return the answers of all sites for a round, or none if one is missing."""
+        """Return the evaluations of all sites for a round, or none if one is missing."""
         evaluations = []
         for user in started.config.sites:
             stored = await self._bus.find(filter_of(UserEvaluated, run=started.run, round=str(number), user=user))
@@ -276,8 +268,6 @@ class Evaluator:
         except ValidationError as error:
             raise EvaluationError(f"the run's manifest or dataset is malformed: {describe_error(error)}") from None
         try:
-            # The task type decodes the examples. An engine is a runtime for the model's ONNX files, and ``choose``
-            # picks one that this machine has, among those for which the manifest offers files.
             task_type = open_task_type(started.config.kind, manifest.model)
             choice = choose(offered=manifest.offered)
         except (TaskTypeUnknownError, EngineUnavailableError) as error:
@@ -288,7 +278,6 @@ class Evaluator:
         if manifest.model.classes != dataset.classes:
             raise EvaluationError("the model and the run's dataset have different classes")
         log.info("engine %s: %s", choice.name, choice.reason, extra={"run": started.run})
-        # Each file has a role in the manifest, by which the engine finds it.
         paths = {}
         for role, file in choice.files(manifest).items():
             paths[role] = self._cache / file.sha256

@@ -1,7 +1,6 @@
 """Read the gateway's settings from the environment. The base class ``Limits`` adds those of the client protocol.
 
-The descriptions appear in ``docs/reference/settings.md``, and their links are relative to that page. An *event feed* is
-an HTTP response that streams a run's events to a watcher, such as the dashboard.
+The descriptions appear in ``docs/reference/settings.md``, and their links are relative to that page.
 """
 
 from __future__ import annotations

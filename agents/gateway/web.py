@@ -1,8 +1,4 @@
-"""Assemble the gateway's ASGI application. Its list of routes shows every path with the role that it needs.
-
-The gateway connects clients and browsers to the broker. Its ``CoreDriver`` has the state that all handlers share: the
-settings, the tokens (``access``), the runs, and in ``core`` the connected clients with their tasks.
-"""
+"""Assemble the gateway's ASGI application. Its list of routes shows every path with the role that it needs."""
 
 from __future__ import annotations
 
@@ -46,7 +42,6 @@ from fedbus.bus.process.tasks import background
 
 
 def _metric_values(driver: CoreDriver, objects: ObjectPaths, feed: EventFeed) -> list[MetricValue]:
-    """Return the gateway's own metrics."""
     core = driver.core
     pool = driver.core.pool
     updates = driver.core.updates
@@ -92,17 +87,14 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
         """Return whether the gateway currently admits requests without a token."""
         return driver.access.table.is_open
 
-    # This serves the client's npm package. ``origins`` decides which websites' pages may use the gateway.
     origins = driver.access.origins
     package = ClientPaths(ClientPackage(settings.static_dir), origins)
-    # This tracks which sites, the institutions that train on their own data, are connected to any gateway.
     presence = SitePresence(driver)
     objects = ObjectPaths(driver, presence)
     feed = EventFeed(driver, stop)
     helpers = HelperPaths(driver, stop)
     sites = SitePaths(driver, presence, stop)
     info = InfoPaths(driver)
-    # The gateway is ready once it has read all earlier events. ``expose`` also gives its metrics to a metrics server.
     source = MetricSource(lambda: _metric_values(driver, objects, feed), lambda: driver.core.is_caught_up)
     expose(source)
 
@@ -110,18 +102,15 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
         text = "this path needs a WebSocket: the proxy does not forward WebSocket upgrades\n"
         return PlainTextResponse(text, 426, {"Upgrade": "websocket"})
 
-    # ``guard(role, app)`` checks a request's token. The roles watch, train and admin each include the ones before, and
-    # "any" is every valid token. With ``one_run``, it also accepts the public token that a website has for one run.
     guard = driver.access.guard
     endpoint = request_response
 
     def of_helper(path: str, handler: Handler, method: str = "POST") -> Route:
-        """Return a route for a helper, a party of secure aggregation. It needs the token of the helper in its path."""
+        """Return a route that needs the token of the helper in its path."""
         return Route(f"/helpers/{{helper}}/{path}", guard("help", endpoint(for_helper(handler))), methods=[method])
 
     def of_site(path: str, handler: Handler, method: str = "POST") -> Route:
         """Return a route that serves only one process for each site, even if a second one has the same token."""
-        # ``sites.served`` limits a site's simultaneous messages, and turns errors into responses.
         served = for_first_process(driver, sites.served(handler))
         return Route(f"/site/{path}", guard("site", endpoint(served)), methods=[method])
 
@@ -130,14 +119,12 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
         Route("/me", guard("watch", endpoint(info.me), one_run=True)),
         Route("/runs", guard("watch", endpoint(info.runs), one_run=True), methods=["GET"]),
         Route("/runs/{run}/events", guard("any", feed, one_run=True)),
-        # Web pages ask these for the scaling of the inputs, the model to use, the updates that a round has counted, the
-        # size of the download, and the columns of a table.
         Route("/runs/{run}/standardisation", guard("train", endpoint(info.standardisation), one_run=True)),
         Route("/runs/{run}/model", guard("train", endpoint(ModelPath(driver).get), one_run=True)),
         Route("/runs/{run}/receipts/{round:int}", guard("train", endpoint(ReceiptPath(driver).get), one_run=True)),
         Route("/runs/{run}/preview", guard("train", endpoint(PreviewPath(driver).get), one_run=True)),
         Route("/runs/{run}/schema", guard("train", endpoint(info.schema), one_run=True)),
-        # ``ObjectPaths`` checks the rights for each object. A download is aborted if its token expires or is revoked.
+        # ``ObjectPaths`` checks the rights for each object.
         Route("/objects/{sha256}", guard("any", aborted_with_token(endpoint(objects.__call__)), one_run=True)),
         Route("/clients", guard("admin", endpoint(info.clients))),
         of_helper("runs", helpers.runs, "GET"),
@@ -163,14 +150,12 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
     async with (
         routing(driver, routes) as served,
         background(presence.serve()),
-        # When data are erased from the object store, this drops the gateway's own copies.
         background(follow_erasures(driver, objects, presence)),
     ):
         http_routes = [route for route in served if isinstance(route, Route)]
         post_paths = [route.path_regex for route in http_routes if _takes_post(route)]
         app: ASGIApp = Starlette(routes=served)
-        # A request passes these in reverse order. ``WithHeaders`` adds security headers. ``HostGuard`` refuses
-        # unsupported methods, and foreign host names while no token is needed. ``CrossOrigin`` handles CORS.
+        # A request passes these in reverse order.
         app = CrossOrigin(app, origins, package.is_public)
         app = HostGuard(app, names, post_paths, is_open=is_open)
         yield WithHeaders(app, headers_for(settings), package.is_public)

@@ -1,6 +1,10 @@
 """The helper of protected runs: ``fedbus helper``. It holds the seeds of the masks, and reveals only their noisy sums.
 
-``service`` finds the helper's runs at a gateway, and ``followed_run`` carries out the rules of
-``fedbus.agents.core.rounds.helper_rules`` for one of them. ``gateway`` sends the requests, and ``folder`` stores keys
-and answers. The helper listens on no port and has no login at the broker, so another organisation can run it.
+A helper joins a run with its statement. When a round has closed, it sends two *replies*: its *check* of the seals, and
+then the *sum* of the masks. The difference of two sums for one round could reveal a single update, so the helper
+records each sum in a *journal*.
+
+Start with ``followed_run``, which carries out the rules of ``fedbus.agents.core.rounds.helper_rules`` for one run.
+``service`` finds the helper's runs at a gateway, ``gateway`` sends the requests, and ``folder`` stores keys and
+journals. The helper listens on no port and has no login at the broker, so another organisation can run it.
 """

@@ -1,14 +1,10 @@
-"""Store a helper's keys and answers, so that no crash or damage lets it answer twice for one round.
-
-In a protected run, clients mask their updates, and encrypt the seeds of the masks with the helper's *seal key*. The
-helper's *answer* for a round is the sum of these masks. The difference of two answers could reveal a single update.
-In its signed *statement* for a run, the helper publishes the seal key and promises the run's privacy settings.
+"""Store a helper's keys and sums, so that no crash or damage lets it reveal two sums for one round.
 
 The folder has ``identity.key``, with which the helper signs, and a folder ``runs/RUN.ID`` for each open run:
 
 - ``key``: the run's private seal key together with its signed statement. It is written once.
-- ``journal``: one line for each answer, with the users in its sum.
-- ``latest``: a line with the length and the digest of the journal, and then the bytes of the latest sum. An answer
+- ``journal``: one line for each sum, with the users in it.
+- ``latest``: a line with the length and the digest of the journal, and then the bytes of the latest sum. A sum
   exists from the moment in which this file is replaced. A journal that is shorter or differs is damaged.
 
 ``ID`` follows from the run's first event. Runs with the same name on another or a new bus therefore get their own keys.
@@ -72,7 +68,7 @@ class _Key(Frozen):
 
 
 class JournalLine(Frozen):
-    """An answer, with the SHA-256 of its sum."""
+    """The record of a sum, with its SHA-256."""
 
     record: SummedRound
     sum: Sha256
@@ -86,7 +82,7 @@ class _Head(Frozen):
 
 
 class StoredRun:
-    """The key and the answers of one run.
+    """The key and the sums of one run.
 
     Attributes:
         signed, statement: the only statement that exists for ``key``.
@@ -105,7 +101,7 @@ class StoredRun:
             self.statement = verified(stored.signed)
             with (path / LATEST_FILE).open("rb") as latest:
                 head = _Head.model_validate_json(latest.readline())
-            # Later bytes belong to an interrupted answer, which was never sent.
+            # Later bytes belong to a sum whose writing was interrupted, and which was never sent.
             journal = (path / JOURNAL).read_bytes()[: head.size]
             self._size = len(journal)
             self._digest = hashlib.sha256(public_key_of(self.key).encode() + journal)
@@ -121,9 +117,9 @@ class StoredRun:
         sync_folder(path)
 
     def write(self, new_sum: NewSum) -> None:
-        """Store an answer, and sync it to the disk. It replaces the bytes of the previous sum.
+        """Store a sum, and sync it to the disk. It replaces the bytes of the previous sum.
 
-        After an ``OSError``, do not send the answer, and do not use this object again.
+        After an ``OSError``, do not send the sum, and do not use this object again.
         """
         line = JournalLine(record=new_sum.record, sum=hashlib.sha256(new_sum.sum).hexdigest())
         text = _as_line(line)
@@ -133,7 +129,6 @@ class StoredRun:
             journal.truncate()
             journal.flush()
             os.fsync(journal.fileno())
-        # A crash point does nothing, unless a test has asked to kill the process there.
         crash_point("helper.before_sync")
         self._size += len(text)
         self._digest.update(text)
@@ -143,10 +138,10 @@ class StoredRun:
         crash_point("helper.synced")
 
     def sum_of(self, number: int) -> bytes:
-        """Return the bytes of the answer for a round.
+        """Return the bytes of the sum for a round.
 
         Raises:
-            HelperFolderError: they are damaged, or a later answer has replaced them.
+            HelperFolderError: they are damaged, or a later sum has replaced them.
         """
         _, _, total = (self._path / LATEST_FILE).read_bytes().partition(b"\n")
         if hashlib.sha256(total).hexdigest() != self.summed[number].sum:
@@ -189,12 +184,12 @@ class HelperFolder:
 
     @property
     def pin(self) -> str:
-        """The helper's name and public key, in the form with which a client demands exactly this helper."""
+        """The pin with which a client demands exactly this helper."""
         return f"{self.name}:{public_key_of(self._identity)}"
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
-        """Keep other helpers out of the folder within the block. Only the lock's owner may use the runs.
+        """Keep other helpers out of the folder within the block. Only the lock's holder may use the runs.
 
         Raises:
             HelperLockedError: another process has the lock, or the file system has no locks.
@@ -216,7 +211,7 @@ class HelperFolder:
         return self.path / RUNS / f"{to_file_name(started.run)}.{digest[:16]}"
 
     def load(self, run_folder: Path) -> StoredRun | None:
-        """Return a run's key and answers, or None if it has no key."""
+        """Return a run's key and sums, or None if it has no key."""
         return StoredRun(run_folder) if (run_folder / KEY).exists() else None
 
     def create(self, run_folder: Path, started: RunStarted) -> StoredRun:
@@ -246,7 +241,7 @@ class HelperFolder:
     def delete(self, run_folder: Path) -> bool:
         """Delete a run's folder, and return False if it has none.
 
-        The key goes first, so that a crash cannot leave a key without the record of its answers.
+        The key goes first, so that a crash cannot leave a key without the record of its sums.
         """
         if not run_folder.exists():
             return False

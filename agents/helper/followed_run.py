@@ -1,12 +1,7 @@
 """Act as the helper of one protected run, in response to the run's events.
 
-Clients mask their updates, and encrypt the seed of each mask for the helper as a *seal*. When a round closes, the
-helper checks the seals, and *answers* with the sum of the masks. ``HelperRun`` decides all that, and this module does
-the I/O. The gateway's feed yields the stored events, then None once it has caught up, and then the new events.
-
-The helper's folder keeps the run's key for seals, and a *journal* of its answers. Two different answers for one round
-could reveal an update by their difference. So each answer is written before it is sent, and the helper gives a run up
-if the events show an answer that the journal lacks.
+No round may get two different sums. So each sum is written before it is sent, and the helper gives a run up if the
+events show a sum that the journal lacks.
 
 After a lost connection, the helper reads its folder and the run's events again from the start, as after a crash. So
 there is only one way to recover, and it never depends on what was in memory.
@@ -101,7 +96,7 @@ class _FollowedRun:
         self._noise_source = noise_source
         self._run_folder = folder.folder_of(started, event_id)
         self._stored: StoredRun | None = None
-        """The run's key, signed promises and journal. None until they exist, and after the helper has given up."""
+        """The run's key, statement and journal. None until they exist, and after the helper has given up."""
         self._rules: HelperRun | None = None
         self._has_joined = False
         self._is_caught_up = False
@@ -162,7 +157,7 @@ class _FollowedRun:
         return ""
 
     def _use(self, stored: StoredRun | None) -> None:
-        """Set up the rules with the run's key and earlier answers, if the folder contains them."""
+        """Set up the rules with the run's key and earlier sums, if the folder contains them."""
         if stored is not None:
             started = self._started
             records = [line.record for line in stored.summed.values()]
@@ -201,7 +196,7 @@ class _FollowedRun:
                 raise FedbusError(f"its unfinished rounds have more than {MAX_HELD_BYTES >> 20} MiB of events")
 
     async def _join(self) -> None:
-        """Create the run's key and send the signed terms, unless an earlier connection has done so."""
+        """Create the run's key and send the statement, unless an earlier connection has done so."""
         if self._stored is None:
             self._use(self._folder.create(self._run_folder, self._started))
         assert self._stored is not None
@@ -224,8 +219,6 @@ class _FollowedRun:
                     # The rules need the settings that the round's clients got. Events only refer to that document.
                     rules.read_spec(action.spec, await self._gateway.spec(action.spec))
                 case SealsChecked():
-                    # The first step after a round has closed: report which users' seals are unusable (``bad``), or
-                    # why this helper refuses the whole round.
                     await self._gateway.send(action)
                     crash_point("helper.checked")
                     if action.refusal:
@@ -234,14 +227,14 @@ class _FollowedRun:
                         users = f"{number_of(len(action.bad), 'users')}, such as {action.bad[0]}"
                         self._log(logging.WARNING, f"left out {users}: the seal does not open or count", action.round)
                 case NewSum(record):
-                    # The second step: send the sum of the masks. It must be in the journal first, so that a crash
-                    # cannot lead to a second sum with other noise.
+                    # The sum must be in the journal first, so that a crash cannot lead to a second sum with other
+                    # noise.
                     await asyncio.to_thread(stored.write, action)
                     await self._gateway.send_sum(run, record, action.sum)
                     crash_point("helper.sent")
                     self._log(logging.INFO, f"answered for {number_of(len(record.tasks), 'users')}", record.round)
                 case SendAgain(record):
-                    # The journal has an answer that the events lack. Repeat its bytes instead of drawing new noise.
+                    # The journal has a sum that the events lack. Repeat its bytes instead of drawing new noise.
                     await self._gateway.send_sum(run, record, await asyncio.to_thread(stored.sum_of, record.round))
                     self._log(logging.INFO, "sent the stored answer again", record.round)
                 case Refusal():

@@ -1,9 +1,4 @@
-"""Send a helper's HTTP requests to the gateway.
-
-A *helper* is a party of secure aggregation. Clients mask their updates, and encrypt the seed of a mask for it as a
-*seal*. The helper joins a run with a signed *statement*. After each round, it *checks* the seals, and then sends the
-*sum* of the masks. It has no login at the broker, so the gateway publishes these three events for it.
-"""
+"""Send a helper's HTTP requests to the gateway."""
 
 from __future__ import annotations
 
@@ -56,10 +51,7 @@ class Gateway(GatewayConnection):
         await self.post(f"{self._path}/{kind}", event.model_dump_json().encode(), JSON_TYPE, {})
 
     async def send_sum(self, run: str, record: SummedRound, total: bytes) -> None:
-        """Let the gateway store a sum of masks and publish ``masks.summed``.
-
-        ``record`` names the round, and its ``inputs`` is the digest of the updates whose masks are in the sum.
-        """
+        """Let the gateway store a sum of masks and publish ``masks.summed``."""
         query = {"run": run, "round": str(record.round), "inputs": record.inputs}
         await self.post(f"{self._path}/sums", total, DEFAULT_TYPE, query)
 

@@ -1,4 +1,4 @@
-"""The main loop of a helper, a party in secure aggregation: it removes the clients' masks from each round's sum.
+"""The main loop of a helper.
 
 It asks the gateway for the runs that name it, by long polling, and starts ``follow_run`` for each. The polling and each
 run have their own connection, which is opened again whenever the gateway was away.
@@ -106,7 +106,7 @@ class Helper:
         """Return whether an error means that the helper's token is refused.
 
         A ``ForeignResponseError`` comes from something other than the gateway, such as a proxy. If the address has
-        worked before, the gateway is probably only restarting, so that answer does not count.
+        worked before, the gateway is probably only restarting, so that response does not count.
         """
         if isinstance(error, ForeignResponseError) and not self._was_connected:
             return error.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)

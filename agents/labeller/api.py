@@ -1,6 +1,6 @@
 """Get replies about images from an OpenAI-compatible API, despite its temporary errors and its differences.
 
-``BatchLabeller`` calls ``LabelApi.ask`` for each batch. A request passes through four layers:
+A request passes through four layers:
 
 1. ``ask`` changes the request and sends it again if the server refuses one of its parameters.
 2. ``_attempts`` repeats the same request after temporary errors.
@@ -54,12 +54,14 @@ _FIRST_BACKOFF_S = 0.5
 
 It doubles with each further attempt, up to the setting ``max_backoff_s``."""
 _FIRST_ATTEMPTS = 3
-"""Maximum number of attempts for a request without a valid response, until the API has given a readable answer. It is
-low, because the cause may be a wrong address or time limit, which retries do not change."""
+"""Maximum number of attempts for a request without a valid response, until the API has given a readable reply.
+
+It is low, because the cause may be a wrong address or time limit, which retries do not change.
+"""
 _WARN_AGAIN_S = 60.0
 """Seconds until the same reason is logged again, so that a terminal stays readable."""
 _SILENT_S = 8.0
-"""Minimum seconds without an answer before this is reported. Operators look for a reason after about ten."""
+"""Minimum seconds without a reply before this is reported. Operators look for a reason after about ten."""
 _CHECK_EVERY_S = 0.5
 """Seconds between two checks for such a silence."""
 _GREY = 128
@@ -71,11 +73,6 @@ log = logging.getLogger(__name__)
 
 class LabelApi:
     """Requests to one model. At most ``concurrency`` of them are in flight.
-
-    Args:
-        command: has the calling command's option names for error messages, and two callbacks for its status line.
-            ``on_delay`` gets a sentence before each wait for a retry. ``on_silence`` gets one if requests in flight
-            take unusually long. Each gets "" when that is over.
 
     Attributes:
         requests: number of requests sent.
@@ -99,7 +96,6 @@ class LabelApi:
         self._prompt = prompt
         self._command = command
         self._messages = Messages(settings, model, prompt, command)
-        """Words errors for the operator. It is unrelated to the chat messages of a request."""
         self._free = asyncio.Semaphore(concurrency)
         self._blocked_until = 0.0
         """The monotonic time until which a rate limit delays all requests."""
@@ -113,7 +109,7 @@ class LabelApi:
         self._refusal: ApiRefusedError | None = None
         """A refusal that no change of the request avoids. All later calls of ``ask`` raise it."""
         self._facts = read_models(settings.prices).facts(model)
-        """The model's prices. Its ``cost`` returns None if they are unknown, which counts as 0 here."""
+        """The model's prices. An unknown cost counts as 0 here."""
         # Local and new models may need many more tokens for an image than estimated. Replies correct this factor.
         self._prompt_factor = 1.0
         self._budget = CostBudget(settings.max_cost, command.max_cost)
@@ -139,10 +135,7 @@ class LabelApi:
 
         Rate limits, server errors, timeouts and lost connections are retried, after the time in ``Retry-After`` if the
         server sends one. A rate limit also delays all other requests. If the server refuses a parameter, the request is
-        sent again without it. If it refuses the images, the reply has no answers.
-
-        The reply's ``raw_labels`` has a text for each image, which names its class. Without answers, ``failure`` is
-        "refused", "failed" for an unreadable reply, or "too_many" if the caller should try fewer images.
+        sent again without it. If it refuses the images, the reply has no raw labels.
 
         Raises:
             CostLimitError: the request may cost more than is left of the limit.
@@ -240,7 +233,6 @@ class LabelApi:
                 cost = 0.0
             raise
         finally:
-            # Replace the reserved amount by the real cost.
             await self._budget.settle(hold, cost)
 
     async def _set_money_aside(
@@ -248,11 +240,10 @@ class LabelApi:
     ) -> tuple[Mapping[str, Any], Hold]:
         """Set money aside for a request. Return its parameters, with a lower token limit if little money is left.
 
-        The ``Hold`` is the reserved amount in dollars. It should cover the longest reply that the request allows. If
-        the budget has less, it may shrink to the cost of the expected reply, and the token limit shrinks with it.
-        A token limit cannot be lowered if the operator has set it, or if the model needs tokens for reasoning.
+        The ``Hold`` should cover the longest reply that the request allows. If the budget has less, it may shrink to
+        the cost of the expected reply, and the token limit shrinks with it. A token limit cannot be lowered if the
+        operator has set it, or if the model needs tokens for reasoning.
         """
-        # Servers have different names for the token limit. Both values are None if the request has no limit.
         limit_name, tokens = self.form.token_limit(parameters)
         prompt_tokens = math.ceil(expected.prompt_tokens * self._prompt_factor)
         highest_cost = self._facts.cost(prompt_tokens, tokens or expected.completion_tokens) or 0.0
@@ -289,7 +280,7 @@ class LabelApi:
         return reply
 
     def _adapt(self, reply: Reply, images: int, parameters: Mapping[str, Any]) -> Reply:
-        """Return the reply. If it has a ``problem``, which says why it is unreadable, adapt later requests."""
+        """Return the reply. If it has a ``problem``, adapt later requests."""
         if reply.not_json:
             # The server has ignored the JSON schema, so later prompts describe the format in words.
             self.form.explain_json()
@@ -298,8 +289,8 @@ class LabelApi:
         reply = replace(reply, problem=self._messages.line(reply.problem))
         log.info("the reply about %d images cannot be read: %s", images, reply.problem)
         if reply.is_reasoning:
-            # The model has used up its tokens for reasoning, before it could answer. The flag makes later errors
-            # advise less reasoning. ``has_raised_limit`` shows the caller that another try may succeed.
+            # The model has used up its tokens for reasoning, before it could answer. The flag makes later errors advise
+            # less reasoning.
             self._messages.thinks_too_long = True
             raised = self.form.allow_more_tokens(parameters, self._prompt.most_reply_tokens(images))
             return replace(reply, has_raised_limit=raised)
@@ -308,12 +299,10 @@ class LabelApi:
     async def _handle_refusal(
         self, error: openai.APIStatusError, images: Sequence[NDArray[np.uint8]], parameters: Mapping[str, Any]
     ) -> Reply | None:
-        """Return a reply without answers after a refusal, or None if the request was changed and can be sent again.
+        """Return a reply without raw labels after a refusal, or None if the request was changed and can be sent again.
 
-        ``kind_of`` classifies the refusal: ``content`` if a filter blocks the images, ``size`` if the request is too
-        large, and ``request`` if it is invalid for another reason. The remedies are tried in this order: avoid the
-        parameter that the error names, send fewer images, allow fewer tokens, and probe for the cause. The methods
-        ``avoid``, ``allow_fewer_tokens`` and ``leave_out`` change later requests, and return False if they cannot.
+        The remedies are tried in this order: avoid the parameter that the error names, send fewer images, allow fewer
+        tokens, and probe for the cause.
 
         Raises:
             ApiRefusedError: no request to this model would succeed.
@@ -328,7 +317,6 @@ class LabelApi:
                 "%d images in one request were refused, so fewer are sent: %s", len(images), self._messages.text(error)
             )
             if kind == "size":
-                # Use the limit that the error states, or else half the images.
                 limit = most_images(error) or len(images) // 2
                 self.form.limit_images(min(limit, len(images) - 1))
             else:
@@ -337,7 +325,7 @@ class LabelApi:
             return Reply(raw_labels=None, failure="too_many")
         if kind == "size" and self.form.allow_fewer_tokens(parameters, self._prompt.most_reply_tokens(len(images))):
             return None
-        # ``refused_own`` returns a parameter that the operator has set, if the error names one. That needs no probe.
+        # An error that names a parameter of the operator needs no probe.
         if kind == "request" and self.form.refused_own(error) is None:
             # The message may not show whether the image is the reason. A request with a grey image does.
             grey = np.full_like(images[0], _GREY)
@@ -364,7 +352,7 @@ class LabelApi:
             return None
 
     async def watch_silence(self) -> None:
-        """Report if requests in flight get no answer for longer than usual for this API. Runs until cancelled."""
+        """Report if requests in flight get no reply for longer than usual for this API. Runs until cancelled."""
         is_reported = False
         while True:
             await asyncio.sleep(_CHECK_EVERY_S)

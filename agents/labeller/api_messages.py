@@ -1,7 +1,6 @@
 """Word the failures of an OpenAI-compatible server that labels images, with what the operator can do about them.
 
-A message is one line without secrets, with a hint that fits the present command. ``CommandContext`` supplies that
-command's names of options.
+A message is one line without secrets, with a hint that fits the present command.
 """
 
 from __future__ import annotations
@@ -140,10 +139,9 @@ class Messages:
         return self.text(error) + (f" ({advice})" if advice else "")
 
     def _advice(self, error: BaseException | None) -> str:
-        """Return what the operator can change if a request got no answer, or an empty string."""
+        """Return what the operator can change if a request got no reply, or an empty string."""
         if is_unconnected(error):
             return "start the server, or correct OPENAI_BASE_URL"
-        # ``NoReply.reason`` is "late" after a timeout, and "page" if a web page came back in place of a completion.
         reason = error.reason if isinstance(error, NoReply) else ""
         if reason == "late" or isinstance(error, openai.APITimeoutError):
             if self.thinks_too_long:

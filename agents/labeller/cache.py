@@ -1,7 +1,6 @@
-"""Cache the answers of models that label images, so that later runs do not pay for or compute them again.
+"""Cache raw labels, so that later runs do not pay for or compute them again.
 
-An *answer* is the text that a model returned for one image, or the reason why it returned none. An older version of
-fedbus kept the answers of paid APIs in the broker's folder. Opening the cache copies them from there.
+An older version of fedbus kept those of paid APIs in the store. Opening the cache copies them from there.
 """
 
 from __future__ import annotations
@@ -38,9 +37,9 @@ log = logging.getLogger(__name__)
 
 
 class RawLabelCache:
-    """Answers by image digest, for one model and prompt version. Several processes can share the file.
+    """Raw labels by image digest, for one model and prompt version. Several processes can share the file.
 
-    An image without an answer under ``prompt`` gets the one under ``earlier_prompt``, if there is one.
+    An image without a raw label under ``prompt`` gets the one under ``earlier_prompt``, if there is one.
     """
 
     def __init__(self, database: sqlite3.Connection, model: str, prompt: str, earlier_prompt: str | None) -> None:
@@ -49,7 +48,7 @@ class RawLabelCache:
         self._earlier_key = (model, earlier_prompt)
 
     def find(self, digests: Iterable[str]) -> dict[str, RawLabel]:
-        """Return the cached answers by image digest."""
+        """Return the cached raw labels by image digest."""
         raw_labels = {}
         for digest in set(digests):
             for key in (self._key, self._earlier_key):
@@ -59,7 +58,7 @@ class RawLabelCache:
         return raw_labels
 
     def keep(self, raw_labels: Mapping[str, RawLabel]) -> None:
-        """Store answers in one transaction. Existing answers are not changed."""
+        """Store raw labels in one transaction. Existing ones are not changed."""
         rows = [
             (digest, *self._key, label.text, label.failure, label.prompt_tokens, label.completion_tokens)
             for digest, label in raw_labels.items()
@@ -74,7 +73,7 @@ def open_cache(
 ) -> Iterator[RawLabelCache]:
     """Open the cache in the SQLite file ``path``, which is created if it is missing.
 
-    Answers that an older version left in ``store``, the folder of the broker's data, are copied into it.
+    Raw labels that an older version left in ``store`` are copied into it.
 
     Raises:
         LabellingError: the file cannot be created or is not a cache.
@@ -96,12 +95,12 @@ def open_cache(
 
 
 def adopt_store(store: Path, path: Path) -> None:
-    """Copy answers that an older version left in ``store``, the folder of the broker's data, to the cache in ``path``.
+    """Copy raw labels that an older version left in ``store`` to the cache in ``path``.
 
     By default, ``open_cache`` does this only for the folder ``.fedbus``.
 
     Raises:
-        LabellingError: ``store`` has such answers, and the cache cannot be used.
+        LabellingError: ``store`` has such raw labels, and the cache cannot be used.
     """
     if (store / EARLIER_FILE).is_file():
         # Opening the cache copies them.
@@ -114,9 +113,9 @@ def _unusable(path: Path, error: Exception) -> LabellingError:
 
 
 def _adopt_raw_labels(cache: sqlite3.Connection, earlier: Path) -> None:
-    """Copy the answers in ``earlier`` that ``cache`` does not have, and log their number. ``earlier`` is not changed.
+    """Copy the raw labels in ``earlier`` that ``cache`` lacks, and log their number. ``earlier`` is not changed.
 
-    A file is copied again only if it has changed. So answers that the operator deletes from the cache stay deleted.
+    A file is copied again only if it has changed. So raw labels that the operator deletes from the cache stay deleted.
     """
     if not earlier.is_file():
         return

@@ -1,6 +1,6 @@
-"""Decide which cached answers of an API are valid for a labelling.
+"""Decide which cached raw labels of an API are valid for a labelling.
 
-An answer belongs to what the operator asked for: model, classes, descriptions, detail and request parameters. The
+A raw label belongs to what the operator asked for: model, classes, descriptions, detail and request parameters. The
 prompt's wording is not part of the key, so that it can improve without anybody paying again.
 """
 
@@ -30,7 +30,7 @@ _FIRST_MAX_ENUM = 200
 
 
 def open_raw_labels(prompt: Prompt, model: str, settings: LabellerSettings) -> AbstractContextManager[RawLabelCache]:
-    """Open the cache of this model's answers to the prompt's question. Raise as ``open_cache``."""
+    """Open the cache of this model's raw labels for the prompt's question. Raise as ``open_cache``."""
     suffix = _request_suffix(settings)
     question = [prompt.names, sorted(prompt.described.items())]
     key = f"classes-{prompt.detail}-{_digest(question)}{suffix}"
@@ -46,10 +46,10 @@ def prompt_version(prompt: Prompt, settings: LabellerSettings) -> str:
 
 
 def _trusts_earlier_labels(model: str, settings: LabellerSettings) -> bool:
-    """Return whether to use the answers of released versions, which sent several images to any server.
+    """Return whether to use the raw labels of released versions, which sent several images to any server.
 
-    A self-hosted server may have dropped some, and the cache does not show which. Asking it again is free. Paid APIs
-    refuse what does not fit, so any sign of payment keeps the answers.
+    A self-hosted server may have dropped some images, and the cache does not show which. Asking it again is free. Paid
+    APIs refuse what does not fit, so any sign of payment keeps the raw labels.
     """
     is_hosted = urlsplit(settings.openai_base_url or "").scheme == "https"
     has_price = bool(read_models(settings.prices).facts(model).input)
@@ -58,7 +58,7 @@ def _trusts_earlier_labels(model: str, settings: LabellerSettings) -> bool:
 
 
 def _first_key(prompt: Prompt) -> str:
-    """Return the key under which released versions cached their answers."""
+    """Return the key under which released versions cached their raw labels."""
     raw_label: dict[str, object] = {"type": "string"}
     if len(prompt.names) <= _FIRST_MAX_ENUM:
         raw_label["enum"] = list(dict.fromkeys((*prompt.names, _FIRST_UNKNOWN)))

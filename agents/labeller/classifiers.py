@@ -23,7 +23,7 @@ class Classifier(Protocol):
     """A model on this machine that chooses among a run's classes.
 
     Attributes:
-        version: a digest of all that the answers depend on. Cached answers are valid only for the same version.
+        version: a digest of all that the raw labels depend on. Cached ones are valid only for the same version.
         notice: sentences for the operator if the model knows only some of the classes, else an empty text.
     """
 
@@ -33,8 +33,8 @@ class Classifier(Protocol):
     def classify(self, images: Sequence[NDArray[np.uint8]]) -> list[RawLabel]:
         """Return the most probable class of each image, uint8 [height, width, channels].
 
-        If that class is not probable enough, the answer has the failure "unknown", so the image gets no label.
-        This uses one core. Several threads may call it at the same time.
+        If that class is not probable enough, the raw label has the failure "unknown", so the image gets no label. This
+        uses one core. Several threads may call it at the same time.
         """
 
 

@@ -26,8 +26,8 @@ class CommandContext:
         waits_for_hours: whether to keep trying if the API asks for a wait of more than ten minutes. Otherwise the
             command fails.
         on_delay: called with a sentence when the labelling starts to wait for the API, and with "" when the wait ends.
-        on_silence: called with a sentence when requests in flight get no answer, and with "" when that ends.
-        on_labelled: called with the number of images in a request when their answers are final.
+        on_silence: called with a sentence when requests in flight get no reply, and with "" when that ends.
+        on_labelled: called with the number of images in a request when their raw labels are final.
     """
 
     model: str = "--label-model"
@@ -45,7 +45,6 @@ class CommandContext:
 
 
 FOR_RUNS = CommandContext()
-"""For the labelling of runs."""
 FOR_DATA_LABELS = CommandContext(
     model="--model",
     images_per_request="--images-per-request",
@@ -55,4 +54,3 @@ FOR_DATA_LABELS = CommandContext(
     other_labeller="",
     waits_for_hours=False,
 )
-"""For ``fedbus data labels run``."""

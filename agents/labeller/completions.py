@@ -1,8 +1,4 @@
-"""Read the response of an OpenAI-compatible server to a request for labels.
-
-The result is an answer for each image, or a diagnosis from which the labeller decides whether to ask again with fewer
-images or more tokens.
-"""
+"""Read the response of an OpenAI-compatible server to a request for labels."""
 
 from __future__ import annotations
 
@@ -30,14 +26,14 @@ _UNFINISHED = re.compile(r'\{|\[\s*"|<think>')
 
 @dataclass(frozen=True)
 class Reply:
-    """Result of one request: an answer for each image or the reason why the answers are missing, and the tokens used.
+    """Result of one request: the images' raw labels or the reason why they are missing, and the tokens used.
 
     Attributes:
         failure: ``refused``: the provider refuses the images. ``failed``: the reply cannot be read. ``too_many``: a
-            request with fewer images may succeed. Empty if there are answers.
+            request with fewer images may succeed. Empty if there are raw labels.
         problem: the reason why a reply cannot be read, with the start of its text.
-        not_json: whether the reply is plain text. It can still have the answer about a single image.
-        is_reasoning: whether reasoning used up the token limit before the answer was complete.
+        not_json: whether the reply is plain text. It can still have the raw label of a single image.
+        is_reasoning: whether reasoning used up the token limit before the reply was complete.
         has_raised_limit: whether ``LabelApi`` has raised the token limit for that reason, so that a retry may help.
         cached_tokens: those of the prompt tokens that the provider read from its cache.
     """
@@ -137,7 +133,6 @@ def read_reply(content: bytes, images: int, prompt: Prompt) -> Reply:
         # A text that was cut after "apple" might have gone on with "pie".
         if raw_label and not (is_cut and prompt.is_class(raw_label)):
             return Reply((raw_label,), "", *tokens, cached_tokens=cached, not_json=True)
-        # The error is ``incomplete`` if the reply has JSON, but not an answer for each image.
         reason = f"{error}{', cut off at its limit of tokens' if is_cut else ''}"
         return Reply(
             None,

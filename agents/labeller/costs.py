@@ -1,8 +1,4 @@
-"""Look up the prices of the vision models that label images through an API, and estimate what a labelling will cost.
-
-``ModelTable`` lists each model's prices, and the date on which OpenAI stops offering it. ``estimate`` computes the
-expected cost from the prices. An image's *detail* is the resolution at which the API is asked to look at it.
-"""
+"""Look up the prices of the vision models that label images through an API, and estimate what a labelling will cost."""
 
 from __future__ import annotations
 

@@ -11,7 +11,7 @@ from fedbus.agents.runtime.network import is_this_machine
 from fedbus.agents.runtime.proxy_rule import bypasses_proxy
 
 MOST_RESPONSE_BYTES = 8 << 20
-"""Maximum bytes of an uncompressed response, far more than an answer about labels has."""
+"""Maximum bytes of an uncompressed response, far more than a reply about labels has."""
 MOST_COMPRESSED_BYTES = 128 << 10
 """Maximum bytes of a compressed response, because decompression can make it a thousand times larger."""
 

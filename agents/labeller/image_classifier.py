@@ -55,7 +55,7 @@ class ImageClassifier:
             log.warning(self.notice)
         self._min_probability = min_probability
         position = {name: index for index, name in enumerate(self._names)}
-        # These are the model's outputs that match a class, and the place of each one's class in `_names`.
+        # These are the model's outputs that match a class, and the position of each one's class in `_names`.
         self._outputs = list(class_by_output)
         self._positions = [position[classes[index]] for index in class_by_output.values()]
         self._is_one_to_one = len(self._names) == len(names)
@@ -81,7 +81,7 @@ class ImageClassifier:
     def _digest(self) -> str:
         settings = [self._model.preprocessing, self._outputs, self._names, self._min_probability]
         if not self._is_one_to_one:
-            # Earlier versions took the softmax over the shared classes only. Their cached answers are still right if
+            # Earlier versions took the softmax over the shared classes only. Their cached raw labels are still right if
             # each output of the model has its own class. Otherwise this entry changes the digest, which discards them.
             settings.append(self._positions)
         digest = hashlib.sha256(json.dumps(settings).encode())

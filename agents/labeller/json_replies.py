@@ -43,7 +43,7 @@ def json_values(text: str) -> Iterator[Any]:
 
 
 def labels_in_json(values: Sequence[Any], keys: Sequence[str]) -> list[str] | None:
-    """Return the answers in JSON values, by key or as a list in the order of the keys. None if one is missing."""
+    """Return the raw labels in JSON values, by key or as a list in the order of the keys. None if one is missing."""
     by_key: dict[str, str] = {}
     level = list(values)
     for _ in range(_MAX_DEPTH):
@@ -54,18 +54,18 @@ def labels_in_json(values: Sequence[Any], keys: Sequence[str]) -> list[str] | No
         level = [inner for value in level for inner in _inside(value)]
     if by_key.keys() == set(keys):
         return [by_key[key] for key in keys]
-    # Answers are matched by their order only if nothing is ambiguous: there is one value, and it names no image.
+    # Raw labels are matched by their order only if nothing is ambiguous: there is one value, and it names no image.
     if by_key or len(values) > 1:
         return None
     (value,) = values
     if len(keys) == 1 and isinstance(value, dict) and value.keys() & _CLASS_KEYS and (text := _text(value)):
-        # An answer about the only image need not name it: ``{"class": "cat"}``.
+        # A reply about the only image need not name it: ``{"class": "cat"}``.
         return [text]
     return _listed_labels(value, len(keys))
 
 
 def _listed_labels(value: Any, count: int) -> list[str] | None:
-    """Return the answers in a list of this length, which may be wrapped as in ``{"labels": [...]}``."""
+    """Return the raw labels in a list of this length, which may be wrapped as in ``{"labels": [...]}``."""
     while isinstance(value, dict) and len(value) == 1:
         (value,) = value.values()
     if not isinstance(value, list) or len(value) != count:
@@ -75,7 +75,7 @@ def _listed_labels(value: Any, count: int) -> list[str] | None:
 
 
 def _named(value: Any, keys: Sequence[str]) -> Iterator[tuple[str, Any]]:
-    """Yield the keys and answers in ``{"image_1": "cat"}`` or ``{"image": "image_1", "label": "cat"}``."""
+    """Yield the keys and raw labels in ``{"image_1": "cat"}`` or ``{"image": "image_1", "label": "cat"}``."""
     if not isinstance(value, dict):
         return
     for name, content in value.items():
@@ -92,10 +92,10 @@ def _as_key(name: Any) -> str:
 
 
 def _text(value: Any) -> str | None:
-    """Return the class name in an answer, or None.
+    """Return the class name in the JSON for one image, or None.
 
-    The answer is a text, a list with one text, or an object. An object's class name is its only value, or the value
-    with a key such as ``label``. An object that repeats the JSON schema has no answer.
+    The JSON is a text, a list with one text, or an object. An object's class name is its only value, or the value with
+    a key such as ``label``. An object that repeats the JSON schema has no class name.
     """
     if isinstance(value, dict):
         names = list(value.values())

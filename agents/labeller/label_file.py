@@ -1,7 +1,7 @@
 """Read and write the two kinds of JSON files of ``fedbus data labels``.
 
-A file of *answers* maps each image's id to the free text that a model has returned for it. A *label file* contains the
-classes that were matched to these texts. People can correct it by hand, so it must not be overwritten carelessly.
+One kind maps each image's id to its raw label. A *label file* contains the classes that were matched to the raw labels.
+People can correct it by hand, so it must not be overwritten carelessly.
 """
 
 from __future__ import annotations
@@ -80,7 +80,7 @@ def write_label_file(file: LabelFile, path: Path) -> None:
 
 
 def read_raw_labels(path: Path) -> dict[str, str | None]:
-    """Return the answers by image id from a JSON file. Raise LabelsFileError if it has another format."""
+    """Return the raw labels by image id from a JSON file. Raise LabelsFileError if it has another format."""
     try:
         return TypeAdapter(dict[str, str | None]).validate_json(_read(path))
     except ValidationError as error:

@@ -1,9 +1,4 @@
-"""Label images or a prepared dataset without a run, for ``fedbus data labels run``, the demo and uploads.
-
-A *provider* gives an *answer* in free text for each image, which is then matched to a class. The provider ``recorded``
-reads earlier answers from a file, ``model`` runs an image classifier on this machine, and ``truth`` keeps the dataset's
-own labels. Otherwise, a language model's paid API answers, and a cache keeps its answers.
-"""
+"""Label images or a prepared dataset without a run."""
 
 from __future__ import annotations
 
@@ -40,13 +35,13 @@ async def label_images(
 ) -> LabelFile:
     """Get the labels of images, given by id, from the provider, and match them to the classes.
 
-    Images without a usable answer are in ``LabelFile.rejected``. ``on_labelled`` is called with the number of images
-    in a request or batch when their answers are final. ``descriptions`` explains some of the classes, by name.
+    Images without a usable raw label are in ``LabelFile.rejected``. ``on_labelled`` is called with the number of images
+    in a request or batch when their raw labels are final. ``descriptions`` explains some of the classes, by name.
 
     Raises:
         LabellingError: the provider lacks its key, model or file, or does not fit the images, or the cost reaches its
             limit.
-        ApiUnavailableError: the API does not answer. The cache keeps all answers so far.
+        ApiUnavailableError: the API does not answer. The cache keeps all raw labels so far.
     """
     in_order = await _raw_labels(list(images.values()), classes, spec, settings, on_labelled, descriptions or {})
     raw_labels = dict(zip(images, in_order, strict=True))
@@ -67,7 +62,7 @@ async def _raw_labels(
     on_labelled: Callable[[int], None],
     descriptions: Mapping[str, str],
 ) -> list[RawLabel]:
-    """Return the provider's answer for each image, in the order of the images."""
+    """Return the provider's raw label for each image, in the order of the images."""
     if spec.provider == OWN_LABELLER:
         raise own_labeller_needed()
     if spec.provider == "recorded":
@@ -159,7 +154,7 @@ async def measure_labeller(
 
 @contextmanager
 def _counting(total: int, spec: LabellingSpec, progress: Callable[[int, int], None]) -> Iterator[Callable[[int], None]]:
-    """Yield a function that adds a number of answers to the progress."""
+    """Yield a function that adds a number of raw labels to the progress."""
     done = 0
 
     def advance(labelled: int) -> None:
@@ -168,10 +163,10 @@ def _counting(total: int, spec: LabellingSpec, progress: Callable[[int, int], No
         progress(done, total)
 
     if spec.provider == "openai":
-        # Show the progress bar at once, because the API's first answer can take long.
+        # Show the progress bar at once, because the API's first reply can take long.
         progress(0, total)
     yield advance
-    # Not every provider reports its answers, so complete the progress here.
+    # Not every provider reports its progress, so complete it here.
     if done < total:
         progress(total, total)
 

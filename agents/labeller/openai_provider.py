@@ -1,8 +1,6 @@
 """The label provider ``openai``, which asks a vision model behind the OpenAI API.
 
-Answers cost money, so they are cached, and a server that is known to see all images gets several in one request.
-A *reply* is the response to a request, and an *answer* is its text about one image. The ``CommandContext`` supplies the
-option names for error messages, and callbacks for progress.
+Raw labels cost money, so they are cached, and a server that is known to see all images gets several in one request.
 """
 
 from __future__ import annotations
@@ -85,7 +83,7 @@ class BatchLabeller:
         self._settings = settings
         self._command = command
         self._raw_labels: dict[str, asyncio.Future[RawLabel]] = {}
-        """The answer about each image by digest, finished or not. Callers with equal images wait for the same one."""
+        """The raw label of each image by digest, finished or not. Callers with equal images share it."""
         self._running: set[asyncio.Task[None]] = set()
         self._readable = False
         """Whether any reply could be read so far."""
@@ -101,7 +99,7 @@ class BatchLabeller:
         return estimate_new(images, seen, self._cache, self._prompt, self._spec, self._settings)
 
     async def raw_labels(self, images: Images) -> list[RawLabel]:
-        """Return the model's answer about each image. Equal images cost only once.
+        """Return the raw label of each image. Equal images cost only once.
 
         Args:
             images: arrays uint8 [height, width, channels].
@@ -126,7 +124,7 @@ class BatchLabeller:
         try:
             await gather_or_cancel(self._ask_in_task(batch) for batch in batches)
         except BaseException:
-            # Other callers may wait for the same answers. They belong to the same labelling, which ends now.
+            # Other callers may wait for the same raw labels. They belong to the same labelling, which ends now.
             for digest in new:
                 self._raw_labels[digest].cancel()
             raise
@@ -155,11 +153,10 @@ class BatchLabeller:
             self._api.stop(error)
 
     async def _ask(self, batch: Batch, *, attempt: int = 1, spent: Tokens = _NO_TOKENS) -> None:
-        """Get the answers about a batch and deliver them. ``spent`` are the tokens of earlier attempts.
+        """Get the raw labels of a batch and deliver them. ``spent`` are the tokens of earlier attempts.
 
-        A reply without answers has one of three failures: the provider has "refused" the images, they were "too_many"
-        for one request, or reading the reply has "failed". In each case, a batch is split until it has a single image.
-        That image is asked about again only after "failed", and gets no label if all attempts fail.
+        After any ``Reply.failure``, a batch is split until it has a single image. That image is asked about again only
+        after "failed", and gets no label if all attempts fail.
         """
         reply = await self._api.ask(list(batch.values()))
         spent = Tokens(spent.prompt + reply.prompt_tokens, spent.completion + reply.completion_tokens)
@@ -185,7 +182,7 @@ class BatchLabeller:
             self._deliver(batch, [RawLabel(text, _failure(reply)) for text in texts], spent)
 
     def _deliver(self, batch: Iterable[str], raw_labels: Sequence[RawLabel], spent: Tokens) -> None:
-        """Cache the answers and give them to the callers. The tokens are split so that their sum is exact."""
+        """Cache the raw labels and give them to the callers. The tokens are split so that their sum is exact."""
         count = len(raw_labels)
         by_digest = {
             digest: replace(
@@ -195,7 +192,7 @@ class BatchLabeller:
             )
             for index, (digest, raw_label) in enumerate(zip(batch, raw_labels, strict=True))
         }
-        # A later run may get a readable reply, so only answers and refusals are cached.
+        # A later run may get a readable reply, so only raw labels and refusals are cached.
         self._cache.keep({digest: label for digest, label in by_digest.items() if label.failure != "failed"})
         self._command.on_labelled(len(by_digest))
         for digest, raw_label in by_digest.items():
@@ -210,7 +207,7 @@ class BatchLabeller:
             UnreadableRepliesError: the model is unsuitable.
         """
         self._readable = self._readable or reply.raw_labels is not None
-        # ``problem`` says why a reply is unreadable. It does not count against the model if a smaller batch may work.
+        # An unreadable reply does not count against the model if a smaller batch may work.
         if self._readable or not reply.problem or len(images) > 1:
             return
         self._unreadable += 1

@@ -1,4 +1,4 @@
-"""Define the prompt that asks a vision model for the classes of several images, with the form of its answer."""
+"""Define the prompt that asks a vision model for the classes of several images, with the form of its reply."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _MODES = {1: "L", 2: "LA", 3: "RGB", 4: "RGBA"}
 
 
 class MalformedReply(Exception):
-    """The text of a reply lacks requested answers. ``incomplete`` is true if it has JSON, but not all answers."""
+    """The text of a reply lacks raw labels. ``incomplete`` is true if it has JSON, but not all raw labels."""
 
     def __init__(self, message: str, *, incomplete: bool) -> None:
         super().__init__(message)
@@ -80,7 +80,7 @@ class Prompt:
         return {name: self._shortened(name) if self._is_long else name for name in self.names}
 
     def _shortened(self, name: str) -> str:
-        """Return the first synonym of a class, or its whole name if that answer would not find the class."""
+        """Return the first synonym of a class, or its whole name if that synonym would not find the class."""
         first = synonyms_of(name)[0]
         found = self._matcher.match(first)
         finds_class = isinstance(found, Matched) and self.classes[found.index] == name
@@ -91,7 +91,7 @@ class Prompt:
         return LabelMatcher(self.classes)
 
     def is_class(self, raw_label: str) -> bool:
-        """Return whether an answer names exactly one class."""
+        """Return whether a raw label names exactly one class."""
         return isinstance(self._matcher.match(raw_label), Matched)
 
     @cached_property
@@ -111,12 +111,12 @@ class Prompt:
 
     @property
     def reply_tokens(self) -> int:
-        """Upper estimate of the tokens in the answer about one image."""
-        # Allow 12 tokens for the key and the punctuation, and one for every 3 characters of the longest answer.
+        """Upper estimate of the tokens in the reply about one image."""
+        # Allow 12 tokens for the key and the punctuation, and one for every 3 characters of the longest raw label.
         return 12 + math.ceil(max(len(name) for name in (*self.names, UNKNOWN)) / 3)
 
     def schema(self, images: int) -> dict[str, Any]:
-        """Return the JSON schema of the answer: an object with one class for each image."""
+        """Return the JSON schema of the reply: an object with one class for each image."""
         raw_label: dict[str, Any] = {"type": "string"}
         if not self._is_long:
             raw_label["enum"] = list(dict.fromkeys((*self.names, UNKNOWN)))
@@ -138,7 +138,7 @@ class Prompt:
 
         Args:
             images: the pixels.
-            explain_json: also describe the format of the answer, for a server that does not enforce the schema.
+            explain_json: also describe the format of the reply, for a server that does not enforce the schema.
         """
         content: list[dict[str, Any]] = []
         are_numbered = len(images) > 1
@@ -157,17 +157,17 @@ class Prompt:
 
     def most_reply_tokens(self, images: int) -> int:
         """Return the token limit of a reply: twice the estimate, to bound the price of a reply that does not end."""
-        # The 16 tokens are for what surrounds the answers, such as the braces.
+        # The 16 tokens are for what surrounds the raw labels, such as the braces.
         return 2 * (16 + images * self.reply_tokens)
 
     def read(self, text: str, images: int) -> list[str]:
-        """Return the answer about each image.
+        """Return the raw label of each image.
 
-        The answers are in the first JSON value that has all of them, or spread over several values, such as one object
-        per line. There may be other text around the JSON.
+        The raw labels are in the first JSON value that has all of them, or spread over several values, such as one
+        object per line. There may be other text around the JSON.
 
         Raises:
-            MalformedReply: the text is truncated, has no JSON, or lacks the answer about an image.
+            MalformedReply: the text is truncated, has no JSON, or lacks the raw label of an image.
         """
         keys = [_key(index) for index in range(images)]
         values = list(json_values(text))

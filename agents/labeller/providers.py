@@ -1,10 +1,6 @@
 """Provide the labels of a run from the sources that need no API.
 
-``truth`` uses the dataset's own labels, ``recorded`` a file of answers, and ``model`` an image classifier on this
-machine. The provider ``openai`` has its own module, because its package takes seconds to import.
-
-An *answer* is the text with which a model names what an image shows. ``settle`` matches answers to the run's classes.
-A ``UserShard`` names a simulated user, and refers to that user's stored examples.
+The provider ``openai`` has its own module, because its package takes seconds to import.
 """
 
 from __future__ import annotations
@@ -121,7 +117,7 @@ def truth_provider(labeller: SimulatedLabeller) -> Provider:
 
 
 def recorded_provider(path: Path | None, load: LoadImages, matcher: LabelMatcher) -> Provider:
-    """Return the provider of the answers in a file."""
+    """Return the provider of the raw labels in a file."""
     raw_labels = read_recorded(path)
 
     async def label(user: UserShard) -> UserLabels:
@@ -134,7 +130,7 @@ def recorded_provider(path: Path | None, load: LoadImages, matcher: LabelMatcher
 def labels_from(
     raw_labels: Callable[[Images], Awaitable[list[RawLabel]]], load: LoadImages, matcher: LabelMatcher
 ) -> LabelUser:
-    """Return a function that gets a model's answers about a user's images, and matches them to the classes."""
+    """Return a function that gets the raw labels of a user's images, and matches them to the classes."""
 
     async def label(user: UserShard) -> UserLabels:
         return settle(await raw_labels(await load(user.examples)), matcher)
@@ -143,7 +139,7 @@ def labels_from(
 
 
 def read_recorded(path: Path | None) -> RecordedLabels:
-    """Return the answers in ``FEDBUS_LABELS_FILE``. Raise LabelsFileError if it is not set or malformed."""
+    """Return the raw labels in ``FEDBUS_LABELS_FILE``. Raise LabelsFileError if it is not set or malformed."""
     if path is None:
         raise LabelsFileError("no file of recorded labels is given", hint="set FEDBUS_LABELS_FILE to its path")
     try:
@@ -159,7 +155,7 @@ if TYPE_CHECKING:
 
 
 class ModelLabeller:
-    """Ask an image classifier about images, and cache its answers."""
+    """Ask an image classifier about images, and cache its raw labels."""
 
     def __init__(self, classifier: Classifier, cache: RawLabelCache, on_labelled: Callable[[int], None]) -> None:
         self._classifier = classifier

@@ -1,7 +1,7 @@
 """Adapt the requests for image labels to an OpenAI-compatible server, by learning from its refusals.
 
-Such servers differ in the parameters, the answer formats and the number of images that they accept. A reasoning model
-also needs a *reserve*: tokens for its thinking, in addition to those of the answer.
+Such servers differ in the parameters, the reply formats and the number of images that they accept. A reasoning model
+also needs a *reserve*: tokens for its thinking, in addition to those of the reply.
 """
 
 from __future__ import annotations
@@ -16,19 +16,19 @@ from fedbus.agents.labeller.api_errors import refused_parameter
 from fedbus.agents.labeller.prompt import Prompt
 
 FIRST_RESERVE = 2_048
-"""Tokens allowed for reasoning, in addition to the answer, after the first reply that ran out of tokens."""
+"""Tokens allowed for reasoning, in addition to the raw labels, after the first reply that ran out of tokens."""
 MOST_RESERVE = 32_768
 """Maximum tokens allowed for reasoning. A model that needs more counts as unable to answer."""
 _RESERVE_GROWTH = 4
 """Factor by which the tokens for reasoning grow after each further reply that ran out of them."""
 STORE = "store"
-"""The parameter that asks the provider not to keep a request. It does not change the answers."""
+"""The parameter that asks the provider not to keep a request. It does not change the replies."""
 _LIMITS = ("max_completion_tokens", "max_tokens")
 """Names of the token limit: OpenAI's present one, and the older one, which other servers get first.
 Ollama silently ignores the present one, whereas a proxy for OpenAI refuses the older one with an error."""
 Format = Literal["json_schema", "json_object"] | None
 _FORMATS: tuple[Format, ...] = ("json_schema", "json_object", None)
-"""The formats of an answer, the strictest first. Each refusal moves on to the next one."""
+"""The formats of a reply, the strictest first. Each refusal moves on to the next one."""
 log = logging.getLogger(__name__)
 
 
@@ -82,7 +82,7 @@ class RequestForm:
 
     @property
     def explains_json(self) -> bool:
-        """Whether the prompt has to describe the answer's format, because the server does not enforce it."""
+        """Whether the prompt has to describe the reply's format, because the server does not enforce it."""
         return self._explains or self._format != "json_schema"
 
     def explain_json(self) -> None:

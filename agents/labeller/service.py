@@ -1,9 +1,7 @@
 """The labeller agent. It handles ``run.started`` and publishes one ``images.labelled`` for each user of the run.
 
-The broker delivers each run to one labeller, which calls ``handle`` and alone can fail the run. Other labellers join
-in through ``help_others``. Each skips the users whose ``images.labelled`` it has read.
-
-A *provider* is the source of the labels: the dataset's truth, a file, a local model or an API.
+The broker delivers each run to one labeller, which calls ``handle`` and alone can fail the run. Other labellers join in
+through ``help_others``. Each skips the users whose ``images.labelled`` it has read.
 """
 
 from __future__ import annotations
@@ -106,7 +104,6 @@ class Labeller:
         """
         started = stored.event.data
         assert isinstance(started, RunStarted)
-        # At a crash point, tests can end the process.
         crash_point("labeller.received")
         try:
             await self.label_run(stored)
@@ -157,10 +154,7 @@ class Labeller:
         return await self._bus.find(events_of_type("run.finished", run)) is not None
 
     async def _label(self, started: RunStarted, cause: Event, *, helps: bool = False) -> None:
-        """Label the run's remaining users. ``helps`` is true if the broker gave the run to another labeller.
-
-        ``report_delay`` puts the reason for a delay into this agent's heartbeats, and an empty text removes it.
-        """
+        """Label the run's remaining users. ``helps`` is true if the broker gave the run to another labeller."""
         if await self._has_ended(started.run):
             report_delay(started.run, "")
             return
@@ -207,14 +201,13 @@ class Labeller:
             raise LabellingError(f"the run's dataset: {error.message}") from None
         except ValidationError as error:
             raise LabellingError(f"the run's dataset object is malformed: {describe_error(error)}") from None
-        # A user's ``shard`` refers to its images. They are on the central server, or in the folder of an edge site,
-        # which has its own labeller. Each labeller takes the users whose images are at its own location.
+        # An edge has its own labeller. Each labeller takes the users whose examples are at its own location.
         unlabelled = [user for user in dataset.users if user.user not in done]
         waiting = [user for user in unlabelled if self._location.has(user.shard)]
         if not waiting:
             return
         for user in waiting:
-            # At an edge site, fail before any labelling if a file of images is missing.
+            # At an edge site, fail before any labelling if a file of examples is missing.
             self._location.check(user.examples)
         async with self._provider(started, dataset) as provider:
             await provider.check_cost(waiting)
@@ -234,7 +227,6 @@ class Labeller:
         """Open the provider that the run's settings name. An own labeller replaces this step."""
         spec = started.config.labelling
         if spec.provider == "truth":
-            # The dataset's true labels, of which a share is made wrong on purpose.
             truth = await self._truth(dataset)
             seed = started.config.seed
             classes = len(dataset.classes)
@@ -242,11 +234,9 @@ class Labeller:
         elif spec.provider == OWN_LABELLER:
             raise own_labeller_needed()
         elif spec.provider == "recorded":
-            # Texts from a file of earlier answers. The matcher turns each text into one of the run's classes.
             matcher = LabelMatcher(dataset.classes, threshold=self._settings.match_threshold)
             yield recorded_provider(self._settings.labels_file, self._images, matcher)
         elif spec.provider == "model":
-            # A vision model on this machine answers for each image.
             matcher = LabelMatcher(dataset.classes, threshold=self._settings.match_threshold)
             descriptions = await self._descriptions(started)
             async with model_labeller(dataset.classes, spec, self._settings, descriptions=descriptions) as labeller:
@@ -255,7 +245,6 @@ class Labeller:
                     labels_from(labeller.raw_labels, self._images, matcher), users_at_once=1, notice=labeller.notice
                 )
         else:
-            # The remaining provider is OpenAI's paid API.
             # Report a missing key before the import, which takes seconds on a busy machine. In a thread, it does not
             # stop the heartbeats.
             check_provider(spec.provider, self._settings)
@@ -264,7 +253,6 @@ class Labeller:
 
             if notice := shutdown_notice(spec.model, self._settings):
                 log.warning(notice, extra={"run": started.run})
-            # The heartbeats report both a pause between requests (delay), and requests without a response (silence).
             command = CommandContext(
                 on_delay=partial(report_delay, started.run), on_silence=partial(report_silence, started.run)
             )
@@ -312,7 +300,6 @@ class Labeller:
         event_of = partial(
             images_labelled, prompt_version=provider.prompt_version, notice=provider.notice, own_name=provider.own_name
         )
-        # If an event is too large, ``fitting`` truncates the model's answers about images without a label.
         events = [fitting(event_of(started, user, of_user)) for user, of_user in zip(users, labels, strict=True)]
         crash_point("labeller.decided")
         try:
@@ -350,7 +337,6 @@ async def _labelled_users(bus: EventBus, run: str) -> AsyncIterator[set[str]]:
         async with bus.follow(events_of_type("images.labelled", run)) as items:
             async for item in items:
                 if isinstance(item, CaughtUp):
-                    # This marker follows the stored events, and precedes the new ones.
                     is_complete.set()
                 elif isinstance(item.event.data, ImagesLabelled):
                     labelled.add(item.event.data.user)

@@ -120,7 +120,7 @@ class LabellerSettings(BaseSettings):
         return self.sees_all_images or is_openai(self.base_url())
 
     def images_per_request(self, wanted: int) -> int:
-        """Return the number of images in a request. A model makes up answers about images that its server drops."""
+        """Return the number of images in a request. A model makes up raw labels for images that its server drops."""
         return wanted if self.server_sees_all else 1
 
     def min_probability_of(self, model: str) -> float:

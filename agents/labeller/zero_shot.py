@@ -1,7 +1,7 @@
 """Label images with a model of images and texts, which needs only the names of the classes.
 
-Each class becomes a caption. The captions compete with one another, and with the answer "none of them". That answer
-is as likely as the best of some broad captions. A banana is more like "fruit" than like "apple", so it gets no label.
+Each class becomes a caption. The captions compete with one another, and with the choice "none of them". That choice is
+as likely as the best of some broad captions. A banana is more like "fruit" than like "apple", so it gets no label.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class ZeroShotClassifier:
         return [self.raw_label(self._logits(as_picture(image))) for image in images]
 
     def raw_label(self, logits: Floats) -> RawLabel:
-        """Return the answer for the logits of the captions."""
+        """Return the raw label for the logits of the captions."""
         probabilities = softmax(self._of_choices(logits))
         best = int(probabilities[:-1].argmax())
         is_sure = probabilities[best] >= self._min_probability

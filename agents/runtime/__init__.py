@@ -1,1 +1,14 @@
-"""Code that agents, native clients and commands share, such as the connection to the broker, settings and metrics."""
+"""Code that agents, native clients and commands share, such as the connection to the broker, settings and metrics.
+
+A *heartbeat* is a live message in which an agent regularly reports its state. An agent's *location* is the hub or an
+edge. Start with ``driver``, which carries out the decisions of the rules.
+
+- Following the stream: ``live_agent``, ``event_loop``, ``start_position`` and ``foreign_events``.
+- An agent's process: ``process``, ``settings``, ``environment_checks``, ``crash_points`` and ``web``.
+- Monitoring: ``heartbeats``, ``health``, ``storage``, ``metrics``, ``metric_values`` and ``round_gauges``.
+- Finding an instance: ``connection`` and ``gateway_file``.
+- Reaching a gateway: ``address``, ``gateway_connection``, ``connection_failures``, ``proxy_rule`` and ``network``.
+- Models and scores: ``engines``, ``feature_store``, ``pooling``, ``fit_examples`` and ``prepared_rows``.
+- The objects of runs: ``location``, ``retention`` and ``privacy_audit``.
+- This machine: ``machine`` and ``bundled_files``.
+"""

@@ -1,7 +1,4 @@
-"""Describe how a program reaches its gateway and identifies itself there.
-
-Native clients, sites (institutions with their own data) and the helpers of secure aggregation all connect this way.
-"""
+"""Describe how a program reaches its gateway and identifies itself there."""
 
 from __future__ import annotations
 

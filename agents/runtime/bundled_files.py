@@ -10,7 +10,7 @@ PACKAGES = Path(__file__).resolve().parents[2]
 """Folder with the packages: the root of a checkout, or the package ``fedbus`` in site-packages."""
 
 DEFAULT_ARTIFACTS = PACKAGES / "artifacts" / "default"
-"""Folder of the default model's *artifacts*: the files with which clients run and train it."""
+"""Folder of the default model's artifacts."""
 NAMED_ARTIFACTS = {"perceptron": PACKAGES / "artifacts" / "perceptron"}
 """Further bundled models. ``--artifacts`` accepts these names, unless a folder of the same name exists."""
 DEFAULT_USERS_DATA = PACKAGES / "data" / "fashion_mnist" / "users"

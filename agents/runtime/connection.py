@@ -3,9 +3,6 @@
 Environment variables take precedence. Missing ones are replaced by values from ``.fedbus/connection.json``, which an
 instance writes into the folder where it was started. The file is ignored if ``NATS_URL`` is the address of another
 broker, or is set together with a login.
-
-Agents and the operator log in to the broker, each with the password of its *role*. Training clients reach only the
-gateway, with the shared *join token*. The *store* is the folder ``.fedbus``.
 """
 
 from __future__ import annotations
@@ -35,7 +32,7 @@ DEFAULT_GATEWAY_URL = f"http://127.0.0.1:{DEFAULT_GATEWAY_PORT}"
 FILE_NAME = "connection.json"
 GATEWAY_FILE = "gateway.url"
 HELPERS = "helpers"
-"""Folder in the store with a folder for each *helper*, a program that unmasks the sums of protected runs."""
+"""Folder in the store with a folder for each helper."""
 _LOGINS = ("NATS_USER", "NATS_PASSWORD", "NATS_TOKEN", "NATS_CREDS")
 
 
@@ -72,8 +69,7 @@ class InstanceInfo(BaseModel):
     def env(self, role: str | None = None) -> dict[str, str]:
         """Return the environment variables for an agent of this role, or without a role for a client.
 
-        An edge site, which is a location with its own broker and data, gets only the address of the main broker, if
-        ``hub`` is set.
+        An edge gets only the address of the main broker, if ``hub`` is set.
         """
         if role == EDGE and self.hub:
             return {variable(SiteSettings, "hub"): self.hub}

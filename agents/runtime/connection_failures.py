@@ -43,7 +43,7 @@ def certificate_problem(error: BaseException | None) -> str:
 
 def why_unreachable(error: Exception) -> str:
     """Return the reason of a failed connection, without a token that a URL in the text may contain."""
-    # OpenSSL gives this reason for an answer in plain text. HTTP clients keep it only in their message.
+    # OpenSSL gives this reason for a response in plain text. HTTP clients keep it only in their message.
     if "WRONG_VERSION_NUMBER" in str(error):
         return "it answers without TLS: check the port, or use http:// if the gateway runs on this machine"
     if _LOGIN_REQUIRED.search(str(error)):

@@ -1,12 +1,9 @@
-"""Names of the points in the code at which a test can kill a process, to check that a run recovers.
+"""Names of the agents' crash points. The name of each new call of ``crash_point`` must be added here.
 
-An agent calls ``crash_point(name)`` of ``fedbus.bus.process.crash_points``, which kills the process if the variable
-``FEDBUS_CRASH_AT`` names that point. A name consists of the agent's role and the step that it has reached. The name of
-each new call must be added here.
-
-Most points lie just after a step. One that ends in ``_put`` follows the storing of an object that no event refers to
-yet. One with the type of an event, such as ``round.closed``, follows its publication. ``planning``, ``closing`` and
-``failing`` lie just before that decision is published.
+A name consists of the agent's role and the step that it has reached. Most points lie just after a step. One that ends
+in ``_put`` follows the storing of an object that no event refers to yet. One with the type of an event, such as
+``round.closed``, follows its publication. ``planning``, ``closing`` and ``failing`` lie just before that decision is
+published.
 """
 
 from __future__ import annotations
@@ -75,7 +72,7 @@ PROTECTED_POINTS = (
     "helper.key_deleted",
     "gateway.sum_put",
 )
-"""Reached only in protected runs, in which helpers remove the masks from the sum of the updates."""
+"""Reached only in protected runs."""
 POINTS = (*LABELLER, *DISPATCHER, *AGGREGATOR, *EVALUATOR, *GATEWAY, *CLIENT)
 """The points of an ordinary successful run, including those of ``IN_CHUNKS``."""
 

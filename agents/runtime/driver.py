@@ -6,9 +6,6 @@ decision that is only an event needs no change here.
 
 The methods are coroutines, because live agents wait for the broker. With objects in memory they never wait, and
 ``without_waiting`` runs them without an event loop.
-
-The *dispatcher* plans a round and assigns its tasks. While the round is open, the *aggregator* adds or rejects updates.
-Closing the round makes its accepted updates final. The round is over once its model is published, or it has failed.
 """
 
 from __future__ import annotations
@@ -71,7 +68,7 @@ class Driver(ABC):
     The caller applies each published event to the rules' state before the next decision.
 
     Args:
-        objects: the store of models, updates and documents. ``objects.local`` gives an object's bytes within a block.
+        objects: the store of models, updates and documents.
         uses_broker: whether the objects are in a broker. The driver then computes in threads, so that the connection
             stays alive, and keeps large arrays in temporary files.
     """
@@ -112,7 +109,7 @@ class Driver(ABC):
         return await put_document(self.objects, spec)
 
     async def store_result(self, result: FitResult) -> Ref:
-        """Store the estimates of a fit, which is a regression of a table, once it has converged."""
+        """Store the estimates of a fit once it has converged."""
         return await put_document(self.objects, result)
 
     async def store(self, content: NDArray[np.float32] | bytes, media_type: str) -> Ref:
@@ -145,7 +142,6 @@ class Driver(ABC):
             case None:
                 return False
             case Payload():
-                # The action is a complete event, such as the request for the next round or the end of the run.
                 await self.publish(action, cause)
             case AssignTasks(tasks):
                 await self.assign(tasks, cause)
@@ -285,7 +281,6 @@ class Driver(ABC):
 async def fetch_update(objects: Objects, pending: PendingUpdate, files: contextlib.AsyncExitStack) -> FetchedUpdate:
     """Return an update with its bytes, which are available until ``files`` is closed."""
     try:
-        # ``pending.update`` is the event, and its ``update`` refers to the stored bytes.
         return FetchedUpdate(pending, await files.enter_async_context(objects.local(pending.update.update)))
     except LOST_OBJECT as error:
         return FetchedUpdate(pending, error)

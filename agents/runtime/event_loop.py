@@ -57,7 +57,7 @@ class Follower:
     """Read the stream for an ``EventHandler`` and publish its events.
 
     Args:
-        agent: name of the agent. The names of its crash points, at which tests can kill the process, begin with it.
+        agent: name of the agent. The names of its crash points begin with it.
     """
 
     def __init__(self, bus: Bus, agent: str) -> None:

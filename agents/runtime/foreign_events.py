@@ -1,10 +1,10 @@
 """Decide whether an event of another program is possible in its run.
 
 Every reader of the stream asks ``RunRules`` (see ``fedbus.bus.stream.foreign_checks``), and all must get the same
-answer. So a rule may depend only on earlier events and on objects, and never on a clock or a setting of the process.
+verdict. So a rule may depend only on earlier events and on objects, and never on a clock or a setting of the process.
 
-The rules leave two decisions to the agents that already make them: whether a requested round can start now, and
-whether an update counts.
+The rules leave two decisions to the agents that already make them: whether a requested round can start now, and whether
+an update counts.
 """
 
 from __future__ import annotations

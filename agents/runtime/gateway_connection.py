@@ -1,9 +1,8 @@
-"""Send the HTTP requests of a site or a helper, and tell the gateway's answers from those of a proxy.
+"""Send the HTTP requests of a site or a helper, and tell the gateway's responses from those of a proxy.
 
-Sites (data owners) and helpers (parties in secure aggregation) run unattended for months. While a gateway restarts, the
-proxy in front of it can answer with any status: 404, a redirection to a login, or a maintenance page with 200. So a
-response counts only if it has the form in which the gateway writes it. Every other one means that the gateway is away,
-and the caller tries again.
+Sites and helpers run unattended for months. While a gateway restarts, the proxy in front of it can answer with any
+status: 404, a redirection to a login, or a maintenance page with 200. So a response counts only if it has the form in
+which the gateway writes it. Every other one means that the gateway is away, and the caller tries again.
 
 A gateway can also be of a later version. Requests state the ``REVISION`` of the messages that this version knows, and
 ``own_vocabulary`` removes any unknown fields from a response.
@@ -51,7 +50,7 @@ SHOWN_CHARACTERS = 400
 """Characters of a refusal that an error quotes."""
 _MAX_MESSAGE_BYTES = 2 * MAX_EVENT_BYTES
 _EVENT = re.compile(rb"id: (\d{1,15})\ndata: (.*)")
-"""An event in the feed. The groups are its position in the broker's stream, and its JSON."""
+"""An event in the feed. The groups are its sequence and its JSON."""
 _RECEIPTS = (b"published\n", b"stored\n")
 """The bodies with which the gateway confirms a message."""
 _REFUSALS: dict[int, str] = {
@@ -169,7 +168,7 @@ class GatewayConnection:
             listed = _parse_list(kind, body)
         except GatewayUnreachableError:
             self.failures += 1
-            # The next answer then comes at once, and shows that the gateway is back.
+            # The next response then comes at once, and shows that the gateway is back.
             self._list_digest = ""
             raise
         self._list_digest = hashlib.sha256(body).hexdigest()

@@ -1,8 +1,7 @@
 """Collect the status values that this process adds to its heartbeats.
 
-A heartbeat is a periodic message with a flat mapping, its ``state``. A value about one run has the key "NAME RUN".
-Parts of an agent register counts with ``in_heartbeats``. The labeller, which asks a model's API for labels, also
-reports why it waits: a *delay* before its next request, or a *silence* after requests that it has sent.
+A heartbeat's ``state`` is a flat mapping. A value about one run has the key "NAME RUN". The labeller also reports why
+it waits: a *delay* before its next request, or a *silence* after requests that it has sent.
 """
 
 from __future__ import annotations
@@ -40,7 +39,7 @@ _sources: list[tuple[str, _Source]] = []
 _reasons: dict[str, str] = {}
 """By run, the reason why its labelling waits before it sends the next request."""
 _silences: dict[str, str] = {}
-"""By run, a sentence about requests that were sent and get no answer."""
+"""By run, a sentence about requests that were sent and get no reply."""
 
 
 def heartbeat_values() -> dict[str, int | str]:
@@ -95,7 +94,7 @@ def report_delay(run: str, reason: str) -> None:
 
 
 def report_silence(run: str, reason: str) -> None:
-    """Report that requests in flight get no answer, or end that with "". ``is_delayed`` ignores a silence."""
+    """Report that requests in flight get no reply, or end that with "". ``is_delayed`` ignores a silence."""
     _silences.pop(run, None)
     if reason:
         _silences[run] = reason

@@ -1,8 +1,4 @@
-"""Define the base class of the dispatcher and the aggregator, which run as processes on a broker.
-
-It joins two parts. A ``Follower`` reads the event stream and calls the agent's ``take`` and ``decide``. A ``Driver``
-carries out the decisions, by storing objects and publishing events.
-"""
+"""Define the base class of the dispatcher and the aggregator, which run as processes on a broker."""
 
 from __future__ import annotations
 
@@ -19,10 +15,7 @@ from fedbus.bus.process.tasks import run_until
 
 
 class LiveAgent(Driver, EventHandler):
-    """The base class of the dispatcher and the aggregator, which connects their state machines to a broker.
-
-    ``Driver`` carries out the decisions of these state machines, also for simulations and replays. It calls ``now`` for
-    the time, and ``reached`` at each point where a test may kill the process.
+    """A ``Driver`` that gets its events from a ``Follower``, and so connects an agent's state machines to a broker.
 
     Args:
         agent: name of the agent, see ``Follower``.

@@ -1,8 +1,4 @@
-"""Read users' examples where an agent runs: from the object store at the hub, or from the folder of an edge site.
-
-An edge site is a location that joins a run with its own users. Their examples are in a folder at the edge and are never
-sent to the hub, which is the main fedbus.
-"""
+"""Read users' examples where an agent runs: from the object store at the hub, or from the folder of an edge site."""
 
 from __future__ import annotations
 

@@ -28,7 +28,7 @@ from fedbus.bus.workers.measuring import BusFigures
 from fedbus.data.wording import and_more
 
 SHOWN_UNREADABLE_EVENTS = 20
-"""Maximum number of unreadable events that ``/readyz`` lists, so that its answer stays short."""
+"""Maximum number of unreadable events that ``/readyz`` lists, so that its response stays short."""
 BROKER_S = 1.0
 """Seconds to wait for the broker's metrics. If it does not answer in time, the response lacks them."""
 FRESH_S = 1.0

@@ -1,11 +1,9 @@
-"""Pool the sites' evaluations of a model into one, for the evaluator, for simulations and for replays.
+"""Pool the sites' evaluations of a model into one.
 
 Each site scores the model on its own held-out examples and sends sums, such as a confusion matrix. Their total gives
 the scores of all examples together. A site that trains with its own code sends only means, such as its loss.
 
-Events call a site a *user*. Its *answer* is a ``user.evaluated`` event, with either its sums or the ``problem`` that
-prevented them. Each evaluation has the scores of two models: the *base* model from before round 1, and the round's own
-model, which is called *updated*.
+Each evaluation has the scores of two models: the base model, and the round's own model, which is called *updated*.
 """
 
 from __future__ import annotations
@@ -29,11 +27,9 @@ from fedbus.bus.schemas.values import MAX_SHORT_TEXT
 def score_of_sums(config: RunConfig, classes: tuple[str, ...], sums: UserSums) -> Score:
     """Return the score that follows from the sums of one user."""
     pool = PooledSums(scored_classes(config.kind, classes), [sums])
-    # ``scores()`` has the full results by class, or is None if there are only means. ``score()`` works in both cases.
     if scores := pool.scores():
         # If the run selects its best round by one class, as in ``recall:fraud``, this adds the value of that class.
         score, _halves = scores.for_criterion(config.criterion, classes)
-        # Also add any metrics that own code has returned while training.
         return with_training(score, pool.training)
     return pool.score()
 
@@ -45,11 +41,11 @@ async def pooled_evaluation(
     of_base: Sequence[UserEvaluated],
     evaluations: Sequence[UserEvaluated],
 ) -> ModelEvaluated | EvaluationFailed:
-    """Return the evaluation of a round, and store its details. The order of the answers does not matter.
+    """Return the evaluation of a round, and store its details. The order of the events does not matter.
 
     Args:
         classes: those of the run's dataset.
-        of_base, evaluations: the answer of each site of the run, for the base model and for this round's model.
+        of_base, evaluations: the evaluation of each site of the run, for the base model and for this round's model.
 
     Raises:
         ObjectMissingError, ObjectCorruptError: a user's sums are lost.
@@ -77,7 +73,7 @@ async def pooled_evaluation(
         event = event.model_copy(update={"users": users, "updated": with_training(event.updated, updated.training)})
     else:
         event = evaluation_of_means(started, number, model, base, updated, users)
-    # In a fit, which is a regression that is solved from sums, the sites also compare predicted and observed outcomes.
+    # In a fit, the sites also compare predicted and observed outcomes.
     return event.model_copy(update={"calibration": pooled_calibration(updated.calibration)}) if config.fit else event
 
 
@@ -155,6 +151,6 @@ def _criterion_for(config: RunConfig, base: Score, score: Score) -> Criterion:
 def scored_classes(kind: str, classes: Sequence[str]) -> int:
     """Return the size of the confusion matrix for the task type ``kind``.
 
-    The "classes" of a numeric label (a quantity) are many values on a grid, so they are grouped into a few ranges.
+    The "classes" of a quantity are its many levels, so they are grouped into a few ranges.
     """
     return min(MAX_RANGES, len(classes)) if traits_of(kind).quantity else len(classes)

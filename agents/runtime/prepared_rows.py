@@ -1,8 +1,7 @@
 """Restore the raw rows of a table from a dataset that was prepared for neural networks.
 
-A statistical model, such as a logistic regression, reads ``Rows`` with NaN for each *gap* (missing value). A prepared
-dataset instead has standardised values, and a fill value in each gap. It stores a numeric label, or *quantity*, as the
-index of the nearest value on a grid of *levels*.
+A fit reads ``Rows`` with NaN for each gap. A prepared dataset instead has standardised values, a fill value in each
+gap, and the index of the nearest level for a quantity.
 """
 
 from __future__ import annotations

@@ -1,12 +1,12 @@
 """Read what a privacy audit needs from a bus or a recording, and keep real people's examples out of it.
 
-The audit tries to rebuild a user's images from three *sources*: the user's upload, the sum of the round, and that sum
+The audit tries to rebuild a user's images from three *targets*: the user's upload, the sum of the round, and that sum
 with noise. This module collects them as ``Evidence``, and ``audit_of`` does the attack.
 
 The audit attacks only simulated users, whose images are on the bus anyway. A sum can also contain updates from private
-images: those of *edge sites*, which store their users' examples locally, and *own examples*, which a client trains in
-place of its task's. In a *plain* run, the audit adds up the updates itself, and leaves those out. In a *protected* run,
-updates are masked, and *helpers* unmask only the whole sum. The audit may then have to withhold its pictures.
+images: those of edges, and *own examples*, which a client trains in place of its task's. In a plain run, the audit adds
+up the updates itself, and leaves those out. In a protected run, only the whole sum is unmasked. The audit may then have
+to withhold its pictures.
 """
 
 from __future__ import annotations
@@ -191,7 +191,6 @@ async def _published_round(bus: EventBus, started: RunStarted, user: str | None,
                 )
             data = stored.event.data
             if isinstance(data, ModelPublished) and number in (None, data.round):
-                # ``rules`` is the round's state, whose ``counted`` has the updates in the model by user.
                 state = view.rounds[data.round].rules
                 if user is None or user in state.counted:
                     return state
@@ -240,7 +239,6 @@ class _Reader:
         task = stored.event.data
         assert isinstance(task, TaskAssigned)
         spec = await read_document(self.bus, task.spec, TaskSpec)
-        # The shard is the object with the user's examples.
         images = await self._images(on_server(task.shard))
         most_images = max(2, min(MAX_SCORED_IMAGES, MAX_SCORED_VALUES // images[0].size))
         labels = {index: label for index, label in enumerate(task.labels) if label is not None}
@@ -249,7 +247,6 @@ class _Reader:
             raise AuditRefusedError(f"{update.user} has no labelled images", hint="choose another user")
         upload = await asyncio.to_thread(self._decoded, update, await self._object(update.update))
         is_protected = started.config.protection is not None
-        # A source has a title, a text on where its values come from, and the values, if there are any.
         if is_protected:
             single = AuditTarget("From the masked upload", "recorded", upload)
             total, noisy, protection, notes = await self._recorded_sums()

@@ -61,10 +61,7 @@ def own_id() -> str:
 
 
 def edge_of(agent: str) -> str:
-    """Return the name of an edge site from the id of one of its agents, which is "<name>-<own_id>" in heartbeats.
-
-    An edge site is a remote location that keeps its own data and runs its own agents.
-    """
+    """Return the name of an edge site from the id of one of its agents, which is "<name>-<own_id>" in heartbeats."""
     # `own_id` has two parts, and the name of an edge may contain hyphens.
     return agent.rsplit("-", 2)[0]
 
@@ -94,7 +91,6 @@ def run_process(role: str, body: Body, *, own: str = "") -> None:
         configure(role, json=ProcessSettings().log_json)
         warn_of_misspelled(log.warning)
         check_crash_points()
-        # Delete the temporary folders of processes that have ended.
         remove_left_behind()
         keep_freed_memory()
         load_settings = BrokerDiscovery(role).load_settings

@@ -1,10 +1,10 @@
 """Decide which objects a run without a last round keeps, so that its store does not grow for ever.
 
 Such a run learns from the visitors of web pages, which predict with one of its models meanwhile. It keeps everything of
-its latest rounds, and of older rounds fewer and fewer models. Objects are named by their digest.
+its latest rounds, and of older rounds fewer and fewer models.
 
-The answer follows from the run's events alone. So the garbage collector, recordings and replays agree on it, whether or
-not anything was deleted yet.
+What it keeps follows from the run's events alone. So the garbage collector, recordings and replays agree on it, whether
+or not anything was deleted yet.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ class _KeptRounds:
     def in_use(self) -> set[str]:
         """The digests of the model that pages get, however old, and of the state that is needed to continue from it.
 
-        Only a model that is solved from the summed embeddings of each class has such a state, namely these ``sums``.
+        Only a model that is solved from class sums has such a state, namely these ``sums``.
         """
         if self.choice.round == 0:
             # Pages get the base model, which the event ``run.started`` keeps forever.
@@ -96,11 +96,7 @@ class _KeptRounds:
 
 
 class Retention:
-    """The garbage collector's ``Rule`` for the rounds of all runs without a last round.
-
-    The collector passes each event to ``take``, in the order of the stream. It may then delete the digests in
-    ``released``, unless they are also in ``kept`` or another event needs them.
-    """
+    """The garbage collector's ``Rule`` for the rounds of all runs without a last round."""
 
     def __init__(self, spare_rounds: int = SPARE_ROUNDS) -> None:
         self._spare_rounds = spare_rounds

@@ -1,7 +1,4 @@
-"""Describe the rounds of unfinished runs as gauges for Prometheus, so that an operator can notice a stuck round.
-
-A `MetricValue` takes the metric's name, its help text, its value and its labels.
-"""
+"""Describe the rounds of unfinished runs as gauges for Prometheus, so that an operator can notice a stuck round."""
 
 from __future__ import annotations
 

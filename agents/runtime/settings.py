@@ -1,4 +1,4 @@
-"""Declare the environment variables that several kinds of process read. Each field of a class here is one variable."""
+"""Declare the environment variables that several kinds of process read."""
 
 from __future__ import annotations
 
@@ -72,8 +72,6 @@ class MetricsSettings(BaseSettings):
     )
 
 
-# A site is an institution that trains on its own data. An edge site also runs its own broker and agents, and connects
-# that broker to the central one, the hub.
 class SiteSettings(BaseSettings):
     """Settings of processes at a site. Each field comes from ``FEDBUS_SITE_<FIELD>``."""
 

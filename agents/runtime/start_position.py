@@ -67,7 +67,6 @@ async def find_start_position(bus: EventBus) -> StartPosition:
     begin = checkpoint.sequence if checkpoint is not None else 0
     events = [stored async for stored in run_boundaries(bus, after=begin)]
     # An event that the broker has lost may have been the start of a run, so reading must begin before it.
-    # ``bus.unreadable`` has the sequences of such events.
     lost = min((sequence for sequence in bus.unreadable if sequence > begin), default=None)
     if lost is not None:
         events = [stored for stored in events if stored.sequence < lost]

@@ -37,8 +37,8 @@ def listening(host: str, port: int, *, hint: str, scheme: str = "http") -> Itera
         HostUnusableError: ``host`` is not an address of this machine.
     """
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
-    # asyncio sets TCP_NODELAY only on sockets with an explicit protocol. Without it, each answer waits about 40 ms for
-    # the acknowledgement of the previous one.
+    # asyncio sets TCP_NODELAY only on sockets with an explicit protocol. Without it, each response waits about 40 ms
+    # for the acknowledgement of the previous one.
     with socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP) as listener:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:

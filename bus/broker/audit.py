@@ -1,6 +1,6 @@
 """Keep the audit trail in the broker: the record of who did what with the data of sites.
 
-It has its own stream, so that it outlasts the runs that it names. Commands of the operator and the gateway add entries.
+It has its own stream, so that it outlasts the runs that it names.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ class AuditTrail:
     def __init__(self, connection: BrokerConnection) -> None:
         self._connection = connection
         self._denied_at: int | None = None
-        """The value of ``connection.losses``, which counts disconnections, when the broker last denied an entry."""
+        """The value of ``connection.losses`` when the broker last denied an entry."""
 
     async def add(self, entry: AuditEntry) -> None:
         """Store an entry. Only warn if the broker is still set up for an earlier version, so that runs go on."""
@@ -36,7 +36,7 @@ class AuditTrail:
             return
         body = entry.model_dump_json(exclude_defaults=True).encode()
         try:
-            # `persist` repeats a request until it gets a reply, which a missing stream never sends. So check first.
+            # `persist` would wait for ever, because a missing stream never replies. So check first.
             await connection.stream_info(AUDIT_STREAM)
             await connection.persist(lambda: connection.js.publish(entry.subject, body, stream=AUDIT_STREAM))
         except NotFoundError:

@@ -1,8 +1,4 @@
-"""Set up a cluster of NATS brokers, in which each stream has a replica on every broker so that a minority may fail.
-
-``embedded_cluster`` runs all of them on this machine. For several machines, ``common_config`` gives their shared
-config.
-"""
+"""Set up a cluster of NATS brokers, in which each stream has a replica on every broker so that a minority may fail."""
 
 from __future__ import annotations
 

@@ -1,9 +1,6 @@
 """Reach a broker that fedbus can use, for the first connection and after a lost one.
 
 After a lost connection, the broker may come back on another port, with other logins, or without the events that it had.
-``Connector`` opens the first connection, ``BrokerLocator`` follows a changed address or login, and ``is_same_stream``
-detects lost events. A *greeting* is the INFO line that a NATS server sends first. A *refusal* is an error that waiting
-does not solve, such as a wrong password; ``refusal_hint`` returns advice for it, and "" for any other error.
 """
 
 from __future__ import annotations

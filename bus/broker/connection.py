@@ -1,8 +1,4 @@
-"""Keep a connection to the broker: wait for it, reconnect, and repeat the requests that an outage interrupts.
-
-The broker is a NATS server with JetStream, or a cluster of them. In a cluster, each stream has an elected leader and
-replicas that follow it. A sequence is the position of a message in its stream.
-"""
+"""Keep a connection to the broker: wait for it, reconnect, and repeat the requests that an outage interrupts."""
 
 from __future__ import annotations
 
@@ -335,7 +331,7 @@ class BrokerConnection:
         """Return the leader's full description of a stream. ``StreamInfo`` of nats-py 2.16 leaves out parts of it.
 
         A replica that has no leader answers with its own state, which may be old. So does a leader that is cut off from
-        the majority. Both answers count as an outage.
+        the majority. Both replies count as an outage.
         """
 
         async def ask() -> dict[str, Any]:

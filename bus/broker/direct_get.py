@@ -1,10 +1,7 @@
 """Read the messages of a JetStream stream without a consumer.
 
 Messages come in batches by *direct get* (nats-server 2.11 and later). Any replica of the stream may answer that, even
-one that is behind, so only the stream's *leader* can confirm that a message does not exist.
-
-Replies arrive in an *inbox*. Its ``new_request`` returns a reply subject. Its ``next`` returns a reply, or None if the
-connection has changed, and raises TimeoutError at the given time of the monotonic clock.
+one that is behind, so only the stream's leader can confirm that a message does not exist.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Erase stored messages, and keep notes that tell an erased event from a lost one.
 
-fedbus erases events when a run is deleted or a site withdraws its data. A JetStream purge would only hide a message
-until the broker compacts its file, which it may never do. So the broker is asked to overwrite each message instead,
-although that rewrites a file of up to 8 MB each time.
+A JetStream purge would only hide a message until the broker compacts its file, which it may never do. So the broker is
+asked to overwrite each message instead, although that rewrites a file of up to 8 MB each time.
 
 When a reader finds a hole in the stream's sequence numbers, it reports a damaged store. To prevent that, the sequences
 to erase are first listed in a *note*, a message in the separate stream of deletions, which readers consult.
@@ -92,14 +91,10 @@ async def count_notes(connection: BrokerConnection) -> int:
 
 
 async def erased_sequences(connection: BrokerConnection) -> set[int]:
-    """Return the sequences of the events that are erased, or about to be.
-
-    The connection caches them in ``erased``, and the sequence of the last note that it has read in ``last_erasure``.
-    """
+    """Return the sequences of the events that are erased, or about to be."""
     if await count_notes(connection):
         async for note in read_at_leader(connection, DELETION_STREAM, NOTES, start=connection.last_erasure + 1):
-            # A client that may not publish notes could forge one, by naming this subject for the reply to a request.
-            # The broker marks its replies with this header, so such messages are ignored.
+            # A reply of the broker would be a forged note: see ``REPLY_HEADER``.
             if REPLY_HEADER not in note.headers:
                 with contextlib.suppress(ValidationError):
                     connection.erased.update(_SEQUENCES.validate_json(note.data))

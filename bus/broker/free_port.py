@@ -1,9 +1,4 @@
-"""Check that a port is free before a server is started on it.
-
-The broker, the gateway and the agents' metrics all listen in child processes. Checking first gives the operator a clear
-
-error at once.
-"""
+"""Check that a port is free before a child process listens on it, so that the operator gets a clear error at once."""
 
 from __future__ import annotations
 

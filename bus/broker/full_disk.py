@@ -38,8 +38,8 @@ def storage_limit(store: Path) -> int | None:
     if not free and not is_full(store):
         return None
     stored = sum(path.stat().st_size for path in store.rglob("*") if path.is_file())
-    # The broker reserves the maximum size of the stream of dead letters (events whose handling has failed). The limit
-    # has to exceed that reservation, or the broker opens no other stream.
+    # The broker reserves the maximum size of the DLQ. The limit has to exceed that reservation, or the broker opens no
+    # other stream.
     return max(stored + int(USABLE_SHARE * free), MAX_DEAD_LETTER_BYTES + LEAST_FREE_BYTES)
 
 

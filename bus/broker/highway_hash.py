@@ -1,7 +1,7 @@
 """Compute HighwayHash-64, the checksum of nats-server's files. It is only fast enough for a few kilobytes.
 
-``store_upgrade.py`` needs it to edit a stream's settings on disk. The constants and steps are those of the algorithm's
-definition. A lane is a 64-bit word, and a packet is four lanes of input.
+It serves to edit a stream's settings on disk. The constants and steps are those of the algorithm's definition. A lane
+is a 64-bit word, and a packet is four lanes of input.
 """
 
 from __future__ import annotations

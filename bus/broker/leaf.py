@@ -1,10 +1,9 @@
 """Connect the broker of an edge site to a hub, as a NATS leaf node.
 
-The hub is the main fedbus instance. An edge site is another machine that keeps some users' examples and serves them to
-its own clients. It logs in at the hub with the role ``EDGE``, whose user name is ``site``.
+An edge logs in at the hub with the role ``EDGE``, whose user name is ``site``.
 
-The edge's broker has no JetStream and stores nothing. It forwards JetStream requests to the hub, and addresses them
-to the hub's JetStream domain. While the hub cannot be reached, these requests get no reply.
+The edge's broker has no JetStream and stores nothing. It forwards JetStream requests to the hub, and addresses them to
+the hub's JetStream domain. While the hub cannot be reached, these requests get no reply.
 """
 
 from __future__ import annotations

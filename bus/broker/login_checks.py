@@ -1,7 +1,7 @@
 """Tell what this version allows a login, to explain why a broker refuses it.
 
-A login's user name is its *role*, such as the gateway or the operator. A broker keeps the permissions with which it
-was started. So if it denies what ``permissions.py`` allows, its config comes from an earlier version.
+A broker keeps the permissions with which it was started. So if it denies what ``permissions.py`` allows, its config
+comes from an earlier version.
 """
 
 from __future__ import annotations

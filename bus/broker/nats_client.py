@@ -1,7 +1,4 @@
-"""Adapt the client of the library nats-py to the bus, which needs safe connections and calls that can be cancelled.
-
-``NatsClient`` overrides parts of the library's client. ``cancellable`` and ``best_effort`` wrap single calls to it.
-"""
+"""Adapt the client of the library nats-py to the bus, which needs safe connections and calls that can be cancelled."""
 
 from __future__ import annotations
 
@@ -54,7 +51,7 @@ class NatsClient(Client):
     """A nats-py client with safer connections, faster headers, and a record of each attempt's subjects.
 
     The private methods override those of nats-py, which calls them when it opens a socket, when it receives a server's
-    INFO line (the greeting), and when it parses a message.
+    greeting, and when it parses a message.
     """
 
     @property

@@ -1,7 +1,4 @@
-"""Classify and describe the errors of nats-py and JetStream, so that the bus can decide whether to retry.
-
-An error is an *outage* if it may end by itself, and a *refusal* if waiting does not help.
-"""
+"""Classify and describe the errors of nats-py and JetStream, so that the bus can decide whether to retry."""
 
 from __future__ import annotations
 

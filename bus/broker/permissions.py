@@ -1,11 +1,9 @@
 """Derive the NATS permissions of each role, so that the broker refuses an agent the requests of another one.
 
-An agent is a server process of fedbus, and logs in with its role as the user name. An edge site is a remote location
-whose own broker connects to the central one, the hub. A dead letter records a message that could not be handled, in
-the dead-letter queue (DLQ). Objects are stored files, with chunks on ``$O.….C`` and metadata on ``$O.….M``.
-The stream of *deletions* records why objects were deleted, and ``gc`` is the garbage collector of objects. *Live*
-messages are not stored. JetStream takes its requests on subjects below ``$JS.API``, so the permission to publish on
-such a subject is the permission to make that request.
+An agent logs in with its role as the user name. Objects have chunks on ``$O.….C`` and metadata on ``$O.….M``. The
+stream of *deletions* records why objects were deleted, and ``gc`` is the garbage collector of objects. JetStream takes
+its requests on subjects below ``$JS.API``, so the permission to publish on such a subject is the permission to make
+that request.
 
 - An agent may publish only the messages whose classes name its role (``fedbus.bus.schemas.payload``), and dead letters
   only for malformed messages and for events of its own consumer. Edge sites may publish them for any consumer.
@@ -118,7 +116,6 @@ _TOKEN_READING = (
     *(f"{_API}.DIRECT.GET.{TOKEN_STREAM}{rest}" for rest in ("", ".>")),
     f"{_API}.STREAM.MSG.GET.{TOKEN_STREAM}",
 )
-"""Requests that read the records of join tokens, with which clients get access to the gateway."""
 _OPERATOR_SUBJECTS = (
     # The operator writes and reads the records of tokens and the audit trail, and manages the streams.
     ALL_TOKENS,

@@ -117,10 +117,7 @@ class Pipeline:
         self._drop_completed()
 
     def wake(self) -> None:
-        """Fail all futures if the connection was lost, because their acknowledgements cannot arrive.
-
-        The connection calls this whenever it is lost, restored or closed.
-        """
+        """Fail all futures if the connection was lost, because their acknowledgements cannot arrive."""
         if self._losses != self._connection.losses:
             self._losses = self._connection.losses
             self._fail_all(nats.errors.StaleConnectionError())

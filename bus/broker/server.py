@@ -1,8 +1,4 @@
-"""Run nats-server as a child process, which ends with this process.
-
-The *store* is the folder with the broker's data, config and log. A broker runs alone, as a member of a cluster, or at
-an *edge site*, where it is a NATS leaf node that forwards to the brokers of the main instance, the *hub*.
-"""
+"""Run nats-server as a child process, which ends with this process."""
 
 from __future__ import annotations
 
@@ -119,7 +115,7 @@ class _BrokerProcess:
             await self._restart()
 
     async def _stop_when_restart_helps(self) -> None:
-        """Stop the broker once its full disk has room again, because only a restart makes it store messages again."""
+        """Stop the broker once its full disk has room again."""
         await until_restart_helps(self._store, _log_of(self._store))
         self._is_restarting = True
         await _stop(self.process)
@@ -246,8 +242,7 @@ async def embedded_server(
             storage = edge_config(hubs) if hubs else _jetstream_config(store, domain=DOMAIN if edges else "")
             return _write_config(store, host, port, blocks + storage, name)
 
-        # Earlier versions created an event stream that forbids erasing messages. Lift that in its settings file before
-        # the broker starts. This cannot work in a cluster, which keeps the settings in its replicated log.
+        # Editing an earlier version's stream cannot work in a cluster, which keeps the settings in its replicated log.
         if member is None:
             allow_deletions(store)
         broker = _BrokerProcess(store, lock, port, write_config)

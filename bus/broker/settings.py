@@ -1,8 +1,4 @@
-"""Read the address and login of the broker from environment variables.
-
-A *role* is a login with the permissions of one kind of process, such as the gateway. The *operator* is the role of the
-person who runs fedbus, which the commands use.
-"""
+"""Read the address and login of the broker from environment variables."""
 
 from __future__ import annotations
 

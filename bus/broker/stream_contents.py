@@ -1,8 +1,4 @@
-"""Ask the broker which subjects and sequences a JetStream stream has, without reading its messages.
-
-A *sequence* is a message's position in the stream. `describe_stream` returns the JSON of JetStream's stream info, which
-lists the subjects in pages.
-"""
+"""Ask the broker which subjects and sequences a JetStream stream has, without reading its messages."""
 
 from __future__ import annotations
 

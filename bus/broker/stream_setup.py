@@ -1,10 +1,7 @@
 """Create or check fedbus's JetStream streams after a process has connected, or report why they cannot be used.
 
-``topology.py`` defines the streams. If the broker has a login for each role, only the operator may create them. The
-agents, which are fedbus's server processes, then wait until that has happened.
-
-A ``link`` is the open connection. Its ``persist`` repeats a call until the broker replies, and ``outage`` is the error
-that has prevented a reply. ``settings.shown_address`` is the broker's address for messages.
+If the broker has a login for each role, only the operator may create the streams. The agents then wait until that has
+happened.
 """
 
 from __future__ import annotations
@@ -121,7 +118,7 @@ async def _try_setup(link: BrokerConnection, attempt: Callable[[], Awaitable[Non
 def _may_get_jetstream(link: BrokerConnection) -> bool:
     """Return whether JetStream can still become available, on this server or through another one.
 
-    The other one is a member of its cluster, or the main broker to which the leaf node of an edge site forwards.
+    The other one is a member of its cluster, or the hub of an edge.
     """
     greeting = link.nc.greeting
     return bool(greeting.get("jetstream") or greeting.get("cluster") or link.user == EDGE)

@@ -1,7 +1,7 @@
-"""Store and read the records of join tokens, which clients present to the gateway.
+"""Store and read the records of join tokens.
 
-Each token has a subject in a JetStream stream, on which the broker keeps its newest record. The argument ``name`` is
-a token's id.
+Each token has a subject in a JetStream stream, on which the broker keeps its newest record. The argument ``name`` is a
+token's id.
 
 Only the operator's login may publish on these subjects. But another client could name one as the reply subject of a
 request, and so make the broker itself write a forged record there. Readers therefore skip the broker's replies.

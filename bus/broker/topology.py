@@ -2,8 +2,8 @@
 
 Streams of other applications on the same broker are never changed (``is_ours``).
 
-Only the operator's login may create or update streams. Agents, the server processes of fedbus, have to wait for the
-operator if a stream is missing or outdated. So this module avoids updates that are not essential.
+Only the operator's login may create or update streams. Agents have to wait for the operator if a stream is missing or
+outdated. So this module avoids updates that are not essential.
 """
 
 from __future__ import annotations

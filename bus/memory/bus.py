@@ -1,8 +1,4 @@
-"""The event bus in memory, for runs that are simulated in one process.
-
-As on the NATS broker, each event has its own subject (address), which can be written once. Publishing equal data again
-changes nothing, and other data are a conflict. An envelope is the metadata around an event's data, such as its id.
-"""
+"""The event bus in memory, for runs that are simulated in one process."""
 
 from __future__ import annotations
 

@@ -1,7 +1,6 @@
 """An event log in memory. Like the event stream, it keeps the first event on each subject.
 
-Simulations use it in place of a broker. A subject is the address of an event, which follows from its type and its
-identifying fields. The envelope, with the CloudEvents metadata, is built only when a reader needs it.
+An event's envelope is built only when a reader needs it.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""Keep objects in memory by their SHA-256, as the object store of simulations and loaded recordings.
-
-An object is data too large for an event, such as a model. The event carries a ``Ref`` with its digest and size instead.
-"""
+"""Keep objects in memory by their SHA-256."""
 
 from __future__ import annotations
 
@@ -108,7 +105,6 @@ def find(contents: Mapping[str, bytes], ref: Ref) -> bytes:
     """
     data = contents.get(ref.sha256)
     if data is None and isinstance(ref, RefWithin):
-        # This reference is to a range of bytes inside a larger object.
         whole = contents.get(ref.object_sha256)
         if whole:
             # A range that does not match its digest becomes empty, so that the size check below reports it as corrupt.

@@ -1,15 +1,6 @@
 """Read and write the standard format of JetStream's object store.
 
-An object consists of chunks and a metadata message ("meta"). The subject of the chunks ends with the unique id of their
-upload ("nuid"), which the metadata states. The subject of the metadata ends with the object's name in base64.
-
-An object's name contains the SHA-256 of its bytes. Every role, which is a login of the broker, may write metadata, so
-a faulty or hostile process can write false metadata for any name. Older metadata therefore stays a *candidate*, and
-``reader.py`` tries the candidates until the bytes match the digest.
-
-In a cluster, reads from any replica are fast but may be outdated. The stream's leader has the current state.
-
-A *sequence* is a message's position in the stream, from 1.
+The subject of an object's chunks ends with their nuid, and that of its metadata with the object's name in base64.
 """
 
 from __future__ import annotations
@@ -73,7 +64,7 @@ class Claim(NamedTuple):
 
 
 class Meta(BaseModel):
-    """The metadata of an object, with the fields that fedbus reads. Any role may write it, so it can be false."""
+    """The metadata of an object, with the fields that fedbus reads."""
 
     model_config = ConfigDict(extra="ignore")
 
@@ -119,8 +110,7 @@ class Bucket:
     To store an object, a caller uses ``find``, ``send`` for the chunks, and ``write_meta``. The last step is a
     compare-and-set on the sequence that ``find`` has returned. If it fails, the chunks belong to no object.
 
-    The ``pipeline`` publishes messages without waiting for each acknowledgement. A read raises TimeoutError if no
-    message arrives for ``stall_s`` seconds.
+    A read raises TimeoutError if no message arrives for ``stall_s`` seconds.
     """
 
     def __init__(self, connection: BrokerConnection, pipeline: Pipeline, *, stall_s: float) -> None:
@@ -145,10 +135,7 @@ class Bucket:
         return _entry(message.data or b"", message.subject or "", sequence, message.time), sequence
 
     async def candidates(self, name: str) -> list[Meta]:
-        """Return all valid metadata that was written for an object, newest first.
-
-        Any role may write metadata, so each can be false.
-        """
+        """Return all valid metadata that was written for an object, newest first."""
         return [entry.meta for entry in reversed(await self._entries(meta_subject(name)))]
 
     async def confirmed_candidates(self, name: str, last: int) -> list[Meta]:
@@ -185,7 +172,6 @@ class Bucket:
         subject = f"{_CHUNK_PREFIX}{entry.meta.nuid}"
         state = await stream_state(self.connection, OBJECT_STREAM, subject)
         age = (state.now - entry.stored_at).total_seconds()
-        # ``state.subjects`` has the number of messages on each matching subject.
         return state.subjects.get(subject, 0) == entry.meta.chunks, age
 
     async def extent(self, meta: Meta) -> tuple[int, int]:

@@ -1,14 +1,9 @@
 """Erase chosen events from the broker's disk, together with the objects that no other event needs.
 
-This serves the deletion of runs and the withdrawal of a site. An object is stored data that events name by its SHA-256
-(digest), and a document is a JSON object that names further ones. Objects go first, and a document after the objects
-that it names. After an interruption, whatever is left can therefore still be found from the events.
+Objects go first, and a document after the objects that it names. After an interruption, whatever is left can therefore
+still be found from the events.
 
-Several small updates can be packed into one shared object. An event then names only a *part* of it, a byte range
-(``RefWithin``). If a shared object has to go, the parts that kept events need are first stored as objects of their own.
-
-As in a garbage collector, ``MarkedObjects.mark`` adds objects to the ordered set ``digests``, and follows documents to
-the objects that they name. ``digests_in`` finds the digests in a message's bytes, even if the message is malformed.
+If a shared object has to go, the parts that kept events need are first stored as objects of their own.
 """
 
 from __future__ import annotations
@@ -90,7 +85,6 @@ class Eraser:
     async def survey(self) -> list[Stray]:
         """Read what the broker has, and return the objects that no event names."""
         for entry in await self._objects.bucket.entries():
-            # Objects with other names belong to other programs.
             if OWN_NAME.fullmatch(entry.meta.name):
                 ref = ref_of(entry.meta)
                 self._entries[ref.sha256] = entry
@@ -117,7 +111,6 @@ class Eraser:
         for part in self._needed_parts.get(digest, ()):
             with contextlib.suppress(ObjectMissingError):
                 await objects.put(await objects.get(part), media_type=part.media_type)
-        # ``delete`` returns false if the object was stored again since the survey.
         if await objects.bucket.delete(entry, self.reason, erase=True):
             self.erased_objects += 1
         self._progress(self.erased_objects)

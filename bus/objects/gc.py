@@ -113,8 +113,8 @@ class GarbageCollector:
         if self._is_needed(entry):
             return False
         # An ordinary deletion leaves the bytes in the broker's files, where nothing can address them any more. But a
-        # document without an event may summarise the data of a site, such as a hospital, which may later withdraw
-        # them. So erase its bytes now.
+        # document without an event may summarise the data of a site, which may later withdraw them. So erase its bytes
+        # now.
         if self._may_erase and reason == _UNUSED and ref_of(entry.meta).media_type == JSON_TYPE:
             try:
                 return await self._objects.bucket.delete(entry, reason, erase=True)

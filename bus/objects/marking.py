@@ -1,9 +1,4 @@
-"""Find the objects that events refer to, directly or through JSON documents.
-
-This is the mark phase of garbage collection (``gc.py``) and of erasure (``eraser.py``). Objects are stored data, such
-as models, and a *document* is an object in JSON, which may refer to further ones. Objects are named by their SHA-256,
-so any such digest in a text counts as a reference.
-"""
+"""Find the objects that events refer to, directly or through documents. Any SHA-256 in a text counts as a reference."""
 
 from __future__ import annotations
 

@@ -1,11 +1,4 @@
-"""Read and verify objects, from any replica or, if that has lost some data, from the stream's leader.
-
-An object is stored in a JetStream stream, as chunk messages and a metadata message (``Meta``), and is named by its
-SHA-256. A ``Ref`` refers to a whole object. A ``RefWithin`` refers to a range of bytes in one, and has its own digest.
-
-The same object can have been uploaded several times, each time with its own chunks and metadata. The ``Bucket`` reads
-these messages, and its *candidates* are the metadata of all uploads, newest first.
-"""
+"""Read and verify objects, from any replica or, if that has lost some data, from the stream's leader."""
 
 from __future__ import annotations
 
@@ -38,9 +31,8 @@ T = TypeVar("T")
 class ObjectReader:
     """The reading methods of ``ObjectStore``.
 
-    The metadata of an object can be false, because every login of the broker may write it. So what it states about the
-    location and size of the object's bytes is only a *claim*. If there are several claims, the reader tries each until
-    the bytes match the digest: first at any replica, and then at the leader.
+    If an object has several claims, the reader tries each until the bytes match the digest: first at any replica, and
+    then at the leader.
 
     Each failed read moves its claim one step: from untried (read at any replica) to suspect (read at the leader) to
     refuted (another claim is preferred). A claim never moves back, so all retries come to an end.
@@ -83,7 +75,6 @@ class ObjectReader:
                 self._last_whole = ref.name, await self.get(ref.object_sha256)
             except ObjectMissingError:
                 # To erase one range, the whole object is deleted, and its other ranges are stored separately.
-                # `ref.alone` refers to such a separate copy.
                 if await self.info(ref.alone.name) is None:
                     raise
                 return await self.get(ref.alone)
@@ -217,8 +208,6 @@ class ObjectReader:
         Raises:
             ObjectTimeoutError: its chunks stopped arriving.
         """
-        # ``find`` returns the newest metadata and its sequence. ``confirmed_candidates`` makes sure that an empty
-        # result does not come from an outdated leader.
         _, last_sequence = await self.bucket.find(name)
         metas = await self.bucket.confirmed_candidates(name, last_sequence)
         # The candidates come newest first, so this keeps the newest metadata of each claim.

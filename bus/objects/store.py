@@ -1,13 +1,4 @@
-"""Provide ``ObjectStore``, which keeps immutable objects, named by their SHA-256, in JetStream's object store.
-
-This module adds writing, batches and the cleanup of failed uploads to ``ObjectReader``, which reads single objects.
-Both send their requests through ``bucket``. A ``Ref`` contains an object's name, digest and size, and a ``RefWithin``
-refers to a range of bytes inside an object. A *short* object fits into one chunk.
-
-An upload sends the bytes in chunks, under a unique id (``nuid``). A metadata message then links the object's name to
-this id. The metadata is written only if ``replaces`` is still the sequence of the last message for that name, or 0 for
-a new name. So the bucket's ``write_…`` methods return false if another process was faster.
-"""
+"""Provide ``ObjectStore``, which keeps immutable objects, named by their SHA-256, in JetStream's object store."""
 
 from __future__ import annotations
 
@@ -161,7 +152,7 @@ class ObjectStore(ObjectReader):
         unverified = await self.bucket.read_small([ref.name for ref in refs if ref.bucket == BUCKET])
 
         async def bytes_of(ref: Ref) -> bytes | FedbusError:
-            # ``part_of`` returns None unless the bytes match the digest. The slower ``get`` then finds them, or fails.
+            # If these bytes do not match the digest, the slower ``get`` finds the right ones, or fails.
             if (data := part_of(unverified.get(ref.name, b""), ref)) is not None:
                 return data
             try:
@@ -236,10 +227,7 @@ class ObjectStore(ObjectReader):
             if existing is not None:
                 is_complete, age = await self.bucket.inspect(existing)
                 is_complete = is_complete and existing.meta.size == ref.size
-                # The claim is the metadata's statement of where the bytes are. ``ObjectReader`` adds it to ``_refuted``
-                # when a read has found those bytes missing or wrong.
                 is_complete = is_complete and existing.meta.claim not in self._refuted and await self._is_readable(ref)
-                # ``touch`` resets the age of an old copy, so that garbage collection spares it.
                 if is_complete and (age < self._fresh_s or await self.bucket.touch(existing)):
                     return
                 if is_complete:

@@ -1,1 +1,11 @@
-"""What every process needs: logs, safe writing of files, asyncio tasks, optional packages and crash points."""
+"""What every process needs: logs, safe writing of files, asyncio tasks, optional packages and crash points.
+
+A *crash point* does nothing, unless a test asks to kill the process there. Start with ``tasks``, through which fedbus
+starts and stops its asyncio tasks.
+
+- Files: ``files``, ``outputs``, ``file_locks``, ``file_names``, ``temporary_folders``, ``digests`` and ``disks``.
+- The process: ``logs``, ``throttled_log``, ``crash_points``, ``children``, ``garbage`` and ``free_memory``.
+- What is installed: ``installation``, ``site_packages`` and ``server_features``.
+- The network: ``tls`` and ``usage_reports``.
+- What differs on Windows: ``systems``.
+"""

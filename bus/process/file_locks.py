@@ -1,4 +1,4 @@
-"""Lock files between processes. The system releases a lock when its process ends, even after a crash."""
+"""Lock files between processes."""
 
 from __future__ import annotations
 

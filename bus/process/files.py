@@ -1,8 +1,4 @@
-"""Replace files atomically, so that a crash never leaves a part of the new content.
-
-``replacing`` writes a temporary file and renames it. ``remove_half_written`` deletes the temporary files of killed
-processes.
-"""
+"""Replace files atomically, so that a crash never leaves a part of the new content."""
 
 from __future__ import annotations
 

@@ -97,7 +97,7 @@ def _missing_package_error(package: str, source: str) -> PackageMissingError:
 
 
 def source_of(package: str, source: str | None = None) -> str:
-    """Return what to install for a package. ``source`` is the answer for the whole fedbus, whose extras differ."""
+    """Return what to install for a package. ``source`` is the result for the whole fedbus, whose extras differ."""
     if not is_site_install():
         return source or package
     extras = extras_with(package)

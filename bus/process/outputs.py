@@ -1,6 +1,6 @@
 """Keep a command from overwriting a file that fedbus did not write, for example after a mistyped path.
 
-A command calls ``check_output`` before it writes. The check recognises fedbus's own files by their first bytes.
+The check recognises fedbus's own files by their first bytes.
 """
 
 from __future__ import annotations

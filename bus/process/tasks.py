@@ -1,4 +1,4 @@
-"""Start and stop asyncio tasks so that none outlives its owner.
+"""Start and stop asyncio tasks so that none outlives its creator.
 
 The code that starts a task also gets its errors. A signal stops the process even if a task hangs.
 """

@@ -1,6 +1,6 @@
-"""Create temporary folders that a later process removes if their owner was killed.
+"""Create temporary folders that a later process removes if their creator was killed.
 
-The owner holds a lock for as long as it uses the folder. The system releases the lock when the process ends, so a
+The creator holds a lock for as long as it uses the folder. The system releases the lock when the process ends, so a
 folder without one was left behind.
 """
 
@@ -23,8 +23,7 @@ _PREFIX = "fedbus-tmp-"
 def temporary_folder(purpose: str, parent: Path | None = None) -> Iterator[Path]:
     """Create a temporary folder, in ``parent`` if that is given, and delete it at the end of the block.
 
-    The process holds a lock on the folder. The kernel releases the lock when the process ends, however it ends, and the
-    next call of this function in any process deletes folders without a lock.
+    Each call also deletes the folders that other processes have left behind.
     """
     remove_left_behind(parent)
     while True:

@@ -1,7 +1,4 @@
-"""Report why a process is waiting, without flooding its log.
-
-A process may retry several times a second, for example while the broker is away.
-"""
+"""Report why a process is waiting, without flooding its log if it retries several times a second."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
 """Recordings: files with the events of a run and the objects that they refer to.
 
-Recordings of older formats are upgraded when they are read.
+A file has one JSON value on each line: a header, then the events, and then the objects in base64. Recordings of older
+formats are upgraded when they are read.
+
+Start with ``files``, which writes and loads recordings. ``lines`` defines the format.
 """

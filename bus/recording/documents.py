@@ -1,7 +1,4 @@
-"""Read a stored JSON document, and validate it with its pydantic model.
-
-Events keep larger content in the bus's object store, and name it by a ``Ref``, which has its SHA-256 and its size.
-"""
+"""Read a stored JSON document, and validate it with its pydantic model."""
 
 from __future__ import annotations
 

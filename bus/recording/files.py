@@ -1,8 +1,4 @@
-"""Record a run in one file, with its events and the objects that they refer to, and read such files.
-
-Objects are stored data, such as models and updates, which events name by their SHA-256 (digest). The file has one JSON
-value on each line: a header, then the events, and then the objects in base64.
-"""
+"""Record a run in one file, with its events and the objects that they refer to, and read such files."""
 
 from __future__ import annotations
 
@@ -205,7 +201,7 @@ async def read_needed_objects(
 
     This includes objects that JSON documents refer to. Bulk objects, such as training examples, are yielded only with
     ``include="all"``, after the other objects of the same event. The digests in ``gone`` are left out. So are objects
-    with ``ref.edge``, which exist only on the broker of a remote location (an edge site).
+    with ``ref.edge``, which exist only at an edge.
     """
     seen: set[str] = set()
     followed: set[str] = set()
@@ -223,7 +219,6 @@ async def read_needed_objects(
             if ref.sha256 not in seen:
                 seen.add(ref.sha256)
                 yield ref
-            # ``document`` is the pydantic model of a JSON object that can refer to further objects.
             if reference.document is not None and ref.sha256 not in followed:
                 followed.add(ref.sha256)
                 waiting += references(await read_document(bus, ref, reference.document))

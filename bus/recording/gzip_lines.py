@@ -1,7 +1,7 @@
 """Write the lines of a recording with gzip, without searching for repetitions where there are hardly any.
 
-A recording is a file with the events and objects of a run. Its longest lines are model weights in base64, which have no
-repetitions. Huffman coding alone shrinks them by a quarter, and is several times as fast as full compression.
+The longest lines are model weights in base64, which have no repetitions. Huffman coding alone shrinks them by a
+quarter, and is several times as fast as full compression.
 
 Python's zlib cannot change the strategy of a compressor, and browsers read only one gzip member. So this module joins
 the raw deflate output of several compressors, and writes gzip's header and trailer itself.

@@ -1,10 +1,9 @@
 """Write and read the lines of a recording: its header, then the events, then the objects.
 
-A recording is a JSON Lines file with one run. Objects are the stored data that its events refer to, such as models.
 Reading has size limits, so that a small compressed file cannot fill the memory.
 
-Events of older formats are upgraded one format at a time. If a change makes old events unreadable,
-increase ``FORMAT`` and add the conversion from the previous format to ``Payload.UPGRADES`` of the event.
+Events of older formats are upgraded one format at a time. If a change makes old events unreadable, increase ``FORMAT``
+and add the conversion from the previous format to ``Payload.UPGRADES`` of the event.
 """
 
 from __future__ import annotations

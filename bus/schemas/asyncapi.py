@@ -1,8 +1,4 @@
-"""Generate an AsyncAPI 3 document from the message classes that this process has imported.
-
-A ``Payload`` is the data of a durable event, which is stored in a CloudEvents envelope. A live message is plain JSON,
-and is not stored. Each class becomes one channel.
-"""
+"""Generate an AsyncAPI 3 document with a channel for each message class that this process has imported."""
 
 from __future__ import annotations
 
@@ -45,7 +41,7 @@ def document(description: str) -> dict[str, Any]:
 
 
 def _channel(message: type[BusMessage], description: str) -> dict[str, Any]:
-    """Describe the NATS subject of a message class. ``TOKENS`` are its fields that appear in the subject."""
+    """Describe the NATS subject of a message class."""
     return {
         "address": address(message),
         "description": description,

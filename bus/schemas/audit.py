@@ -1,7 +1,6 @@
-"""Define the entries of the audit trail, which says who did what with the data of sites, such as hospitals.
+"""Define the entries of the audit trail, which says who did what with the data of sites.
 
-The trail is a NATS stream that keeps the newest ``KEPT_ENTRIES`` messages of each subject. A token is the credential
-with which a person or a site gets access to the gateway, fedbus's web server.
+The trail is a NATS stream that keeps the newest ``KEPT_ENTRIES`` messages of each subject.
 """
 
 from __future__ import annotations

@@ -1,8 +1,6 @@
 """Derive the invited sites from the stored records of their tokens.
 
-A site is an institution with its own data, and its invitation is an access token with its name in ``site``. A site can
-
-have had several. ``TokenRecord.ended`` returns why a token is no longer valid, or None while it is.
+An invitation is a token with the site's name in ``site``. A site can have had several.
 """
 
 from __future__ import annotations

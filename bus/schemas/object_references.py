@@ -1,8 +1,7 @@
-"""Find the references to stored objects inside an event, for recordings and garbage collection.
+"""Find the references to stored objects inside an event.
 
-Large data, such as parameters and examples, are stored as objects, and an event carries only a ``Ref`` to each. Marks
-in a field's annotation say how to treat its objects, as in ``Annotated[Ref, Document(RunDataset)]``. In this module, a
-"model" is always a pydantic model.
+Marks in a field's annotation say how to treat its objects, as in ``Annotated[Ref, Document(RunDataset)]``. In this
+module, a "model" is always a pydantic model.
 """
 
 from __future__ import annotations

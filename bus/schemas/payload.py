@@ -1,11 +1,7 @@
 """Declare messages for the bus: a subclass of ``Payload`` or ``Live`` registers its type and its publishers.
 
-A subclass that defines ``TYPE`` is registered when Python creates the class. Subjects, permissions, the AsyncAPI
-document, garbage collection and recordings are derived from the registry, so import the module that declares an
+A subclass that defines ``TYPE`` is registered when Python creates the class. So import the module that declares an
 application's messages before you use them.
-
-A *role* is a login at the broker, with the permissions of one kind of process. A *token* of a NATS subject is one of
-its parts between dots. A *recording* is a saved copy of a run's events, whose format has a version number.
 """
 
 from __future__ import annotations
@@ -21,7 +17,7 @@ from fedbus.bus.schemas.object_references import Document as Document
 from fedbus.bus.schemas.values import Frozen, Name
 
 OPERATOR = "cli"
-"""The role of the commands. It creates the streams, and requests retries of events that failed (dead letters)."""
+"""The role of the commands. It creates the streams, and requests retries of dead letters."""
 GATEWAY = "gateway"
 """The role that accepts connections from clients. It may read the records of their join tokens."""
 GC = "gc"
@@ -29,8 +25,7 @@ GC = "gc"
 READER = "reader"
 """The role of programs that only watch, such as notifiers. It writes neither events nor objects."""
 EDGE = "site"
-"""The role that all processes of an edge site share. An edge site is another location with a broker of its own, which
-forwards their messages to the central broker over one connection (``fedbus.bus.broker.leaf``)."""
+"""The role that all processes of an edge share, because its broker forwards their messages over one connection."""
 EVERY_ROLE = ("*",)
 """Value of ``PUBLISHERS`` for messages that every role may publish."""
 Upgrades = Mapping[int, Callable[[dict[str, Any]], dict[str, Any]]]

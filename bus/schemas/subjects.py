@@ -1,10 +1,8 @@
 """Build and parse the NATS subjects of events, live messages, dead letters, join tokens and deletions.
 
-A subject consists of tokens between dots. These are unrelated to join tokens, which admit clients to the gateway.
-
 - ``ev.<run>.<noun>.<verb>[.<token>…]``: durable events, with the tokens that their class declares
   (``fedbus.bus.schemas.payload``).
-- ``<type>.<token>…``: live messages, which are not stored.
+- ``<type>.<token>…``: live messages.
 - ``dlq.<stream sequence>``: dead letters that are not valid events.
 - ``dlq.<given_up|retry|handled>.<consumer>.<stream sequence>``: events that a consumer could not handle, and what
   happened to them since.
@@ -36,9 +34,10 @@ OBJECT_STREAM = f"OBJ_{BUCKET}"
 LINK_SUBJECT = "ev.site"
 """A subject that edge sites are both allowed and denied to publish on, so that it stays unused.
 
-An edge site has its own broker, which is a leaf node of the central one, the hub. It forwards events only if the hub
-announces that it receives ``EVENTS``. nats-server 2.15 does so only if one of the subjects that the edge may publish on
-has a literal second token. Real permissions have a wildcard for the run there, so this subject is added to them."""
+An edge's broker forwards events only if the hub announces that it receives ``EVENTS``. nats-server 2.15 does so only if
+one of the subjects that the edge may publish on has a literal second token. Real permissions have a wildcard for the
+run there, so this subject is added to them.
+"""
 DEAD_LETTERS = "dlq.>"
 ALL_TOKENS = "token.*"
 ALL_DELETIONS = "deleted.*"

@@ -1,8 +1,7 @@
 """Join tokens, which clients present to the gateway, and the records that the broker stores of them.
 
-The gateway is the server to which browsers and other clients connect. A token has the form ``fb_ID_SECRET``. The ID
-finds its record, which contains only a hash of the token. Two tokens of the server's operator have neither this form
-nor a record, because they are derived from the broker's passwords.
+A token has the form ``fb_ID_SECRET``. The ID finds its record, which contains only a hash of the token. Two tokens of
+the server's operator have neither this form nor a record, because they are derived from the broker's passwords.
 """
 
 from __future__ import annotations
@@ -31,9 +30,7 @@ COMMAND_NOTE = "fedbus clients"
 Role = Literal["watch", "train", "admin"]
 """Roles of join tokens at the gateway, from the fewest rights to the most. The broker's logins have other roles."""
 TokenRole = Literal[Role, "help", "site", "research"]
-"""``help`` is for a helper, a process that takes part in secure aggregation. ``site`` is for an invited organisation
-with its own data, such as a hospital, and ``research`` for a person who starts runs at such sites. These three have
-rights of their own, and no rank among those of ``Role``."""
+"""The roles of helpers, sites and researchers have rights of their own, and no rank among those of ``Role``."""
 ROLES_FOR_ONE_RUN: tuple[Role, ...] = ("watch", "train")
 TokenId = Annotated[str, StringConstraints(pattern=r"^[0-9a-f]{12}$")]
 MAX_ORIGINS = 20

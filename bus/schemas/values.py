@@ -1,8 +1,4 @@
-"""Define the values that events and messages share, and their limits: names, counts, digests and object references.
-
-A *user* is a participant of a run, who has examples to train on. An *object* is a blob, such as a model, that is stored
-apart from the events. An *edge site* is another location with its own broker, which keeps some objects to itself.
-"""
+"""Define the values that events and messages share, and their limits: names, counts, digests and object references."""
 
 from __future__ import annotations
 

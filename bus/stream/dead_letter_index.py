@@ -1,19 +1,10 @@
-"""List the open dead letters: those that were not handled since, and that no operator has removed from the list.
-
-A dead letter reports an event that is malformed, or on which a consumer (a named group of workers) has given up. The
-dead-letter queue (DLQ) is a log, so dead letters never change. Later *records* in it say that a retry was requested, or
-that the event was handled, which *settles* the dead letter. The list is derived from all of the DLQ's messages, or from
-some of them and the names of its subjects.
+"""List the open dead letters, from all of the DLQ's messages, or from some of them and the names of its subjects.
 
 The ``sequence`` of a dead letter or a DLQ subject is the failed event's position in the event stream. ``dlq_sequence``,
 and the ``sequence`` of a message, are positions in the DLQ.
 
-Most subjects name a kind, a consumer and the event's sequence, which ``parse_dlq_subject`` returns. The kinds
-"given_up" and "malformed" are dead letters, and "retry" and "handled" are records. It returns None for *shared*
-subjects, whose messages must be read to find their event. These have two sources:
-
-- The broker writes an *advisory* if an event was never acknowledged.
-- In a *flood*, a sender causes many malformed messages. Their dead letters share a subject that keeps only the newest.
+Most subjects are a ``DlqSubject``, which names the event. Advisories and floods have *shared* subjects, whose messages
+must be read to find their event.
 """
 
 from __future__ import annotations
@@ -180,8 +171,8 @@ class _LetterIndex:
     """Collects messages of the DLQ and derives the open dead letters from them.
 
     Args:
-            The names alone show which records exist. ``read_later_records`` then confirms those that matter.
         subjects: all subjects of the DLQ, with their number of messages. Necessary if only parts of the DLQ are added.
+            The names alone show which records exist. ``read_later_records`` then confirms those that matter.
     """
 
     def __init__(self, subjects: Mapping[str, int] | None = None) -> None:

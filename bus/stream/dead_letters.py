@@ -1,15 +1,10 @@
 """Write to the dead-letter queue (DLQ): messages that are not valid events, and events that a consumer cannot handle.
 
-The DLQ is a log. A dead letter, a request to retry its event, and the record that the event was handled later are
-separate messages. ``dead_letter_index`` derives the list of open dead letters from them.
-
 The DLQ's size is limited, and malformed messages must not displace other dead letters. So they are limited by *sender*.
 The broker does not record who published a message, so all messages of one event type count as those of one sender:
 
 1. A sender's first ``MAX_OWN_SUBJECTS`` malformed messages get dead letters on subjects of their own.
-2. Further ones count as a *flood*. Their dead letters share one subject, which keeps only the newest ones.
-
-A *sequence* is a message's position in the event stream, and a *DLQ sequence* its position in the DLQ.
+2. Further ones count as a flood.
 """
 
 from __future__ import annotations
@@ -107,8 +102,7 @@ async def _gets_own_subject(connection: BrokerConnection, sender: str, sequence:
     separate = _separate.setdefault(connection, {})
     if sender not in separate:
         last = await connection.last_message(DLQ_STREAM, flood_subject(sender))
-        # A client can forge a dead letter by naming this subject for the reply to a request, which the broker then
-        # writes here. ``is_broker_reply`` recognises that.
+        # A reply of the broker would be a forged dead letter: see ``direct_get.REPLY_HEADER``.
         flooded = last is not None and not is_broker_reply(last)
         # If a flood began before this connection, the sender has no subjects left. Negative numbers fill its set,
         # because they match no real sequence.

@@ -8,9 +8,6 @@ Events arrive through a temporary JetStream consumer, which can lose them in two
 
 The filter ``EVENTS`` matches the whole stream. Only then does a jump in the stream's sequences show a gap. With other
 filters, jumps are normal, so the reader needs indirect signs of a loss.
-
-A *sequence* is an event's position in the stream. The consumer numbers its own deliveries separately, from 1. In a
-cluster of brokers, the stream's *leader* has all events, while a consumer may be on a replica that lags.
 """
 
 from __future__ import annotations

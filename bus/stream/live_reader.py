@@ -65,13 +65,11 @@ class LiveReader(Generic[M]):
         return self._messages.popleft()
 
     def wake(self) -> None:
-        """Make a waiting reader check the connection, which calls this whenever it is lost, restored or closed."""
+        """Make a waiting reader check the connection."""
         self._arrived.set()
 
     async def _receive(self, message: Msg) -> None:
-        """Queue a message for the reader. nats-py calls this for each message of the subscription."""
-        # A client that may not publish on this subject could name it as the reply subject of a request, and so have
-        # the broker deliver a forged message.
+        # A reply of the broker would be a forged message: see ``direct_get.REPLY_HEADER``.
         if is_broker_reply(message):
             self.malformed += 1
             return

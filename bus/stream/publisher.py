@@ -1,7 +1,6 @@
 """Write-once publishing. Each event is sent on the condition that its subject has no valid event yet.
 
-A subject is the NATS address of an event, and follows from its type and its identifying fields. So an agent may repeat
-a publication after a crash, and if two agents decide differently, the first one counts. ``Bus.publish`` calls this.
+An agent may therefore repeat a publication after a crash, and if two agents decide differently, the first one counts.
 """
 
 from __future__ import annotations
@@ -81,7 +80,6 @@ class Publisher:
         results: list[Published | ConflictingEventError] = []
         for start in range(0, len(outgoing), WINDOW):
             if start:
-                # Tests of recovery can make the process die here.
                 crash_point("publisher.between_windows")
             window = outgoing[start : start + WINDOW]
             for item, ack in zip(window, await self._attempt(window), strict=True):
@@ -119,7 +117,6 @@ class Publisher:
         try:
             await asyncio.wait(futures, timeout=REPLY_S)
         finally:
-            # This cancels the futures that are still pending.
             self._pipeline.forget(futures)
         acks: list[PublishAck | None] = []
         for future in futures:
@@ -139,7 +136,6 @@ class Publisher:
             except APIError as error:
                 if error.err_code != WRONG_LAST_SEQUENCE:
                     raise
-            # The subject has messages. Look for a valid event among them, and get the sequence of the last one.
             existing, expected = await find_event(self._connection, item.subject, self._checks.is_possible)
             # If no message on the subject is a valid event, write this one after them: the first valid event counts.
             if existing is not None:
@@ -173,7 +169,6 @@ class Publisher:
             return future.result()
 
         with self._connection.stalled_writes.writing() as count_as_failing:
-            # ``persist`` repeats the attempt after a timeout or a lost connection.
             return await self._connection.persist(partial(attempt, count_as_failing))
 
 

@@ -144,7 +144,7 @@ class PullReader:
         return left
 
     def wake(self) -> None:
-        """Make a waiting ``take`` return. The connection calls this when it is lost, restored or closed."""
+        """Make a waiting ``take`` return."""
         self._arrived.set()
 
     def _check(self) -> None:

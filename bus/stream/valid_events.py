@@ -1,7 +1,7 @@
 """Find the valid event among the messages that the event stream has on a subject.
 
-A subject is the NATS address of one event, and a sequence is a message's position in the stream. The stream can also
-contain malformed messages, and replies of the broker that a client has directed to an event's subject.
+The stream can also contain malformed messages, and replies of the broker that a client has directed to an event's
+subject.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""List the broker's consumers, and count the events that each has yet to finish.
-
-A consumer is JetStream's record of which events a group of workers has received and acknowledged.
-``connection.persist`` repeats a request until the broker replies.
-"""
+"""List the broker's consumers, and count the events that each has yet to finish."""
 
 from __future__ import annotations
 

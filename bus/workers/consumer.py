@@ -1,8 +1,4 @@
-"""Durable pull consumers, which deliver each event to one worker, and again if it is not acknowledged.
-
-An event that cannot be handled is copied to the dead-letter queue (DLQ), where the operator can inspect and retry it.
-``connection.persist`` repeats a request until the broker replies.
-"""
+"""Durable pull consumers, which deliver each event to one worker, and again if it is not acknowledged."""
 
 from __future__ import annotations
 
@@ -149,7 +145,6 @@ class PullConsumer:
                         if error.err_code not in DELETING_CODES:
                             raise
                         await asyncio.sleep(RECREATE_S)
-                # Messages that were requested from the old consumer will not arrive.
                 self.reader.forget_requests()
 
     async def ensure(self) -> None:
@@ -178,13 +173,11 @@ class PullConsumer:
         # No consumer can read a malformed message, so its dead letter does not name one.
         sequence = metadata_of(message).sequence
         consumer = "" if malformed else self.name
-        # The result is False if an earlier delivery has already written this dead letter.
         if await send_to_dlq(self.connection, sequence, message.subject, reason, message.data, consumer=consumer):
             self.buried += 1
         await self._terminate(message)
 
     async def _terminate(self, message: Msg) -> None:
-        # Tests can kill the process here, after the dead letter is written and before the delivery ends.
         crash_point("worker.buried")
         with contextlib.suppress(nats.errors.Error):
             await message.term()

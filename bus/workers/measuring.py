@@ -1,8 +1,5 @@
 """Measure the bus's unfinished work for metrics: the backlogs of durable consumers, and the open dead letters.
 
-A backlog counts the events that a JetStream consumer has yet to finish. A dead letter records an event that a consumer
-has given up on, in the stream ``DLQ_STREAM``. It is open as long as that event still has to be handled.
-
 A slow broker must not block the export of metrics, so values that miss a time limit are left out.
 """
 

@@ -1,7 +1,7 @@
-"""Let an operator have a failed event, a dead letter, handled again.
+"""Let an operator have a dead letter handled again.
 
-The event stays in the event stream and is never written again. The dead-letter queue (DLQ) is a second stream. It has
-up to three kinds of message (``DlqSubject``) for a consumer and the event's sequence, in this order:
+The event stays in the event stream and is never written again. The DLQ has up to three kinds of message
+(``DlqSubject``) for a consumer and the event's sequence, in this order:
 
 1. ``given_up`` is the dead letter, which says why the consumer has failed.
 2. ``retry`` is the operator's request. A worker receives it, reads the event from its stream, and handles it as usual.
@@ -77,11 +77,7 @@ class Retry:
 
 
 class RetryConsumer(PullConsumer):
-    """Delivers the events that an operator wants the workers of ``consumer`` to retry.
-
-    ``PullConsumer`` calls ``_deliver`` for each request that it pulls. The resulting ``EventDelivery`` calls
-    ``acknowledge`` when the worker has succeeded, or ``send_to_dlq`` when it gives up.
-    """
+    """Delivers the events that an operator wants the workers of ``consumer`` to retry."""
 
     stream = DLQ_STREAM
 
@@ -101,13 +97,12 @@ class RetryConsumer(PullConsumer):
     async def _deliver(self, message: Msg) -> EventDelivery | None:
         """Return the event that a request names, or ``None`` after ending a request that needs no worker."""
         if parse_dlq_subject(message.subject) is None or is_broker_reply(message):
-            # Only the operator may publish requests. Another client could forge one, by naming this subject as the
-            # reply subject of a request to the broker. So the broker's replies never count as genuine.
+            # Only the operator may publish requests. A reply of the broker would be a forged one: see
+            # ``direct_get.REPLY_HEADER``.
             await self._terminate(message)
             return None
         sequence = _subject_of(message).sequence
         attempt = metadata_of(message).delivered
-        # This returns the DLQ sequence of the subject's last message (0 without one), and whether that is genuine.
         _, is_handled = await newest_on_dlq(self.connection, DlqSubject("handled", self.name, sequence))
         if is_handled:
             # Only the acknowledgement was lost.
@@ -115,10 +110,9 @@ class RetryConsumer(PullConsumer):
             return None
         stored = await read_event_at(self.connection, sequence)
         if isinstance(stored, str):
-            # The event is gone or invalid, and ``stored`` is the reason.
             await self.send_to_dlq(message, reason=stored)
         elif 0 < self.max_deliver < attempt:
-            # The attempts are used up. A ``max_deliver`` of -1 means that there is no limit.
+            # A ``max_deliver`` of -1 means that there is no limit.
             await self.send_to_dlq(message, f"its worker ended {attempt - 1} times while handling it")
         else:
             return EventDelivery(stored, attempt, message, self)
@@ -144,7 +138,6 @@ class RetryConsumer(PullConsumer):
         original = await self.connection.message_at(EVENT_STREAM, sequence)
         subject = original.subject if original and original.subject else ""
         body = original.data if original and original.data else b""
-        # This calls the imported function of the same name, which returns whether it has written the dead letter.
         if await send_to_dlq(
             self.connection,
             sequence,
@@ -154,7 +147,6 @@ class RetryConsumer(PullConsumer):
             consumer=self.name,
             replaces=_dead_letter_sequence(message),
         ):
-            # The metrics count the dead letters that this worker has written.
             self.buried += 1
         await self._terminate(message)
 
@@ -221,8 +213,7 @@ async def read_event_at(connection: BrokerConnection, sequence: int) -> Stored |
 async def _request_retry(connection: BrokerConnection, dead_letter: DeadLetter, consumer: str) -> bool:
     """Write a retry request for ``consumer``; return false if there is one since the event became a dead letter.
 
-    ``dead_letter.sequence`` is the event's position in the event stream. ``dlq_sequence`` and ``previous`` are
-    positions in the DLQ, so the larger one is newer. ``put_if_last`` writes only if nobody else has written meanwhile.
+    ``dlq_sequence`` and ``previous`` are positions in the DLQ, so the larger one is newer.
     """
     request = DlqSubject("retry", consumer, dead_letter.sequence)
     previous, is_request = await newest_on_dlq(connection, request)

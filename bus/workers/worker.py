@@ -1,7 +1,4 @@
-"""Run an agent's handler on the events of a durable JetStream consumer.
-
-After its last failure, an event goes to the dead-letter queue (DLQ). ``retry_requests.py`` brings it back on request.
-"""
+"""Run an agent's handler on the events of a durable JetStream consumer."""
 
 from __future__ import annotations
 

@@ -1,8 +1,7 @@
-"""Write the gateway's entries in the audit trail of sites, the institutions that train on their own data.
+"""Write the gateway's entries in the audit trail of sites.
 
 An entry records which token has read a site's summary, updates or scores, or that a second process has tried to use a
-site's token. A ``Grant`` describes the token of a request, and ``grant.site`` is set if that token belongs to a site.
-``SiteData`` names a site, a run and a kind of data. ``SiteDataIndex`` tracks which objects contain such data.
+site's token.
 
 Callers wait for the entry before they send the data, so a crash cannot lose it.
 """

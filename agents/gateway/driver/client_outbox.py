@@ -1,7 +1,4 @@
-"""Queue the messages for one client, so that a slow client never makes the gateway wait.
-
-``CoreDriver`` fills the queue, and the client's connection in ``websocket`` empties it.
-"""
+"""Queue the messages for one client, so that a slow client never makes the gateway wait."""
 
 from __future__ import annotations
 
@@ -12,8 +9,10 @@ from fedbus.agents.core.client_protocol.error_codes import NOT_READING, CloseRea
 from fedbus.bus.schemas.values import Frozen
 
 OUTBOX_CAPACITY = 256
-"""Maximum number of messages that wait for one client: four for each of the 64 tasks that it may have. The four are the
-assignment and up to three objects, which are small files that the task needs."""
+"""Maximum number of messages that wait for one client: four for each of the 64 tasks that it may have.
+
+The four are the assignment and up to three objects.
+"""
 
 
 class Outbox:

@@ -1,8 +1,6 @@
 """Commit updates: check their bytes, store them and publish ``update.submitted``.
 
-The gateway's core, which does no I/O itself, requests each commit with a ``CommitUpdate`` and gets the result.
-In runs with personal models or control variates, an upload also contains the user's *state*, which is stored
-separately.
+An upload can also contain a user state, which is stored separately.
 """
 
 from __future__ import annotations
@@ -28,7 +26,7 @@ from fedbus.bus.schemas.values import Ref
 
 log = logging.getLogger(__name__)
 MAX_BATCH = 1_000
-"""Maximum number of updates per batch, so that the first ones do not wait long for their answer."""
+"""Maximum number of updates per batch, so that the first ones do not wait long for their reply."""
 
 
 @dataclass(slots=True)
@@ -147,7 +145,7 @@ class CommitPipeline:
                 self._add(self._publish, commit)
 
     async def _store_small(self, batch: Sequence[_Commit]) -> None:
-        """Store the updates together in shared objects. ``put_parts`` returns None for one with a wrong digest."""
+        """Store the updates together in shared objects."""
         # Each state is a separate object, because clients download it by its digest.
         states = [bytes(commit.checked.state) for commit in batch if commit.checked.state is not None]
         state_refs = iter(await self._bus.objects.put_all(states))

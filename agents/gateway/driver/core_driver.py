@@ -1,12 +1,6 @@
 """Run the gateway's core: pass it frames and events, call it when a deadline passes, and perform its effects.
 
-The core, ``fedbus.agents.core.client_protocol``, decides about clients, tasks and updates, and does no I/O itself. An
-*effect* is an object that describes I/O that the core requests, such as ``SendMessage``. This module performs all
-effects, with the help of ``Spool`` for the files of uploads and of ``CommitPipeline`` for complete updates.
-
-The core's ``presence`` starts and ends connections, and ``clients`` lists the admitted ones. Its ``pool`` holds the
-tasks and their *leases*, each of which is one client's right to do a task. Calls into the core only queue effects, so
-``_start_effects`` has to follow them.
+Calls into the core only queue effects, so ``_start_effects`` has to follow them.
 
 For each WebSocket, the caller invokes ``connect``, then ``receive`` with one frame at a time, and ``disconnect`` last.
 """
@@ -88,8 +82,7 @@ class CoreDriver:
     Attributes:
         runs: the core's state of all runs.
         documents: reads the datasets and manifests of runs.
-        seats: which process uses the token of each *site*, an institution that trains on its own data. Only one
-            process may do so at a time.
+        seats: which process uses the token of each site.
         open_runs_changed: is set, and replaced by a new event, when a run has started or finished.
     """
 
@@ -129,8 +122,7 @@ class CoreDriver:
                     max_ack_pending=max(MIN_PENDING_TASKS, self.settings.max_clients * MAX_SLOTS),
                 )
             )
-            # An *edge* is a remote location with its own gateway, which stores some users' examples. The tokens in the
-            # main broker must not give access to these, so an edge does not load them.
+            # The hub's tokens must not give access to the examples at an edge, so an edge does not load them.
             token_source = None if self.location.edge else self.bus
             await opening.enter_async_context(self.access.following(token_source))
             self._group = await opening.enter_async_context(asyncio.TaskGroup())
@@ -319,10 +311,9 @@ class CoreDriver:
                 if (state := self._connections.get(connection)) is not None:
                     state.outbox.close(reason)
             case effects.CheckToken(connection, hello):
-                # The client has sent its first message, and waits to be admitted.
                 self._group.create_task(self._check_token(connection, hello))
             case effects.FetchTasks(count, wait_s):
-                # Clients want work. The request can wait long for a task, so a shutdown cancels it.
+                # The request can wait long for a task, so a shutdown cancels it.
                 self._start_cancellable(self._fetch(count, wait_s))
             case effects.AckTask() | effects.ReturnTask() | effects.ExtendAckWait():
                 self._group.create_task(_reply_to_broker(effect))
@@ -330,13 +321,11 @@ class CoreDriver:
                 # An update has arrived before this gateway has read its round's plan, and waits for that event.
                 self._start_cancellable(self._perform(effect))
             case effects.CommitUpdate():
-                # The pipeline checks, stores and publishes a complete update, and then calls ``_report_result``.
                 self._pipeline.commit(effect)
             case effects.CloseUpload(upload):
                 # The file stays on disk, so that the client can resume its upload after reconnecting.
                 self.spool.close(upload)
             case effects.DeleteSpooled(lease):
-                # The bytes that were uploaded for this task are no longer needed.
                 self.spool.delete(lease)
             case _:
                 # These effects open or write an upload's file, or publish progress or a rejection.
@@ -354,26 +343,22 @@ class CoreDriver:
             self._start_effects()
 
         try:
-            # The grant describes a valid token. "work" demands the right to do training tasks.
             grant = await self.access.check(hello.token, "work", connection.address)
             self.access.check_origin(grant, state.origin, is_socket=True)
             if grant.site is not None:
                 hello = hello.model_copy(update={"client": grant.site})
             elif grant.run is not None or hello.visitor:
-                # A token for a single run is public, as is that of a website's visitor. Events show only the pseudonym,
-                # so nobody can copy the client's name from them and replace its connection.
+                # A token for a single run is public, so events must not show the name with which its client connects.
                 hello = hello.model_copy(update={"client": self._signer.pseudonym(hello.client, grant.name)})
-            # ``hello.resume`` lists the leases that the client still holds. ``may_bring`` selects those that another
-            # gateway process may have granted, and their signatures show whether they are genuine.
+            # Another gateway process may have granted these leases. Their signatures show whether they are genuine.
             may_bring = self.core.pool.may_bring
             unknown = [lease for lease in dict.fromkeys(hello.resume) if may_bring(hello.client, lease)]
             brought = await self._signer.verify(hello.client, grant.name, unknown)
-            # This refuses a site whose token another process is already using.
             self.seats.check_socket(grant, connection.process, time.monotonic())
         except AccessRefusedError as error:
             presence.turned_away(connection, error, time.monotonic())
         else:
-            # The client may have disconnected during the checks. If not, watch for its token to expire or be revoked.
+            # The client may have disconnected during the checks.
             if connection in self._connections:
                 state.stack.enter_context(grant.notifying(token_ended))
                 presence.admit(connection, hello, grant, time.monotonic(), brought)
@@ -387,13 +372,11 @@ class CoreDriver:
         needed = defaultdict[str, list[Ref]](list)
         for delivery in await self._consumer.fetch(count, wait_s):
             task = delivery.stored.event.data
-            # ``task.shard`` refers to the user's examples, and ``task.state`` to what the user keeps between rounds.
             if isinstance(task, TaskAssigned) and self.location.has(task.shard):
                 here.append(delivery)
                 needed[task.run] += (ref for ref in (task.shard, task.state) if ref is not None)
             else:
                 elsewhere.append(delivery)
-        # With ``noted=False``, an acknowledgement does not wait for the broker's confirmation.
         await gather_or_cancel(delivery.ack(noted=False) for delivery in elsewhere)
         # Some clients accept a task's objects together with the task, which needs them in memory. Load them only for
         # the runs that a client is waiting for.
@@ -402,7 +385,6 @@ class CoreDriver:
                 async with asyncio.timeout(PREFETCH_S):
                     awaited = filter(self.core.pool.scheduler.is_awaited, needed)
                     await self.object_cache.prefetch([ref for run in awaited for ref in needed[run]])
-        # Tests of recovery can make the process crash at these two points.
         crash_point("gateway.delivered")
         self.core.lease_fetched(here, time.monotonic())
         crash_point("gateway.leased")
@@ -431,7 +413,7 @@ class CoreDriver:
                 try:
                     await self.bus.publish(rejected)
                 except ConflictingEventError:
-                    # Another process has published one with another reason, and may have died before its answer.
+                    # Another process has published one with another reason, and may have died before its reply.
                     log.info("this lease's rejection was published before", extra={"run": rejected.run})
                 except Exception as error:
                     log.exception("could not publish a rejection", extra={"run": rejected.run})

@@ -1,6 +1,6 @@
 """Sign the leases of tasks, so that any gateway can verify a lease that a reconnecting client brings.
 
-A lease is the right of one client to work on one task. ``token`` is always the name of the client's access token.
+``token`` is always the name of the client's access token.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ SIGNATURE_CHARACTERS = 20
 PSEUDONYM_CHARACTERS = 12
 """Hexadecimal digits, which make 48 bits. Each attempt to hit another client's pseudonym takes a connection."""
 LEASE_LOOKUP_S = 3.0
-"""Seconds to find the tasks in the stream: less than the timeout of a handshake, so that the client gets an answer."""
+"""Seconds to find the tasks in the stream: less than the timeout of a handshake, so that the client gets a reply."""
 
 
 class LeaseSigner:

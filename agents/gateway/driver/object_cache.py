@@ -53,8 +53,6 @@ class ObjectCache:
     async def prefetch(self, refs: Iterable[Ref]) -> None:
         """Load those objects that have at most ``SHORT_BYTES`` bytes (512 KiB), and that the broker stores.
 
-        An object with ``ref.edge`` is not at the broker. It stays in a folder at that remote location.
-
         Errors are ignored here, and raised by a later ``get``.
         """
         at_broker = [ref for ref in refs if not ref.edge]

@@ -1,9 +1,4 @@
-"""Look up facts about runs at the broker, for the gateway's core, which does no I/O, and for its HTTP paths.
-
-A run's first event, ``run.started``, refers to two documents. The dataset lists the users and the held-out examples,
-and the manifest the files that clients need to train the model. The gateway follows only the events of open runs, so
-``recall`` reads the runs that had finished before its start.
-"""
+"""Look up facts about runs at the broker: their datasets and manifests, and which runs have finished."""
 
 from __future__ import annotations
 
@@ -77,7 +72,7 @@ class RunDocuments:
             return None
 
     async def recall(self, runs: Runs) -> None:
-        """Add the runs that had finished before the gateway started to ``runs``, the gateway's table of runs.
+        """Add the runs that had finished before the gateway started to ``runs``.
 
         The gateway needs them to list all runs, and to know which of their objects clients may not download.
         """
@@ -107,12 +102,12 @@ class RunDocuments:
         runs.finish_recall()
 
     async def _recall_choice(self, runs: Runs, run: str) -> None:
-        """Read which round's model a run serves to a website's visitors, because the list of runs shows its score."""
+        """Read which round's model is a run's shared model, because the list of runs shows its score."""
         subjects = [events_of_type(event_type.TYPE, run) for event_type in (RunStarted, *CHOICE_EVENTS)]
         runs.replace_summary(run, [stored async for stored in stored_events(self._bus, subjects)])
 
     async def _recall_sums(self, sums: SecretSums) -> None:
-        """Read which objects contain sums of features by class. These reveal examples, so the gateway hides them."""
+        """Read which objects contain class sums. These reveal examples, so the gateway hides them."""
         # For ``sums``, a run is open until it has been given the run's end.
         for run in list(sums.open_runs):
             subjects = [events_of_type(event_type.TYPE, run) for event_type in SUM_EVENTS]

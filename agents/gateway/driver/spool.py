@@ -1,11 +1,10 @@
 """The spool: files with the bytes of chunked uploads, which survive a restart of the gateway.
 
 An upload can be too large for memory, and a temporary object in the broker would send its bytes there twice. The length
-of an upload's file is the offset at which the client resumes. Each upload belongs to a *lease*, the right of one client
-to work on one task.
+of an upload's file is the offset at which the client resumes.
 
 ``open`` and ``write`` return an error of the disk instead of raising it, because the gateway passes either result on to
-its protocol logic. ``upload.progress.size`` is the size that the client has announced for the whole upload.
+its core.
 """
 
 from __future__ import annotations

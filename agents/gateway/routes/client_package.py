@@ -1,8 +1,8 @@
 """Pack the npm package ``fedbus-client`` from the built dashboard.
 
-With this package, other websites train and use a run's model. The dashboard's build writes the package's description,
-types and licences to its subfolder ``package``. The scripts and binaries stay one level up, because the dashboard needs
-the same binaries. ``files`` in ``package.json`` names them, and this module collects them from both places.
+The dashboard's build writes the package's description, types and licences to its subfolder ``package``. The scripts and
+binaries stay one level up, because the dashboard needs the same binaries. ``files`` in ``package.json`` names them, and
+this module collects them from both places.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The public HTTP paths for ``fedbus-client``, the JavaScript package with which other websites take part in runs."""
+"""The public HTTP paths for the npm package ``fedbus-client``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Write the HTML that the owner of a website pastes into a page, so that its visitors can take part in a run."""
+"""Write the HTML with which a page lets its visitors take part in a run."""
 
 from __future__ import annotations
 

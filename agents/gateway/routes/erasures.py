@@ -1,8 +1,8 @@
 """Drop the gateway's copies of whatever the operator has erased at the broker.
 
-The operator can delete a run, or withdraw a *site* (an institution that trains on its own data) with all that it has
-sent. Each such erasure leaves a note at the broker, and the gateway polls the number of these notes. The gateway's
-copies are cached objects, the sites' statistical summaries of their data, and unfinished uploads.
+The operator can delete a run, or withdraw a site with all that it has sent. Each such erasure leaves a note at the
+broker, and the gateway polls the number of these notes. The gateway's copies are cached objects, the sites' summaries,
+and unfinished uploads.
 """
 
 from __future__ import annotations
@@ -59,8 +59,7 @@ async def _clean_runs(driver: CoreDriver) -> None:
     events = stored_events(driver.bus, [filter_of(SiteWithdrawn), filter_of(RunDeleted)])
     runs = {stored.event.data.run async for stored in events}
     driver.spool.delete_runs(runs)
-    # After its start, the gateway reads (recalls) the finished runs. Let that end before replacing their lines with
-    # what the remaining events say.
+    # Let the recall of finished runs end before replacing their lines with what the remaining events say.
     await driver.wait_for_recall()
     for run in runs:
         events = stored_events(driver.bus, [filter_of(kind, run=run) for kind in RECALLED_EVENTS])

@@ -1,10 +1,9 @@
 """``GET /runs/<run>/events``: a run's events and live progress as Server-Sent Events, which clients can resume.
 
-An event's ID is its *sequence*, the position in the broker's stream. The message ``caught-up`` separates the stored
-events from new ones. The reader's token was checked before, and ``scope[GRANT]`` has its rights. The token of a site, a
-researcher or a helper (a party in secure aggregation) opens only the runs in which its holder takes part.
+An event's ID is its sequence. The message ``caught-up`` separates the stored events from new ones. The token of a site,
+a researcher or a helper opens only the runs in which its holder takes part.
 
-The ``CoreDriver`` holds the gateway's shared state, and reads the same stream at its own pace.
+The ``CoreDriver`` reads the same stream at its own pace.
 """
 
 from __future__ import annotations
@@ -136,9 +135,7 @@ class EventFeed:
     async def _queue_events(self, run: str, since: int, scope: Scope, queue: asyncio.Queue[str]) -> None:
         """Queue the events that the token may see, and record in the audit trail which data of sites they contain."""
         grant: Grant = scope[GRANT]
-        # Sites and helpers of early versions reject unknown fields, so they get events without those.
         is_reduced = bool(grant.site or grant.helper) and has_first_revision(scope)
-        # This index finds the data of sites in an event, for the audit trail.
         site_data = self._driver.runs.site_data
         # The index needs the run's start to recognise its sites. The gateway may not have read that of a finished run
         # yet, and the feed may begin after it.

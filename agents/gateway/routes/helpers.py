@@ -1,12 +1,8 @@
 """The paths below ``/helpers/NAME``, through which a helper takes part in protected runs.
 
-In such a run, clients mask their updates, and a *helper* is a separate party that unmasks only their sum. Clients
-encrypt the seed of each mask for a helper as a *seal*. A helper sends three kinds of message: its signed *statement* of
-the run's privacy settings, its *check* of a round's seals, and the *sum* of the round's masks.
-
-The gateway publishes each message as an event. An event is written once, so a repeated message changes nothing, and one
-with other content gets the status 409. The gateway validates messages against the broker and not against its own state,
-because the helper may have learned of an event from another gateway that has read further.
+The gateway publishes each of a helper's messages as an event. An event is written once, so a repeated message changes
+nothing, and one with other content gets the status 409. The gateway validates messages against the broker and not
+against its own state, because the helper may have learned of an event from another gateway that has read further.
 """
 
 from __future__ import annotations
@@ -67,7 +63,6 @@ def for_helper(handler: Handler) -> Handler:
 
     async def handled(request: Request) -> Response:
         grant: Grant = request.scope[GRANT]
-        # The grant holds the rights of the request's token. Its ``helper`` is None if it is not bound to one helper.
         if grant.helper not in (None, request.path_params["helper"]):
             return refusal(AccessRefusedError("role", f"this token belongs to the helper {grant.helper}"))
         try:

@@ -1,7 +1,4 @@
-"""Serve the small HTTP paths that return the gateway's state as JSON.
-
-The routes in ``web.py`` check the token first, and put its rights (a ``Grant``) into ``request.scope[GRANT]``.
-"""
+"""Serve the small HTTP paths that return the gateway's state as JSON."""
 
 from __future__ import annotations
 
@@ -36,7 +33,6 @@ class InfoPaths:
     async def runs(self, request: Request) -> Response:
         """Return the open and finished runs. A token for one run gets only that one."""
         try:
-            # After its start, the gateway needs a moment to read the finished runs from the event stream.
             await self._driver.wait_for_recall()
         except TimeoutError:
             return PlainTextResponse("the gateway is still reading the runs\n", 503, {"Retry-After": "1"})

@@ -2,10 +2,7 @@
 
 Secret objects, such as held-out examples, are hidden from every token. Three kinds of token get only the objects that
 ``ObjectsByRun`` lists for their runs: a token for one run, that of a site, and that of a researcher. A researcher also
-gets the summaries that sites offer of their data. A ``Grant`` describes the token of a request.
-
-A *site* is an institution with its own data, and a *researcher* starts runs at sites. After its start, a gateway reads
-the open runs first. ``wait_for_recall`` waits until it has also read the finished ones.
+gets the summaries that sites offer of their data.
 """
 
 from __future__ import annotations
@@ -32,9 +29,8 @@ class ObjectVisibility:
         """Return whether this token must not get the object, or learn whether it exists.
 
         Raises:
-            TimeoutError, FedbusError: the gateway cannot read the runs on which the answer depends.
+            TimeoutError, FedbusError: the gateway cannot read the runs on which the result depends.
         """
-        # A restricted token first has to find the object in its lists. ``LAG_S`` limits the seconds for reading them.
         if grant.researcher is not None and not await self._is_for_researcher(sha256, grant.researcher):
             return True
         if grant.site is not None and not await self._is_of_site(sha256, grant.site):
@@ -80,7 +76,7 @@ class ObjectVisibility:
     async def _is_secret_sum(self, sha256: str, grant: Grant) -> bool:
         """Return whether the object contains class sums that this token must not read.
 
-        Class sums are a user's summed embeddings. They can reveal examples, so only administrators read them.
+        Class sums can reveal examples, so only administrators read them.
         """
         # These tokens have passed the lists of ``ObjectsByRun``, which never contain class sums.
         gets_only_listed = grant.run or grant.site or grant.researcher

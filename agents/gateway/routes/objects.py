@@ -1,8 +1,4 @@
-"""``GET /objects/<sha256>``: serve the immutable files of the broker's object store, with range requests.
-
-A gateway can also run at an *edge*, a remote location that keeps its users' examples in local files. The references to
-those files have ``ref.edge`` set, and ``Location`` reads them instead of the store.
-"""
+"""``GET /objects/<sha256>``: serve the objects of the broker or of an edge, with range requests."""
 
 from __future__ import annotations
 
@@ -88,7 +84,7 @@ class ObjectPaths:
         self._cache.clear()
 
     async def _record(self, grant: Grant, sha256: str) -> None:
-        """Write the download to the audit trail, if the object contains data of a site, such as a hospital."""
+        """Write the download to the audit trail, if the object contains data of a site."""
         # A site's summary of its data belongs to no run, so it is looked up apart from the objects of runs.
         senders = [site for site, summary in self._presence.summaries.items() if summary.sha256 == sha256]
         await self._driver.access_log.read(grant, [SiteData(site, None, "summary") for site in senders])

@@ -1,8 +1,4 @@
-"""Turn errors into the gateway's HTTP responses to sites and helpers.
-
-Sites train on their own data, and helpers hold the keys of secure aggregation. Both are programs at other
-organisations, which decide by the status of a response whether to repeat a message.
-"""
+"""Turn errors into the gateway's HTTP responses to sites and helpers."""
 
 from __future__ import annotations
 

@@ -1,9 +1,9 @@
 """``GET /runs/<run>/receipts/<round>``: the updates in a round's model, so that a page sends only the lost ones again.
 
-In a run with visitors, each visitor of a website sends an update for one *place* of a round. The receipt contains the
-digest of the update that has counted for each place. It is final once the round has a model or has failed.
+The receipt contains the digest of the update that has counted for each place. It is final once the round has a model or
+has failed.
 
-The answer follows from the stream alone. So all gateways give the same one, also after a restart. It has nothing that
+A receipt follows from the stream alone. So all gateways give the same one, also after a restart. It has nothing that
 the run's events do not show to the same token.
 """
 

@@ -1,8 +1,8 @@
 """Adapt responses to sites and helpers that run an earlier version of fedbus.
 
-Sites (data owners) and helpers (parties in secure aggregation) are upgraded separately from the gateway. They state the
-*revision* of their messages as ``?revision=``. Those of the first revision state none, and reject unknown fields.
-``first_vocabulary`` lists the fields that they know. Later revisions skip unknown fields themselves.
+Sites and helpers are upgraded separately from the gateway. They state the *revision* of their messages as
+``?revision=``. Those of the first revision state none, and reject unknown fields. ``first_vocabulary`` lists the fields
+that they know. Later revisions skip unknown fields themselves.
 """
 
 from __future__ import annotations

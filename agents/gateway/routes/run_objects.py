@@ -2,10 +2,7 @@
 
 Objects are named by their content, and several runs can share one. So an object belongs to a run if an event of the run
 names it. The events are read from the stream on demand, which works alike for open and finished runs, and after a
-restart. A user's *state* is what a run keeps for that user between two tasks, such as a personal model.
-
-A *site* is an institution that trains as one user. The *artifacts* are a manifest with the model's files, a *spec* has
-the settings of a round's tasks, and a *shard* has one user's examples. A *sequence* is a position in the stream.
+restart.
 """
 
 from __future__ import annotations
@@ -39,8 +36,7 @@ class _Index:
     Attributes:
         digests: the objects that all participants of the run may download.
         states: by user, the digest of the state that the user's latest task begins with.
-        has_secret_state: whether the server state contains class sums. These are the summed embeddings of single
-            users, and can reveal their examples.
+        has_secret_state: whether the server state contains class sums, which can reveal users' examples.
     """
 
     through: int = 0
@@ -127,10 +123,8 @@ class ObjectsByRun:
                 # The task's ``state`` belongs to one user, so ``_read`` records it separately.
                 return [data.shard, data.spec]
             case ModelPublished():
-                # A statistical model also has a document with its estimates.
                 return [data.model, data.fit.result if data.fit else None]
             case ModelEvaluated():
-                # The details are a document with the model's results by class.
                 return [data.details]
         return []
 

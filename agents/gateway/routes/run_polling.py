@@ -1,8 +1,4 @@
-"""Answer the long polls with which programs at other organisations find their open runs.
-
-These programs are sites, which train on their own data, and the helpers of secure aggregation. The gateway sets
-``driver.open_runs_changed`` whenever a run starts or finishes.
-"""
+"""Answer the long polls with which sites and helpers find their open runs."""
 
 from __future__ import annotations
 
@@ -34,7 +30,6 @@ async def when_changed(
     """
 
     def body() -> bytes:
-        # This leaves out what a site or helper of an earlier version could not parse.
         return readable_json(listed(), request.scope).encode()
 
     async def changed() -> None:

@@ -40,8 +40,7 @@ def preview_of(manifest: ArtifactManifest, dashboard: Path) -> RunPreview:
     """Return the preview of a model. ``dashboard`` is the folder with the package's files."""
     for_cpu = _sent_bytes(dashboard, (*SCRIPTS, *CPU_ENGINE))
     for_both = for_cpu + _sent_bytes(dashboard, GPU_ENGINE)
-    # A model has a set of files for each engine: plain ONNX (``STEP``), the browser's own kernels for vision
-    # transformers (``STEP_VIT``), and float16 for GPUs (``STEP_HALF``). The largest that a device may choose counts.
+    # A model has a set of files for each engine. The largest that a device may choose counts.
     cpu_model = max(_model_bytes(manifest, STEP), _model_bytes(manifest, STEP_VIT))
     gpu_model = max(cpu_model, _model_bytes(manifest, STEP_HALF))
     return RunPreview(input=_input_of(manifest), bytes=for_cpu + cpu_model, gpu_bytes=for_both + gpu_model)
@@ -54,7 +53,7 @@ def _input_of(manifest: ArtifactManifest) -> Input:
 
 
 def _model_bytes(manifest: ArtifactManifest, engine: str) -> int:
-    """Return the size of an engine's files, the trainable weights and any tokenizer. A role is the key of a file."""
+    """Return the size of an engine's files, the trainable weights and any tokenizer."""
     roles = {*manifest.engines.get(engine, ()), TRAINABLE, TOKENIZER}
     return sum(file.size for role, file in manifest.files.items() if role in roles)
 

@@ -1,7 +1,7 @@
 """Refuse the requests of a second process with a site's token, while the first one is alive.
 
-A *site* is an institution that trains on its own data, and two processes must not send updates in its name. The process
-that uses a token is the *holder* of that token's *seat*. It names itself with a random ID in each request.
+Two processes must not send updates in one site's name. The process that has the seat is its *holder*. It names itself
+with a random ID in each request.
 
 An open connection is no sign of life, because a machine can lose its power. So the newcomer's request waits until the
 first process gives a sign of life, or until its silence has freed the seat.
@@ -26,7 +26,7 @@ from fedbus.bus.process.logs import escaped
 IN_FLIGHT_S = 2.0
 """Seconds for which the last frames of a killed process may still arrive."""
 WAIT_S = 30.0
-"""Seconds after which an undecided request has to be repeated. A site waits 45 seconds for an answer."""
+"""Seconds after which an undecided request has to be repeated. A site waits 45 seconds for a response."""
 POLL_S = 0.1
 """Seconds between two looks at the seat while a request waits."""
 log = logging.getLogger(__name__)

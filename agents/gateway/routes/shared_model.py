@@ -1,7 +1,6 @@
 """``GET /runs/<run>/model``: the references with which a page on another website loads a run's model.
 
 That is not always the newest model, because a worse one can be withheld and the operator can go back to an earlier one.
-``ModelInUse`` derives the choice from the run's ``CHOICE_EVENTS``. The gateway keeps one up to date for each open run.
 """
 
 from __future__ import annotations

@@ -1,9 +1,7 @@
 """Track which sites are connected to any gateway, so that runs can go on without absent ones.
 
-A site is an institution that trains on its own data. Each gateway regularly broadcasts which sites it sees. If a run
-waits for a site that none has seen for long enough, a gateway publishes an *excuse*: an event that stands in for the
-site's missing message, so that the run stops waiting. A run's *attendance* tracks which messages its sites still owe,
-and makes the excuses.
+Each gateway regularly broadcasts which sites it sees. If a run waits for a site that none has seen for long enough, a
+gateway publishes an excuse.
 """
 
 from __future__ import annotations
@@ -33,7 +31,7 @@ class SitePresence:
     """The sites of all gateways, while ``serve`` runs.
 
     Attributes:
-        summaries: the newest counts and sums of each site's data. A site sends them again after a gateway's restart.
+        summaries: each site's newest summary. A site sends it again after a gateway's restart.
         statuses: each site's newest report of its privacy budget, and of why it withholds its summary, if it does.
     """
 
@@ -94,8 +92,8 @@ class SitePresence:
             await asyncio.sleep(SITES_EVERY_S)
         async with background(self._listen()), background(self._report()):
             while True:
-                # This is the position of the last event that this gateway has read. Until it has caught up with the
-                # stream, a site's answer may be among the unread events, so it excuses nobody.
+                # Until this gateway has caught up with the stream, it excuses nobody, because a site's release may be
+                # among the unread events.
                 sequence = self._driver.runs.sequence
                 if self._driver.core.is_caught_up:
                     await self._excuse()
@@ -104,7 +102,7 @@ class SitePresence:
                     await self._driver.reached(sequence + 1, within_s=SITES_EVERY_S)
 
     async def _report(self) -> None:
-        """Broadcast the sites that are connected here, and their *seats*: which process uses each site's token."""
+        """Broadcast the sites that are connected here, and their seats."""
         while True:
             valid = [state for state in self._states(self._here()) if state.state != "revoked"]
             seats = self._driver.seats.report(time.monotonic())
@@ -154,7 +152,7 @@ class SitePresence:
         excuses = [excuse for run in runs for excuse in run.excuses(self._why_absent, time.monotonic())]
         for event in excuses:
             try:
-                # After a conflict, the site's own answer counts, or the excuse of another gateway.
+                # After a conflict, the site's own release counts, or the excuse of another gateway.
                 with contextlib.suppress(ConflictingEventError):
                     await self._bus.publish(event)
             except FedbusError as error:

@@ -126,7 +126,6 @@ def _with_digest(version: str, files: Files) -> str:
 
 
 def _metadata(whole: Distribution, version: str) -> str:
-    """Return the file METADATA, which describes the wheel to pip and to package indexes."""
     lines = [
         "Metadata-Version: 2.4",
         f"Name: {SITE_DISTRIBUTION}",
@@ -157,7 +156,7 @@ def _requirements_by_name(whole: Distribution) -> dict[str, str]:
 
 
 def _record(files: Files) -> str:
-    """Return the lines of the file RECORD, by which installers check and later remove the files."""
+    """Return the lines of the wheel's file RECORD."""
     lines = []
     for path, content in files.items():
         digest = base64.urlsafe_b64encode(hashlib.sha256(content).digest()).decode().rstrip("=")

@@ -1,10 +1,10 @@
-"""The paths below ``/site``, through which a site, an institution with its own data, takes part in runs.
+"""The paths below ``/site``, through which a site takes part in runs.
 
 A site lists its runs there. It sends a summary of its data, its consent to each run, and its scores of each model as
 sums over its examples. Its tasks and updates go through the WebSocket. In events, a site is a ``user``.
 
-The gateway takes the site's name from its token, which ``request.scope[GRANT]`` describes. The checks read events from
-the broker and not from memory, because the site may have learnt of them through a gateway that has read further.
+The gateway takes the site's name from its token. The checks read events from the broker and not from memory, because
+the site may have learnt of them through a gateway that has read further.
 """
 
 from __future__ import annotations
@@ -90,10 +90,7 @@ class SitePaths:
         return JSONResponse([state.model_dump(mode="json", exclude={"summary"}) for state in self._presence.states()])
 
     async def runs(self, request: Request) -> Response:
-        """Return the open runs that name the site, as a long poll.
-
-        The site passes the digest of its last response as ``?known=``, and the gateway waits for a different response.
-        """
+        """Return the open runs that name the site, as a long poll."""
         site = request.scope[GRANT].site
 
         def listed() -> SiteRuns:
@@ -123,11 +120,11 @@ class SitePaths:
         return PlainTextResponse("stored\n", 201)
 
     async def joined(self, request: Request) -> Response:
-        """Publish a site's answer to a run: its consent, or the ``problem`` that keeps it from taking part.
+        """Publish a site's join: its consent, or the ``problem`` that keeps it from taking part.
 
         Sites with the protocol's first revision cannot send the sums for a fit, nor class sums. Those of 9026a199
         cannot send the counts for a shared minimum. If the run needs them, the gateway publishes the problem "outdated"
-        in place of the site's answer.
+        in place of the site's join.
         """
         joined = await read_body(request, UserJoined)
         started = await self._open_run(request, joined)
@@ -137,13 +134,13 @@ class SitePaths:
             return await self._publish_reply(joined)
         response = await self._publish_reply(UserJoined(run=joined.run, user=joined.user, problem="outdated"))
         if joined.problem is None:
-            # Only a consent is refused. The site logs the error and answers again with a problem. That second answer
-            # must succeed, because the site's process would end otherwise.
+            # Only a consent is refused. The site logs the error and answers again with a problem. That second join must
+            # succeed, because the site's process would end otherwise.
             raise InvalidRequestError("this run needs a later version: upgrade fedbus at this site, and start it again")
         return response
 
     async def _publish_reply(self, joined: UserJoined) -> Response:
-        """Publish ``user.joined``. Its ``attempt`` numbers the site's answers, and a repeated one keeps its number."""
+        """Publish ``user.joined``. Its ``attempt`` numbers the site's joins, and a repeated one keeps its number."""
         latest = await self._newest(UserJoined, run=joined.run, user=joined.user)
         if latest is None:
             attempt = 1

@@ -90,9 +90,7 @@ class ClientSocket:
         try:
             await socket.accept()
             outbox = Outbox()
-            # A page from a website that the operator has not listed needs a token that names its origin.
             connection = self._driver.connect(outbox, address, self._origins.unlisted_origin(socket.headers))
-            # A site sends a random ID of its process, by which the gateway detects a second one with the same token.
             connection.process = process_of(socket.scope)
             async with background(_write(socket, outbox, connection)):
                 if await self._handshake(socket, connection, evicted):
@@ -149,7 +147,6 @@ class ClientSocket:
             frame = event.get("text")
             if frame is None:
                 frame = event.get("bytes") or b""
-            # The driver returns a pause if the client exceeds its rate limit.
             if wait_s := await self._driver.receive(connection, frame):
                 await asyncio.sleep(wait_s)
         return True
@@ -171,9 +168,7 @@ async def _write(socket: WebSocket, outbox: Outbox, connection: ClientSession) -
             if isinstance(messages, CloseReason):
                 await socket.close(messages.code, messages.reason)
                 return
-            # A client can declare that it accepts several messages in one frame, as a JSON array.
             several = connection.hello is not None and connection.hello.several
-            # Sites of early versions reject unknown fields, so they get messages without those.
             is_reduced = connection.site is not None and has_first_revision(socket.scope)
             for frame in frames_of(messages, several=several):
                 if isinstance(frame, bytes):
@@ -184,5 +179,4 @@ async def _write(socket: WebSocket, outbox: Outbox, connection: ClientSession) -
                     await socket.send_text(readable)
         except RuntimeError as error:
             # The WebSocket library has closed the connection itself, because of an invalid or too large frame.
-            # 1006 is the code of an abnormal closure.
             raise WebSocketDisconnect(1006) from error

@@ -1,14 +1,10 @@
 """Check the tokens of WebSocket clients and HTTP requests.
 
-A valid token yields a ``Grant``: its role, and the run, site, helper or researcher that it is limited to. The rules are
-in ``AccessTable``. This module keeps that table up to date from the broker, and puts it in front of the gateway's
-paths. A gateway is *open* while it has no tokens and listens only on this machine. Everybody may then do everything.
+The rules are in ``AccessTable``. This module keeps that table up to date from the broker, and puts it in front of the
+gateway's paths.
 
-Most tokens are records at the broker. The *join token* is a shared one for clients, from the gateway's settings. The
-operator's token is derived from a password, and so is that of the operator's *helper*, which unmasks protected sums.
-
-Web pages are also checked by their *origin* (``OriginRule``). The operator can list an origin for all tokens, or name
-it in one token's record. A grant *ends* when its token expires or is revoked, and then calls its ``on_end`` callbacks.
+Most tokens are records at the broker. The join token comes from the gateway's settings. The operator's token is derived
+from a password, and so is that of the operator's helper.
 """
 
 from __future__ import annotations
@@ -50,7 +46,7 @@ LOOKUPS_PER_S = 5.0
 """Tokens per second that are looked up at the broker immediately. Others are found at the next regular update, so that
 wrong tokens cause little load."""
 LOOKUP_S = 2.0
-"""Timeout in seconds of such a look-up, because the client waits for its answer."""
+"""Timeout in seconds of such a look-up, because the client waits for its result."""
 MAX_SITE_STREAMS = 24
 """Most downloads, event feeds and WebSockets of a site together. Each download buffers some megabytes."""
 _CHALLENGE = {"WWW-Authenticate": 'Bearer realm="fedbus"'}
@@ -223,8 +219,8 @@ class _Guarded:
 def aborted_with_token(app: ASGIApp) -> ASGIApp:
     """Wrap a guarded ``app`` so that the connection is aborted when the token ends during a response.
 
-    A response with a ``Content-Length`` cannot end properly before its last byte. The wrapper also refuses a site (an
-    institution with its own token) that already has ``MAX_SITE_STREAMS`` responses open.
+    A response with a ``Content-Length`` cannot end properly before its last byte. The wrapper also refuses a site that
+    already has ``MAX_SITE_STREAMS`` responses open.
     """
 
     async def served(scope: Scope, receive: Receive, send: Send) -> None:

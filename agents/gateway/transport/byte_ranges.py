@@ -1,4 +1,4 @@
-"""Parse the HTTP header ``Range``, with which a client asks for a part of a stored object."""
+"""Parse the HTTP header ``Range``."""
 
 from __future__ import annotations
 

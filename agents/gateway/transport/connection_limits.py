@@ -1,7 +1,4 @@
-"""Limits for slow or greedy peers: open sockets, requests that do not arrive, unread responses and WebSocket frames.
-
-``uvicorn_protocols.py`` applies them, and ``socket_eviction.py`` chooses the socket to close if there are too many.
-"""
+"""Limits for slow or greedy peers: open sockets, requests that do not arrive, unread responses and WebSocket frames."""
 
 from __future__ import annotations
 
@@ -83,7 +80,6 @@ class FrameLimit:
         """
         if frame.opcode in DATA_OPCODES:
             self._fragments = 0 if frame.fin else self._fragments + 1
-        # ``delay`` takes one token from the bucket, and returns how long the peer should have waited for it.
         is_too_fast = self._rate.delay(1, time.monotonic()) > 0
         if is_too_fast or self._fragments > MAX_FRAGMENTS:
             raise exceptions.ProtocolError("too many frames")

@@ -36,7 +36,7 @@ PUBLIC_HEADERS = {"Access-Control-Allow-Origin": "*", "Cross-Origin-Resource-Pol
 ``CLIENT_PATHS`` need no such resource policy, because browsers apply it only to requests without CORS.
 """
 PREFLIGHT_S = 7_200
-"""Seconds for which a browser may reuse the answer to a preflight request. Chromium allows no more."""
+"""Seconds for which a browser may reuse the response to a preflight request. Chromium allows no more."""
 SHOWN_ORIGIN = 100
 """Characters of a refused origin in the log: any client can send a long one."""
 TOKEN_ORIGIN = "fedbus.token_origin"
@@ -142,10 +142,7 @@ class CrossOrigin:
         await app(scope, receive, send)
 
     def _app_for(self, scope: Scope) -> ASGIApp:
-        """Choose who serves a request: the app with CORS headers, a refusal, or the app without them.
-
-        Without these headers, a browser hides the response from a page of another origin.
-        """
+        """Choose who serves a request: the app with CORS headers, a refusal, or the app without them."""
         if scope["type"] != "http" or scope["method"] == "POST":
             return self._app
         preflight = is_preflight(scope)

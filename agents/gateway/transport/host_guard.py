@@ -1,4 +1,4 @@
-"""Refuse dangerous requests before they reach any path of the gateway. ``HostGuard`` describes them."""
+"""Refuse dangerous requests before they reach any path of the gateway."""
 
 from __future__ import annotations
 

@@ -2,10 +2,6 @@
 
 This module has all code of the gateway that depends on private parts of uvicorn and asyncio, which any upgrade of them
 may change.
-
-A connection is aborted if its request takes too long to arrive, or if its peer stops reading. At the limit of
-connections, a new one *evicts* another: first an idle one, then one with a request from an address that has more
-sockets, and never an open WebSocket. The overridden methods are callbacks that asyncio and uvicorn call.
 """
 
 from __future__ import annotations
@@ -98,7 +94,6 @@ def limited_protocols(
         tls: context for TLS connections, or None for unencrypted ones. Do not pass it to uvicorn as well. These classes
             would then see a connection only after its TLS handshake, and could not limit connections before it.
     """
-    # The sockets that may be closed to accept a new one.
     evictions = EvictionPool()
 
     class StallLimited(asyncio.Protocol):
@@ -117,7 +112,6 @@ def limited_protocols(
             super().connection_made(transport)
 
         def pause_writing(self) -> None:
-            # asyncio calls this when the write buffer is full, and ``resume_writing`` when the peer has read enough.
             self._stall_timer.start(limits.stall_s, self.raw_transport)
             super().pause_writing()
 

@@ -1,11 +1,10 @@
 """Choose and open a native engine. Each module here declares one: ``ort_training.py`` is ``ort-training``.
 
-An engine predicts with a model and trains it. To add an engine, add a module with an ``ENGINE``, which is an
-``EngineMaker``. The module's name is that of the engine, with ``_`` for ``-``. It should import its libraries only when
-it opens a model, so that listing the engines stays fast.
+To add an engine, add a module with an ``ENGINE``, which is an ``EngineMaker``. The module's name is that of the engine,
+with ``_`` for ``-``. It should import its libraries only when it opens a model, so that listing the engines stays fast.
 
-A model comes as *artifacts*: files in the formats of several engines, and a *manifest* that lists them. A file's key in
-the manifest is also called its *role*. The *prefix* of a model is its frozen layers before the trained ones.
+A file's key in the manifest is also called its *role*. The *prefix* of a model is its frozen layers before the trained
+ones.
 """
 
 from __future__ import annotations

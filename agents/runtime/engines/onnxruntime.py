@@ -29,6 +29,3 @@ def _open(manifest: ArtifactManifest, files: Mapping[str, Path], *, threads: int
 
 
 ENGINE = EngineMaker("onnxruntime native", opens=STEP, preference=1, open=_open)
-"""The package finds an engine by this name. ``STEP`` selects the model's files whose graph is a training step of
-standard ONNX operators. Of the engines that can open a model, the one with the highest ``preference`` is the default.
-"""

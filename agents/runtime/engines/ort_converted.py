@@ -1,7 +1,4 @@
-"""The engine ``ort-converted``: runs the files of ``ort-training`` with an onnxruntime without training support.
-
-An engine trains a model from its files. ``ENGINE`` registers this one, and ``opens`` names the format that it reads.
-"""
+"""The engine ``ort-converted``: runs the files of ``ort-training`` with an onnxruntime without training support."""
 
 from __future__ import annotations
 
@@ -20,6 +17,5 @@ def _open(manifest: ArtifactManifest, files: Mapping[str, Path], *, threads: int
     return ConvertedEngine(manifest, files, threads=threads)
 
 
-# Among the engines for a format, the highest preference wins. That should be ort-training, for which the files
-# were built.
+# The preference is below that of ort-training, for which the files were built.
 ENGINE = EngineMaker("onnxruntime native, converted", opens=ORT_TRAINING, preference=-1, open=_open)

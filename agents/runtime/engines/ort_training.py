@@ -21,5 +21,3 @@ def _open(manifest: ArtifactManifest, files: Mapping[str, Path], *, threads: int
 ENGINE = EngineMaker(
     "onnxruntime-training native", opens=ORT_TRAINING, preference=0, open=_open, rejection_reason=why_no_training_build
 )
-"""The name under which this package finds the engine. ``opens`` names the model's set of files that it needs. Of the
-engines that a machine can run, the one with the highest ``preference`` is the default."""
