@@ -13,9 +13,10 @@ from fedbus.artifacts.model_specs import TextClassifierSpec
 from fedbus.data.class_names import as_given
 
 DESCRIPTIONS_KEY = "descriptions"
-"""Key of the descriptions by class name in `ArtifactManifest.base`, the manifest's free-form facts.
+"""Key of the descriptions by class name in `ArtifactManifest.base`.
 
-They are no field of their own, because clients of earlier versions refuse a manifest with unknown fields."""
+They are no field of their own, because clients of earlier versions refuse a manifest with unknown fields.
+"""
 
 
 def class_texts(manifest: ArtifactManifest) -> tuple[str, ...]:

@@ -1,7 +1,7 @@
 """Describe a model that only the users' own code knows: the names, shapes and first values of its tensors.
 
-In a run with `--code`, a program of the participants trains the model, and fedbus only averages its tensors. There are
-no graphs, so this manifest takes the place of `ArtifactManifest`. `AnyManifest` is for code that handles every run.
+There are no graphs, so this manifest takes the place of `ArtifactManifest`. `AnyManifest` is for code that handles
+every run.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class CodeManifest(ManifestPart):
     kind: Literal["code"] = "code"
     trainable: tuple[CodeTensor, ...]
     trainable_count: Annotated[int, Field(gt=0)]
-    # The keys are called roles. The file `trainable` holds the first values of all tensors.
+    # The file `trainable` holds the first values of all tensors.
     files: dict[str, ArtifactFile]
 
 

@@ -1,7 +1,6 @@
 """Define the errors of building, loading and exporting artifacts, each with a stable code.
 
-Artifacts are a folder of ONNX graphs with which clients train a model, and a manifest that describes the files. The
-docstrings of these classes are published as the help for each code, so they address the user.
+The docstrings of these classes are published as the help for each code, so they address the user.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Express what a model takes in the terms of datasets, so that a model and a dataset can be compared.
 
-`ModelFacts` describes the input of a model. `TextSpec` is that of a language model, and `TextClassifierSpec` that of a
-model which classifies whole texts. Only datasets for the latter state the size of their vocabulary.
+Only datasets for text classifiers state the size of their vocabulary.
 """
 
 from __future__ import annotations

@@ -1,11 +1,4 @@
-"""Describe the model of a fit, which is a run that solves a statistical model from sums over the sites' rows.
-
-Linear and additive models are fitted in this way, without gradient steps. fedbus's own code computes with them, so
-they have no ONNX graphs, and this manifest takes the place of `ArtifactManifest`.
-
-A site is an institution that keeps its table, and the schema describes the columns that all sites share. A site's
-update is a vector of its sums, encoded as integers. The base model is the one that sites receive in the first round.
-"""
+"""Describe the model of a fit. It has no ONNX graphs, so this manifest takes the place of `ArtifactManifest`."""
 
 from __future__ import annotations
 
@@ -35,5 +28,4 @@ class FitManifest(ManifestPart):
     trainable: tuple[TrainableTensor, ...] = ()
     # The data can add coefficients later, such as those for the knots of an additive model's curves.
     trainable_count: Annotated[int, Field(gt=0)]
-    # The keys are called roles.
     files: dict[str, ArtifactFile]

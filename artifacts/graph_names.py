@@ -1,7 +1,7 @@
 """Name the inputs, outputs and parameters of the ONNX graphs in artifacts and in exported models.
 
-Artifacts, the files of a trainable model, have three graphs. The backbone computes the frozen layers, the prediction
-computes the trained ones, and the step takes one optimizer step. onnxruntime's training build has graphs of its own.
+Artifacts have three graphs. The backbone computes the frozen layers, the prediction computes the trained ones, and the
+step takes one optimizer step. onnxruntime's training build has graphs of its own.
 
 ``browser_client/src/training/step_engine.ts`` uses the same names for the backbone, the prediction and the step.
 """

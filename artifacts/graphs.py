@@ -1,4 +1,4 @@
-"""Read and change ONNX graphs in place. Builds, engines and exports share these functions."""
+"""Read and change ONNX graphs in place."""
 
 from __future__ import annotations
 

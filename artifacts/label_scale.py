@@ -1,4 +1,4 @@
-"""Measure the scale of a dataset's labels if they are a quantity, such as a price, and not classes.
+"""Measure the scale of a dataset's labels if they are a quantity.
 
 A model for such data learns (quantity - mean) / deviation, so that its learning rate does not depend on the unit. The
 build records both numbers in the manifest.
@@ -18,15 +18,15 @@ def quantity_of(dataset: DatasetManifest) -> QuantitySpec | None:
     if dataset.quantity is None:
         return None
     if not dataset.entries:
-        # The examples stay at sites, such as hospitals, which report only sums. So `low` and `high` are no extremes:
-        # they were set to the mean minus and plus `SPREAD` deviations, which is undone here.
+        # The examples stay at sites, which report only sums. So `low` and `high` are no extremes: they were set to the
+        # mean minus and plus `SPREAD` deviations, which is undone here.
         low = dataset.quantity.low
         high = dataset.quantity.high
         mean = (low + high) / 2
         deviation = abs(high - low) / (2 * SPREAD)
     else:
         labels = [float(entry.label) for entry in dataset.entries if entry.label is not None]
-        # The levels are the fixed values to which labels are rounded. They stand in if no example has a label.
+        # The levels stand in if no example has a label.
         values = np.array(labels or dataset.quantity.levels, np.float64)
         mean = float(values.mean())
         deviation = float(values.std())

@@ -1,7 +1,7 @@
 """Convert between the weights that clients train, which include LoRA matrices, and those of the plain model.
 
 An adapted layer NAME has the tensors `NAME.weight`, `NAME.lora_A.weight` [rank, inputs, ...] and `NAME.lora_B.weight`
-[outputs, rank, ...]. "The build" is the export of a torch model for training, which adds these matrices.
+[outputs, rank, ...].
 """
 
 from __future__ import annotations

@@ -1,9 +1,5 @@
 """Define the manifest of an artifact folder, which tells clients and servers what its files are and how to train.
 
-Artifacts are the ONNX graphs and initial parameters that a build derives from a torch model. An *engine* is a way to
-run them, and opens some of the files. A *role*, such as ``step``, is the key of a file in the manifest. The *prefix*,
-or backbone, is the frozen layers before the first trained one. A *task* is one user's training in one round.
-
 Clients of earlier versions reject unknown fields. So newer facts are entries of the free-form field `base`.
 """
 
@@ -42,8 +38,7 @@ MAX_NAME_LENGTH = 200
 FOLDED_PREFIX = "settled_"
 """Prefix of the names of constants that the build computes, such as masks. They depend on no input or parameter."""
 LAYERS_KEY = "layers"
-"""Key of `ArtifactManifest.base` with the layers as torch prints them, for a model that fedbus chose for a dataset.
-Its user has no source code of such a "suggested" model."""
+"""Key of `ArtifactManifest.base` with a suggested model's layers as torch prints them. Its user has no source."""
 SUGGESTED_KEY = "suggested"
 """Key of `ArtifactManifest.base` with a sentence on why fedbus chose this model for a dataset."""
 POOLING_KEY = "pooling"

@@ -27,9 +27,10 @@ from fedbus.data.image_format import ImageFormat, Resizing, as_size
 from fedbus.data.image_processors import EXAMPLE_FILE, FILE_NAME, TIMM_PROCESSOR, ImageSteps, steps_of
 
 RESIZING_KEY = "resizing"
-"""Key of the model's `Resizing` in `base`, the manifest's free-form facts about the original model.
+"""Key of the model's `Resizing` in `ArtifactManifest.base`.
 
-For a Hugging Face model, `base` also has the content of its two files, under "config" and "processor"."""
+For a Hugging Face model, `base` also has the content of its two files, under "config" and "processor".
+"""
 SIZE_HINT = f"write the size into {FILE_NAME} in the model's folder, such as {EXAMPLE_FILE}"
 _HINT = "name a folder of training artifacts, or one that save_pretrained wrote"
 _RESIZING_ADAPTER = TypeAdapter(Resizing)

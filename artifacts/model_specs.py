@@ -1,8 +1,6 @@
 """Describe the inputs and classes of models in the manifest of their artifacts.
 
-Artifacts are the ONNX graphs and weights that fedbus exports from a torch module, and the manifest is the JSON file
-that describes them. Every model has `classes`, even for regression. There, the target is called a quantity, and the
-classes are its *levels*: a fixed list of its possible values, written as text.
+Every model has `classes`. Those of a regression model are its levels, written as text.
 """
 
 from __future__ import annotations

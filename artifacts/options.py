@@ -1,6 +1,5 @@
 """Define the settings of an artifact build: the parameters to train, the optimizer and the engines.
 
-A build turns a torch model into artifacts, the ONNX files with which clients train. An engine is a way to run them.
 The constants here are the settings that no option changes, and the models that fedbus recommends for a build.
 """
 
@@ -51,8 +50,7 @@ class BuildOptions:
 
     Attributes:
         mode: the parameters to train, such as "head" or "lora:8"; see `parse_mode`.
-        backbone_dtype: storage format of the frozen backbone, the layers before the first trained one. It does not
-            apply to the files for `ort-training`.
+        backbone_dtype: storage format of the frozen backbone. It does not apply to the files for `ort-training`.
         engines: the engines to write files for: `ort-training` is onnxruntime's training build, `step` is any
             onnxruntime package, and `step-half` is the same for GPUs that compute in float16. Files for `ort-training`
             are written only if that build is installed and supports the model, its loss and the optimizer. Files for
@@ -129,7 +127,7 @@ def check_options(options: BuildOptions) -> None:
 def options_for(model: ModelFacts, options: BuildOptions) -> BuildOptions:
     """Return the options for a model. A regression model gets no files for GPUs that compute in float16.
 
-    Raises ExportError for label smoothing with such a model, whose labels are quantities instead of classes.
+    Raises ExportError for label smoothing with such a model.
     """
     if quantity_in(model) is None:
         return options

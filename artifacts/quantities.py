@@ -1,9 +1,7 @@
-"""Convert between a quantity, such as a price, and the outputs of a model that estimates it.
+"""Convert between a quantity and the outputs of a model that estimates it; see `QuantitySpec`.
 
-The levels of a quantity are a fixed set of its values, in ascending order. They are the names of the model's classes.
-The torch module returns one standardised value, (quantity - mean) / deviation. The artifacts' graphs encode it as one
-output for each level: -(value - standardised level)². So the largest output belongs to the nearest level, and code for
-classifiers works unchanged.
+The levels, in ascending order, are the names of the model's classes. The largest output belongs to the nearest level,
+so code for classifiers works unchanged.
 """
 
 from __future__ import annotations

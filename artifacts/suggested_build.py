@@ -1,4 +1,4 @@
-"""Build the artifacts (ONNX files and manifest) of the small network that fedbus suggests for a dataset.
+"""Build the artifacts of the suggested model for a dataset.
 
 torch is optional, so it is imported only when a model is built.
 """
@@ -20,7 +20,7 @@ def build_suggested(
     """Write the artifacts of the suggested model for a dataset into the folder `out`, and return their manifest.
 
     Args:
-        dataset: a dataset folder, or the `schema.json` that describes data which stay at sites, such as hospitals.
+        dataset: a dataset folder, or the `schema.json` that describes data which stay at sites.
         out: target folder, which is created if necessary. An earlier build in it is replaced.
         stage: called with a short text before each slow part of the build, to show progress.
         command: the command that the manifest records as the origin of the build. The default is `build_command`.

@@ -1,8 +1,6 @@
 """Name the task types that both the manifests of artifacts and the settings of runs treat specially.
 
-A task type decides what a model's inputs and outputs mean. All of them are in ``agents/core/learning/task_types``.
-A *fit* is a run that does not average updates. It solves a statistical model, such as a linear one, from sums that
-sites, such as hospitals, compute over the rows of their tables.
+All task types are in ``agents/core/learning/task_types``.
 """
 
 from __future__ import annotations
@@ -10,7 +8,7 @@ from __future__ import annotations
 DEFAULT_TASK_TYPE = "image-classification"
 """Task type of a manifest or a run that names none."""
 REGRESSION = "regression"
-"""Task type of models that estimate a quantity, which is a number such as a price."""
+"""Task type of models that estimate a quantity."""
 NEXT_TOKEN = "text"
 """Task type of models that predict the next token. Their classes are the tokens of a vocabulary."""
 OWN_CODE = "code"

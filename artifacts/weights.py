@@ -1,7 +1,6 @@
 """Collect all parameters of a trained model: the frozen ones from the artifacts and the trained ones from a run.
 
-Artifacts are the exported graphs and weights with which clients train. A *role* is the key of one of their files in
-the manifest. There are two layouts:
+Artifacts have one of two layouts:
 
 - For onnxruntime's training build, ``EXPORT_ROLES`` are the whole graph and a ``checkpoint`` with all parameters.
 - Otherwise, ``prefix`` is the graph of the frozen backbone, if there is one, and ``predict`` that of the remaining

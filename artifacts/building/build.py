@@ -1,14 +1,4 @@
-"""Build training artifacts from a torch model: a folder of ONNX graphs, with which clients train without torch.
-
-`_build` lists the steps. An engine is a way to run the artifacts:
-
-- `step` runs a graph that computes a whole training step with standard operators.
-- `step-half` is its float16 version for GPUs, and `STEP_VIT` its version for a vision transformer with int8 weights.
-- `ort-training` uses the training API of onnxruntime's training build.
-
-Each engine opens some of the files, which the manifest lists by their role, such as `predict` or `weights`. The prefix,
-or backbone, is the frozen layers before the first trained one.
-"""
+"""Build training artifacts from a torch model: a folder of ONNX graphs, with which clients train without torch."""
 
 from __future__ import annotations
 
@@ -136,8 +126,7 @@ def build_artifacts(
         try:
             return _build(base, options, directory, command, progress)
         except MaskedGradientError:
-            # By default, the gradient of a ReLU multiplies by a mask of 0 and 1, which turns an infinity into NaN. The
-            # comparison with torch has found such a case, so build again with the slower, exact gradient.
+            # The fast gradient of a ReLU has turned an infinity into NaN, so build again with the exact one.
             return _build(base, replace(options, exact_masks=True), directory, command, progress)
 
 
@@ -156,19 +145,15 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
     takes_tokens = isinstance(declared, TextSpec | TextClassifierSpec)
     model = TrainableModel(base.module, mode, seed=options.seed, tokens=takes_tokens, example=example).eval()
     spec = base.describe(sum(parameter.numel() for _, parameter in model.plain_parameters()))
-    # A regression model estimates a quantity, such as a price. For a classifier, this is None.
     quantity = quantity_in(spec)
     trained = {name: value.detach().numpy() for name, value in model.plain_parameters() if value.requires_grad}
     with remembering_body(model, trained):
         if quantity is None:
-            # Make the model return logits, even if it ends with a softmax or a sigmoid.
             model.read_form(example, len(spec.classes))
         check_outputs(model, example, spec)
-    # For a quantity, this refuses label smoothing, and drops the engine for float16, which would be too inexact.
     options = options_for(spec, options)
     if quantity is not None:
-        # Engines expect one output for each class. The "classes" of a quantity are fixed values, its levels, so make
-        # the model return the negative squared distance of its estimate from each level.
+        # Engines expect one output for each class.
         model.compare_with(torch.from_numpy(standardised_levels(spec.classes, quantity)))
 
     with staging(directory) as folder:
@@ -181,11 +166,9 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
             trained, backbone = write_training_files(paths, model, dict(model.plain_parameters()), example, options)
 
         # 3. Write the files of the other engines.
-        # Trace the model into two graphs: the frozen `prefix`, which computes `features`, and the `trained` rest.
         parts = split_model(model, list(trained), example)
         if parts.statistics:
-            # Batch norms that have never seen an example learn their running statistics during the run. These are
-            # averaged like weights, so they count as trained parameters.
+            # Running statistics are averaged like weights, so they count as trained parameters.
             trained |= {name: value.numpy() for name, value in parts.statistics.items()}
             spec = base.describe(spec.parameters_total + sum(value.numel() for value in parts.statistics.values()))
         loss: Loss = cross_entropy
@@ -228,7 +211,6 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
         manifest = _with_verification(draft, verification)
         if STEP_HALF in manifest.engines and not verification.float16_works:
             manifest = _remove_float16(manifest, folder)
-        # `reduced` is "float16" or "int8" if the backbone is stored in such a smaller type.
         if step and options.reduced:
             assert verification.exact is not None
             if spec.parameters_total < _MANY_PARAMETERS:
@@ -246,7 +228,6 @@ def _write_step_engines(
     """Write the files of the engine `step`, if the options ask for it, and of its variants that suit the model."""
     step = write_step(folder, parts, loss, options) if STEP in options.engines else None
     if options.reduced == "int8":
-        # This writes the backbone for `STEP_VIT` only if the model is a suitable vision transformer.
         write_vit(folder, base.about.get("config") or {}, parts.example, parts.features)
     # Float16 only pays on GPUs. onnxruntime-web runs the loops of recurrent layers on the CPU.
     if step and STEP_HALF in options.engines and not parts.has_loops:
@@ -262,7 +243,6 @@ def _write_step_engines(
 def _origin(base: Buildable, parts: SplitModel) -> dict[str, Any]:
     """Return the manifest's field `base`, which has free-form facts about the model."""
     origin = {"name": base.name, **describe_norms(parts)}
-    # Record if the model ends with a softmax or a sigmoid, and whether its loss gets the values before that function.
     if activation := parts.model.form.activation:
         origin |= {"activation": activation, "loss_of_logits": takes_logits(base.loss)}
     return origin | {name: value for name, value in base.about.items() if value not in (None, {})}
@@ -328,7 +308,7 @@ def _remove_float16(manifest: ArtifactManifest, folder: Path) -> ArtifactManifes
 
 
 def _engine_roles(files: Mapping[str, Any]) -> dict[str, tuple[str, ...]]:
-    """Return the keys in `files` of the files that each engine opens. Engines with a missing file are left out."""
+    """Return the roles of the files that each engine opens. Engines with a missing file are left out."""
     step = tuple(role for role in ("prefix", "predict", "step", "weights") if role in files)
     # `prefix_model` is the backbone for `ort-training`, whereas `prefix` is the one for `step`.
     training = training_roles(split="prefix_model" in files)

@@ -1,7 +1,7 @@
 """Point the error messages of a build to the line in the model's code that caused the failure.
 
-A build traces a user's torch model and exports it to ONNX. Most frames of a failure's traceback belong to torch or
-fedbus. The innermost frame outside of them is the one to correct.
+Most frames of a failure's traceback belong to torch or fedbus. The innermost frame outside of them is the one to
+correct.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""Write the files of a build into an artifact folder, so that no reader finds a mix of two builds.
-
-A *role*, such as ``predict``, is the key of a file in the manifest.
-"""
+"""Write the files of a build into an artifact folder, so that no reader finds a mix of two builds."""
 
 from __future__ import annotations
 
@@ -51,10 +48,9 @@ FILES = {
 }
 """File name and media type of each role.
 
-`prefix` is the frozen backbone. The two `exact_` files exist only when it is stored as float16 or int8. They hold it in
-float32, for the build's checks and for exports of the trained model.
-The `half_` files compute in float16. The `_model` files and the checkpoints are for onnxruntime's training build, where
-`suffix_` marks the trained part of a model with a frozen backbone.
+The two `exact_` files exist only when the backbone is stored as float16 or int8. They hold it in float32, for the
+build's checks and for exports of the trained model.
+The `half_` files compute in float16. The `_model` files and the checkpoints are for onnxruntime's training build.
 """
 _MANIFEST_START = r'\{\s*"version": \d+,\s*"name": "(\\.|[^"\\])*",\s*"(kind|mode)":'
 """Matches the first lines of an artifact manifest, to tell it from another program's file of the same name."""

@@ -1,7 +1,7 @@
 """Run the frozen body of a Hugging Face model only once for each batch, while a build tries several heads on it.
 
-The *body* is the model without its head. The checks of a build call the model again and again with the same batches,
-and the body takes nearly all of that time. Its results still come from torch's own module, and not from a traced graph.
+The checks of a build call the model again and again with the same batches, and the body takes nearly all of that time.
+Its results still come from torch's own module, and not from a traced graph.
 """
 
 from __future__ import annotations

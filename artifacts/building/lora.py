@@ -1,4 +1,4 @@
-"""Add LoRA matrices to a torch model with the library peft, for the training mode `lora:R`. `mode.size` is the rank."""
+"""Add LoRA matrices to a torch model with the library peft, for the training mode `lora:R`."""
 
 from __future__ import annotations
 

@@ -31,8 +31,8 @@ def check_module(module: torch.nn.Module) -> None:
 def check_outputs(model: torch.nn.Module, example: torch.Tensor, spec: ModelFacts) -> None:
     """Raise ExportError unless the model returns logits [n, classes], or [n, tokens, classes] for text.
 
-    A regression model, which estimates a quantity such as a price, must return one value for each example: [n, 1] or
-    [n]. `example` is a batch of n inputs, and `spec` is the user's declaration of the model.
+    A regression model must return one value for each example: [n, 1] or [n]. `example` is a batch of n inputs, and
+    `spec` is the user's declaration of the model.
     """
     call = f"{spec.architecture}, called with a batch of shape {list(example.shape)},"
     outputs, returned_type = _run_forward(model, example, call)

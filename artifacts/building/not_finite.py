@@ -1,8 +1,7 @@
 """Find the operator and the line of a model's code that first compute infinity or NaN.
 
-When fedbus builds a model's ONNX files, it tries a training step, and calls `find_origin` if the result is not finite.
-That function repeats the computation while it watches each of torch's operators. If an operator gets finite inputs and
-returns infinity or NaN, it is the origin. If an input was not finite already, the result inherits that input's origin.
+The computation is repeated while each of torch's operators is watched. If an operator gets finite inputs and returns
+infinity or NaN, it is the origin. If an input was not finite already, the result inherits that input's origin.
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ _STEEP_AT_ZERO = ("sqrt", "rsqrt", "log", "pow", "div")
 
 
 class NotFiniteOrigin(NamedTuple):
-    """The cause of a result that is not finite, with its place in the user's code, and how to avoid it."""
+    """The cause of a result that is not finite, with its location in the user's code, and how to avoid it."""
 
     cause: str
     hint: str
@@ -69,7 +68,6 @@ class _Recorder(TorchDispatchMode):
         self._kept: list[Tensor] = []
 
     def __torch_dispatch__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
-        """Run the operator `func`. torch calls this in place of every operator inside a `with recorder` block."""
         inputs = [value for value in tree_leaves((args, kwargs)) if isinstance(value, Tensor)]
         # An operator can change its input in place, so look at it before.
         broken = [value for value in inputs if not _is_finite(value)]

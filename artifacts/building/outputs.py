@@ -1,7 +1,6 @@
 """Translate between the outputs of a user-defined model and the logits that a training step needs, one for each class.
 
-The model may end with a softmax or a sigmoid, or have only one output for two classes. `output_form` finds that out
-from a trial batch. The `OutputForm` then recovers the logits, and converts them back for the model's own loss.
+The model may end with a softmax or a sigmoid, or have only one output for two classes.
 """
 
 from __future__ import annotations
@@ -157,7 +156,6 @@ class _LastActivation(TorchFunctionMode):
     result: Tensor | None = None
 
     def __torch_function__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
-        """Run `func` and record it. torch calls this hook for each of its functions within the `with` block."""
         result = func(*args, **(kwargs or {}))
         if func in _ACTIVATIONS and args:
             self.argument = args[0]

@@ -1,10 +1,4 @@
-"""Wrap any torch model in the one form that a build can export: float32 inputs, logits as outputs, and no dropout.
-
-The training mode, such as `head` or `lora:8`, decides which parameters of the wrapped copy require a gradient.
-
-A regression model, which estimates a *quantity* such as a price, is made to look like a classifier. Its classes are
-some fixed values of the quantity, the *levels*. The logit of a level is the negative squared distance to the estimate.
-"""
+"""Wrap any torch model in the one form that a build can export: float32 inputs, logits as outputs, and no dropout."""
 
 from __future__ import annotations
 
@@ -73,7 +67,6 @@ class TrainableModel(torch.nn.Module):
         """Return the outputs, such as logits float32 [n, classes]."""
         if self._tokens:
             inputs = inputs.long()
-        # The form turns probabilities or a single output into logits: see `read_form`.
         logits = self.form.logits(lambda: _logits_of(self.wrapped(inputs)))
         if hasattr(self, _LEVELS_BUFFER):
             levels: torch.Tensor = getattr(self, _LEVELS_BUFFER)
@@ -83,12 +76,13 @@ class TrainableModel(torch.nn.Module):
     def compare_with(self, levels: torch.Tensor) -> None:
         """Turn this into a regression model: from now on, `forward` returns a logit for each of the levels.
 
-        `levels` are standardised like the wrapped model's estimate, float32 [levels].
+        `levels` are standardised like the wrapped model's estimate, float32 [levels]. `QuantitySpec` defines the
+        logits.
         """
         self.register_buffer(_LEVELS_BUFFER, levels)
 
     def read_form(self, example: torch.Tensor, classes: int) -> None:
-        """Run the model on `example` to find out what its outputs are, and store the answer in `self.form`.
+        """Run the model on `example` to find out what its outputs are, and store the result in `self.form`.
 
         `forward` then returns a logit for each class, also if the model ends with probabilities or a single output.
 
@@ -115,7 +109,7 @@ class TrainableModel(torch.nn.Module):
         return []
 
     def plain_parameters(self) -> Iterator[tuple[str, torch.nn.Parameter]]:
-        """Yield each parameter with the name that it has without the wrappers of peft, the library that adds LoRA.
+        """Yield each parameter with the name that it has without the wrappers of peft.
 
         peft may train a copy of the head, and keep the original as `original_module`. Only the copy is yielded.
         """
@@ -152,7 +146,7 @@ def _logits_of(outputs: Any) -> torch.Tensor:
 
 
 def count_fixed_norms(model: torch.nn.Module) -> int:
-    """Return the number of batch norms with running statistics. The caller subtracts those that are trained."""
+    """Return the number of batch norms with running statistics."""
     norms = [module for module in model.modules() if isinstance(module, AnyBatchNorm)]
     return sum(norm.running_mean is not None for norm in norms)
 

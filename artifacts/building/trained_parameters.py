@@ -1,9 +1,5 @@
 """Select the parameters of a torch model that a training mode, such as `head` or `last-2`, trains.
 
-The modes are `full`, `head` (the output layers), `head-weight` (only their last weight), `last-N` (the last N blocks
-and all that follows), `lora:RANK`, or a shell pattern for names. A `TrainMode` has N in `size`, and the pattern in
-`names`.
-
 The last layers of a model are those that it uses last, which need not be those that it defines last. `order_of_use`
 finds this order from a forward pass. The other functions take it as `used`, and fall back on the order of definition.
 """
@@ -173,8 +169,8 @@ def _parameter_count(module: torch.nn.Module) -> int:
 def order_of_use(model: torch.nn.Module, example: torch.Tensor) -> list[str]:
     """Return the names of the parameters that the model's output depends on, in the order in which it uses them.
 
-    The order in which a module defines its layers can be another one. A parameter that is used several times, such as a
-    weight that the output layer shares with an embedding, has the place of its last use. It gets its first name.
+    A parameter that is used several times, such as a weight that the output layer shares with an embedding, has the
+    position of its last use. It gets its first name.
 
     The model must return a tensor. Its parameters keep their `requires_grad`.
     """

@@ -1,11 +1,6 @@
 """Run the files of a build before they are published, to prove that each engine computes what torch does.
 
-A build exports a torch model as files for up to three engines, or ways to train it. `STEP` runs a whole training step
-as one ordinary ONNX graph, `STEP_HALF` does so in float16, and `ORT_TRAINING` uses the package onnxruntime-training.
-The manifest lists each file under a key, its role. The role "prefix" is the frozen backbone, which computes features.
-
-This module opens the files of each engine and collects the results for the manifest. The comparisons themselves are in
-`step/parity_check.py` and `ort_training/building/self_check.py`.
+The comparisons themselves are in `step/parity_check.py` and `ort_training/building/self_check.py`.
 """
 
 from __future__ import annotations
@@ -88,8 +83,6 @@ def check_against_torch(
     backbone = "exact_prefix" if options.reduced else "prefix"
     engine = _open_engine(manifest, folder, STEP, backbone)
     features = engine.features(inputs)
-    # The first check demands a finite step from the model's own parameters. The second repeats torch's steps, and
-    # returns the largest differences in the outputs, the loss and the update.
     check_first_step(engine, steps, features)
     agreement = check_parity(engine, steps, features)
     weak_spots = find_weak_spots(engine, steps, inputs)

@@ -1,7 +1,12 @@
 """Run and train the models in an artifact folder with onnxruntime. No module here needs torch.
 
-``step`` works with any onnxruntime package. ``many_users`` is its version for simulations, and ``separate_step`` that
-for millions of trained values. This module finds out which of onnxruntime's packages, its *builds*, are installed.
+Open ``step`` first, which works with any onnxruntime package. ``many_users`` is its version for simulations,
+``separate_step`` that for millions of trained values, and ``linear_head`` that for a head with many classes.
+``many_users`` and ``separate_step`` derive faster graphs from the artifacts' step: ``static_graph`` reads it,
+``batching``, ``separate_parameters`` and ``blocked_convolutions`` rewrite it, and ``graph_builder`` writes the result.
+
+A *session* is a graph that is open in onnxruntime, and its *feeds* are its inputs by name. *Native* means in Python,
+and not in a browser. This module finds out which of onnxruntime's packages, its *builds*, are installed.
 """
 
 from __future__ import annotations

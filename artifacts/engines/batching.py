@@ -1,14 +1,9 @@
 """Turn the training step of one user into a step for many users at once, as ``vmap`` does in JAX and torch.
 
-A user is a participant of federated learning, with a batch and a copy of the trained parameters of their own.
-
-A value that belongs to a user gets a further first axis, that of the users. Most types of ONNX operators have a rule
-for this, and the others run in a loop over the users. The users share all other values, such as frozen weights, so that
-one matrix product serves all of them. Small models gain most: their steps consist of many operators that each take only
-microseconds.
-
-The step of one user is first read as a `StaticGraph`, which has the `shapes` of all values, small `constants`, and
-large `weights`. A `GraphBuilder` collects the new graph: its methods add a node, and return the name of the result.
+A value that belongs to a user, such as its batch or its trained parameters, gets a further first axis, that of the
+users. Most types of ONNX operators have a rule for this, and the others run in a loop over the users. The users share
+all other values, such as frozen weights, so that one matrix product serves all of them. Small models gain most: their
+steps consist of many operators that each take only microseconds.
 """
 
 from __future__ import annotations

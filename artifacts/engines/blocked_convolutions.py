@@ -88,7 +88,6 @@ class _Blocking:
         self._has_blocked: set[str] = set()
 
     def result(self) -> StaticGraph:
-        """Return the new graph."""
         nodes: list[Node] = []
         for node in self._graph.nodes:
             if node.kind == "Conv" and self._gains(node):
@@ -112,7 +111,7 @@ class _Blocking:
         return fills_blocks and pixels >= _FEWEST_PIXELS
 
     def _can_pool(self, pool: Node) -> bool:
-        """Return whether a pooling's images are blocked already, and the places of its maxima are not needed."""
+        """Return whether a pooling's images are blocked already, and the positions of its maxima are not needed."""
         return pool.input[0] in self._has_blocked and self._read.isdisjoint(pool.output[1:])
 
     def _convolution(self, node: Node) -> Iterator[Node]:

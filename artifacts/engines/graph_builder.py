@@ -1,4 +1,4 @@
-"""Write a new ONNX graph node by node, as `batching.py` does when it derives a training step for many users.
+"""Write a new ONNX graph node by node.
 
 Values are passed around by their names, which the builder chooses. Adding the same node or constant again returns the
 name of the first one, so callers need not keep track of what exists.

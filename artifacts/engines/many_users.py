@@ -4,12 +4,7 @@
 parameters as one vector, or divided into their tensors, which is faster. A model for which no such graph can be derived
 is trained user by user with the ordinary `StepEngine`, which also does all predictions.
 
-A session is such a graph, opened in onnxruntime. The graph for `many` users has a first axis for them, and the graph
-for a single user does not. "Feeds" are the inputs of a graph, by name.
-
-A step takes FEATURES (the outputs of the frozen layers), TARGETS (class probabilities), PARAMETERS and the learning
-RATE. It returns the LOSS and NEW_PARAMETERS. An optimizer such as AdamW also takes its STATE and the STEP number, and
-returns NEW_STATE. `spec.state` is the number of vectors in that state.
+The graph for `many` users has a first axis for them, and the graph for a single user does not.
 """
 
 from __future__ import annotations
@@ -203,7 +198,6 @@ class ManyUsersEngine:
         task = self._single.task_feeds()
         feeds[RATE] = task[RATE]
         if ANCHOR in task:
-            # The anchor is the initial parameters, towards which FedProx's proximal term pulls.
             anchors = np.split(task[ANCHOR], np.cumsum(session.sizes)[:-1])
             feeds |= dict(zip(_names(ANCHOR, session.sizes), anchors, strict=True))
         if self._state is not None:

@@ -84,7 +84,6 @@ class _Separation:
             self._shapes |= {name: (size,) for name, size in zip(vector.parts, sizes, strict=True)}
 
     def result(self) -> StaticGraph:
-        """Return the new graph."""
         for node in self._graph.nodes:
             self._add(replace(node, input=tuple(self._renamed.get(name, name) for name in node.input)))
         if NEW_PARAMETERS in self._vectors:

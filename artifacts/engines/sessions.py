@@ -1,7 +1,6 @@
 """Provide the base of the native engines: onnxruntime's sessions, opened without torch, with checked inputs.
 
-An engine predicts and trains with the files of an artifact folder. "Native" means in Python, and not in a browser. A
-task is one user's work in one round. Other modules import onnxruntime from here, so that it never loads torch.
+Other modules import onnxruntime from here, so that it never loads torch.
 """
 
 from __future__ import annotations
@@ -75,9 +74,9 @@ def opening(what: str = "the artifacts") -> Iterator[None]:
 class SessionEngine:
     """Base of the engines that predict with and train one copy of a model. They are not thread-safe.
 
-    A subclass takes the paths of the files by their role, which is their key in the manifest, and opens its sessions.
-    It adds `begin`, which starts a task, `predict` and `train_step`. All methods raise EngineError when onnxruntime
-    cannot open a file, an array does not fit the model, or no task has begun.
+    A subclass takes the paths of the files by their role, and opens its sessions. It adds `begin`, which starts a task,
+    `predict` and `train_step`. All methods raise EngineError when onnxruntime cannot open a file, an array does not fit
+    the model, or no task has begun.
     """
 
     def __init__(self, manifest: ArtifactManifest, threads: int) -> None:
@@ -85,7 +84,7 @@ class SessionEngine:
         self.options = session_options(threads)
         self._batch = manifest.memory.forward_batch
         self._prefix: InferenceSession | None = None
-        """The session of the backbone, the frozen layers before the first trained one. Subclasses open it, if any."""
+        """The session of the backbone. Subclasses open it, if any."""
 
     def features(self, inputs: Floats) -> Floats:
         """Return the activations of the frozen backbone for model inputs float32 [n, ...].

@@ -1,8 +1,7 @@
 """Read a training step's ONNX graph with a fixed batch size, so that `batching.py` can rewrite it for many users.
 
-The rewritten graph trains many simulated clients (users) in one call, and the rewriting needs the shape of every value.
-With a fixed batch size, all shapes can be inferred. Everything that the graph computes from shapes alone then becomes a
-constant.
+The rewriting needs the shape of every value. With a fixed batch size, all shapes can be inferred. Everything that the
+graph computes from shapes alone then becomes a constant.
 """
 
 from __future__ import annotations

@@ -1,11 +1,8 @@
 """Train in Python with a training step that was exported as an ONNX graph, without onnxruntime's training API.
 
 The graph is a pure function from parameters and a batch to new parameters. The engine only keeps its results, and feeds
-them to the next step. For each task, which is one user's work in one round, a client calls `begin`, then `features`
-once for its examples, `train_step` for each batch, and `parameters` at the end.
-
-The *manifest* describes the exported files. Its `StepSpec` has the shapes of one example's `features` and `outputs`.
-Features are the results of the frozen layers. *Feeds* are a graph's inputs, whose names are constants such as `RATE`.
+them to the next step. For each task, a client calls `begin`, then `features` once for its examples, `train_step` for
+each batch, and `parameters` at the end.
 """
 
 from __future__ import annotations
@@ -38,9 +35,7 @@ from fedbus.bus.process.temporary_folders import temporary_folder
 class StepEngine(SessionEngine):
     """Trains one user at a time.
 
-    `files` has paths by their keys in the manifest: the graphs `predict` and `step`, and optionally `prefix` (the
-    frozen backbone) and `weights`. The base class provides `features`, which runs `_prefix`, and `_parts`, which
-    divides examples into batches for a forward pass.
+    `files` has paths by role: the graphs `predict` and `step`, and optionally `prefix` and `weights`.
     """
 
     def __init__(self, manifest: ArtifactManifest, files: Mapping[str, Path], *, threads: int = 1) -> None:
@@ -85,10 +80,8 @@ class StepEngine(SessionEngine):
         self._check_parameters(base)
         self._feeds = {PARAMETERS: np.ascontiguousarray(base), RATE: np.array(rate_of_task(learning_rate), np.float32)}
         if self.spec.state:
-            # `state` is the number of vectors that the optimizer keeps, such as AdamW's two moments.
             self._feeds |= {STATE: np.zeros((self.spec.state, len(base)), np.float32), STEP: np.zeros((), np.float32)}
         if self.spec.anchored:
-            # FedProx's proximal term needs the parameters from the beginning of the task.
             self._feeds[ANCHOR] = self._feeds[PARAMETERS]
 
     def predict(self, features: Floats) -> Floats:

@@ -1,8 +1,4 @@
-"""Export the model of a run with `--code`, in which a program of the participants does the training.
-
-fedbus has no graph of such a model. It knows only the names, shapes and types of its tensors, and keeps their values in
-one float32 vector. The export restores the tensors from this vector.
-"""
+"""Export the model of a run with own code."""
 
 from __future__ import annotations
 

@@ -1,8 +1,4 @@
-"""Predict with an image model that `fedbus model export` has written as ONNX, so that models can be compared.
-
-The file's metadata describe its input and classes. `pixel_table` has the normalised input for each value of a pixel,
-and `to_pixel_values` applies it to a batch of images.
-"""
+"""Predict with an image model that `fedbus model export` has written as ONNX, so that models can be compared."""
 
 from __future__ import annotations
 

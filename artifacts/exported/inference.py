@@ -1,7 +1,6 @@
 """Write the ONNX file of `fedbus model export`: a trained model with all its weights, for inference.
 
-Its graph comes from the *artifacts*, the files with which clients have trained. The file describes its own input and
-classes in its metadata.
+The file describes its own input and classes in its metadata.
 """
 
 from __future__ import annotations
@@ -76,7 +75,6 @@ def inference_pieces(
     if scaling is not None:
         whole_graph.add_standardisation(model, source, scaling)
         properties[SCALING_KEY] = scaling.model_dump_json()
-    # This changes the output of a regression model, and leaves a classifier as it is.
     whole_graph.return_quantity(model, manifest.model)
     model.producer_name = "fedbus"
     onnx.helper.set_model_props(

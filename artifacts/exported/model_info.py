@@ -1,7 +1,4 @@
-"""Describe the classes and the preprocessing of an exported model in a JSON file, which is the same for all formats.
-
-The facts come from the manifest of the artifacts, the files with which the model was trained.
-"""
+"""Describe the classes and the preprocessing of an exported model in a JSON file, which is the same for all formats."""
 
 from __future__ import annotations
 
@@ -24,8 +21,6 @@ def model_info(manifest: ArtifactManifest, scaling: Scaling | None) -> bytes:
         info[RESIZING_KEY] = describe_resizing(input_of(manifest).resizing)
     if scaling is not None:
         info["scaling"] = scaling.model_dump(mode="json")
-    # If fedbus has chosen the network, its user has no source code of it. So the manifest's free-form facts, `base`,
-    # list its layers.
     if LAYERS_KEY in manifest.base:
         info[LAYERS_KEY] = manifest.base[LAYERS_KEY]
     info["trained"] = [tensor.model_dump(mode="json") for tensor in manifest.trainable]

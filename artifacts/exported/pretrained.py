@@ -2,12 +2,12 @@
 
 `fedbus model export` writes such folders, and comparisons of models read them back. Neither needs torch or
 transformers. What only those libraries know, such as the configuration and the names of saved tensors, was recorded in
-the field `base` of the artifacts' manifest when they were built. The artifacts are the ONNX graphs and weights with
-which clients train, and the base model is the pretrained model from which they were built.
+the field `base` of the artifacts' manifest when they were built. Here, the base model is the pretrained model of that
+build.
 
 `manifest.base` can have these keys: "config" is the content of `config.json`, "source" the base model's name or path,
-and "tensors" maps saved tensor names to those in `Weights`, the model's arrays by name. "own" marks a `fedbus.Model`,
-and `POOLING_KEY` a head that averages all tokens. `manifest.mode` says what is trained; for LoRA, its size is the rank.
+and "tensors" maps saved tensor names to those in `Weights`. "own" marks a `fedbus.Model`, and `POOLING_KEY` a head that
+averages all tokens.
 """
 
 from __future__ import annotations

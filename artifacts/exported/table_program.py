@@ -1,8 +1,8 @@
 """Write the Python program that applies an exported model to new rows of a table, without fedbus.
 
 The program goes into the model's README.md. It reads a CSV file, and encodes its cells as the table's schema describes:
-the same categories, units, dates and values for gaps (missing cells) as in the training. To stay short, it has code
-only for the types of columns that this table has. So it is put together from pieces of text.
+the same categories, units, dates and values for gaps as in the training. To stay short, it has code only for the types
+of columns that this table has. So it is put together from pieces of text.
 
 In the program, `encode(column, cell)` returns the model's input values for one cell. `column` is an entry of the
 schema's JSON file. Its "gap" replaces a missing cell, or is None if such rows are left out. The pieces share the

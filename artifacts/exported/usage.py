@@ -1,9 +1,4 @@
-"""Write the usage section of an exported model's README.md: Python programs that predict without fedbus.
-
-The manifest's `model` describes the input: `ImageSpec` for images, `TextClassifierSpec` for texts to classify,
-`TextSpec` for a language model, or else vectors. Its `base` records the model from which training began. A model with
-a "quantity" is a regression model, which returns a number instead of logits.
-"""
+"""Write the usage section of an exported model's README.md: Python programs that predict without fedbus."""
 
 from __future__ import annotations
 

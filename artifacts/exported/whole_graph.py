@@ -1,9 +1,8 @@
 """Combine the artifacts' graphs and weights into one ONNX model, from raw inputs to logits or to a quantity.
 
-For training, a model is spread over several files, and takes its parameters as inputs. `inference.py` uses these
-functions to undo that for an export. `files` has the paths of the artifact files by their keys in the manifest.
-`weights` has the trained and the frozen tensors by name, and `source` is the name of the exported model's input.
-A quantity is the number that a regression model estimates, such as a price.
+For training, a model is spread over several files, and takes its parameters as inputs. These functions undo that for an
+export. `files` has the paths of the artifact files by role. `weights` has the trained and the frozen tensors by name,
+and `source` is the name of the exported model's input.
 """
 
 from __future__ import annotations
@@ -106,9 +105,7 @@ def _with_weights(path: Path, weights: Weights) -> Any:
 def return_quantity(model: Any, spec: ModelFacts) -> None:
     """Change a regression model in place, so that it returns its estimate, float32 [n]. Leave a classifier unchanged.
 
-    For training, a regression model has outputs [n, levels] like a classifier. Levels are fixed values of the quantity,
-    in ascending order. The output for each is the negative squared distance of the standardised estimate from it, so
-    the distances from the first and the last level determine the estimate.
+    The outputs for the first and the last level determine the estimate; see `QuantitySpec`.
     """
     quantity = quantity_in(spec)
     if quantity is None:
@@ -132,8 +129,6 @@ def return_quantity(model: Any, spec: ModelFacts) -> None:
     # The same computation as `standardised_estimates` in `fedbus.artifacts.quantities`.
     from_low = distance_from("quantity.first")
     from_high = distance_from("quantity.last")
-    # The estimate is `low` plus or minus `from_low`. It lies below `low` exactly if its distance from `high` exceeds
-    # both its distance from `low` and the range between the two.
     is_below = add("Greater", from_high, add("Max", from_low, "quantity.range"))
     offset = add("Where", is_below, add("Neg", from_low), from_low)
     standardised = add("Add", offset, "quantity.low")

@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 from fedbus.artifacts.errors import ModelExportError
 
 EXPORT_ROLES = ("eval_model", "checkpoint")
-"""Keys in the manifest of the files that contain the whole model: its graph and its parameters."""
+"""Roles of the files that contain the whole model: its graph and its parameters."""
 # A checkpoint is a FlatBuffer:
 # https://github.com/microsoft/onnxruntime/blob/v1.19.2/onnxruntime/core/flatbuffers/schema.
 # Its root table refers to the module's state, which has two vectors of tensors. A field of a table is addressed by its

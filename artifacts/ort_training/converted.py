@@ -2,8 +2,7 @@
 
 Artifacts of early fedbus versions have files only for the training build, which does not exist for Python 3.12 and
 newer. `standard_gradients.py` turns their ``training_model.onnx`` into an ordinary graph that returns the gradients,
-and this engine applies the optimizer in numpy. If a model has a frozen backbone (the prefix), the files whose names
-begin with "suffix_" have its trained part.
+and this engine applies the optimizer in numpy.
 """
 
 from __future__ import annotations
@@ -36,9 +35,6 @@ from fedbus.artifacts.ort_training.standard_gradients import replace_training_op
 
 class ConvertedEngine(SessionEngine):
     """Trains with the files for the training build, and gives the same results as that build except for rounding.
-
-    For each task, which is one user's work in a round, a client calls `begin`, passes the inputs through the inherited
-    `features` (the frozen backbone), calls `train_step` or `predict` for each batch, and reads `parameters`.
 
     Raises ModelExportError when the checkpoint cannot be read.
     """

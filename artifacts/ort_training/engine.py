@@ -1,7 +1,4 @@
-"""Train natively with onnxruntime's training build, without the parts of its Python API that import torch.
-
-This API updates the parameters with an ONNX graph, the optimizer model, which contains the learning rate as a constant.
-"""
+"""Train natively with onnxruntime's training build, without the parts of its Python API that import torch."""
 
 from __future__ import annotations
 
@@ -24,11 +21,11 @@ _TRAINABLE_ONLY = True
 
 
 class NativeTrainer(SessionEngine):
-    """Trains one copy of a model in Python, for one task after the other. A task is one user's work in one round.
+    """Trains one copy of a model in Python, for one task after the other.
 
-    `files` has the paths of the artifacts by their keys in the manifest. If it contains `prefix_model`, the model is
-    split: that file computes the frozen first layers (the backbone), and the files `suffix_…` train the rest.
-    Otherwise, the trainer opens the files of the whole model.
+    `files` has the paths of the artifacts by role. If it contains `prefix_model`, the model is split: that file
+    computes the backbone, and the files `suffix_…` train the rest. Otherwise, the trainer opens the files of the whole
+    model.
 
     Every method that takes inputs of the model also takes the results of `features`. Until `begin` sets a learning
     rate, that of the optimizer model applies.

@@ -1,9 +1,9 @@
-"""Replace the learning rate in an optimizer model, the ONNX graph with which onnxruntime updates parameters.
+"""Replace the learning rate in an optimizer model.
 
-The learning rate is a raw float32 initializer of this graph. A walk over the protobuf fields finds its four bytes
-(encoding: https://protobuf.dev/programming-guides/encoding/; field numbers: onnx.proto, IR version 10). The browser has
-no onnx package, so ``browser_client/src/training/learning_rate.ts`` implements the same walk. Shared test vectors check
-that both produce the same bytes.
+The learning rate is a raw float32 initializer of the model's graph. A walk over the protobuf fields finds its four
+bytes (encoding: https://protobuf.dev/programming-guides/encoding/; field numbers: onnx.proto, IR version 10). The
+browser has no onnx package, so ``browser_client/src/training/learning_rate.ts`` implements the same walk. Shared test
+vectors check that both produce the same bytes.
 """
 
 from __future__ import annotations
@@ -54,7 +54,6 @@ def with_learning_rate(optimizer_model: bytes, initializer: str, learning_rate: 
 
 def _find_initializer(model: bytes, name: str) -> int:
     """Return the offset of the initializer's four bytes."""
-    # `_fields` yields an int for a plain number, and a byte range for a nested message such as a graph or a tensor.
     for model_field, graph_span in _fields(model, (0, len(model))):
         if model_field != _MODEL_GRAPH or isinstance(graph_span, int):
             continue

@@ -1,7 +1,7 @@
 """Rewrite a graph of onnxruntime's training build so that any onnxruntime package computes its gradients.
 
 In the ``training_model.onnx`` of a Vision Transformer, only a few operators need that build. This module replaces them
-by standard operators, most of them as ONNX functions inside the model. `converted.py` trains with the result.
+by standard operators, most of them as ONNX functions inside the model.
 """
 
 from __future__ import annotations

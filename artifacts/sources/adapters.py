@@ -1,6 +1,6 @@
 """Merge a PEFT adapter, such as LoRA, into its base model, so that a build can load the result like any other model.
 
-`source` is the adapter's folder, or its name on the Hugging Face hub. The merged model is saved in a cache.
+The merged model is saved in a cache.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Read and reorder the classes of a Hugging Face classifier of images or texts.
 
-A dataset can list a pretrained model's classes in another order. The model then keeps its *head*, the last layers that
-turn features into logits, and only the order of their outputs changes.
+A dataset can list a pretrained model's classes in another order. The model then keeps its head, and only the order of
+its outputs changes.
 """
 
 from __future__ import annotations

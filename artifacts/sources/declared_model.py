@@ -1,11 +1,7 @@
 """Declare a user's torch module as a model: ``fedbus.Model``, with ``Images``, ``Vectors`` or ``Text`` as its input.
 
 These classes are part of the public API. They check their arguments at once, so that an error points to the line that
-declares the model. The build then reads a `Model` through the protocol `Buildable`, and describes it in the manifest.
-
-A regression model estimates a *quantity*, such as a price. fedbus trains it like a classifier whose classes are fixed
-values of the quantity, its *levels*. The build turns the model's estimate into one output for each level, the negative
-squared distance from it, and the targets mark the level of the true value.
+declares the model.
 """
 
 from __future__ import annotations

@@ -33,7 +33,7 @@ CHECKPOINT = re.compile(r"checkpoint-(\d+)")
 """Name of a folder that a Trainer of transformers writes, with the number of its step."""
 _HINT = "check the spelling; name a folder written by save_pretrained, or a model on a hub that this machine can reach"
 _TIMM = "timm"
-# Seconds to wait for the hub's answer.
+# Seconds to wait for the hub's response.
 _TIMEOUT_S = 10
 _WEIGHT_FILES = {"model*.safetensors": "model.safetensors", "pytorch_model*.bin": "pytorch_model.bin"}
 """Patterns for files with weights, and the usual name. transformers prefers the first."""
@@ -51,11 +51,11 @@ def check_exists(source: str) -> None:
 def loading(source: str, stage: Stage | None = None) -> Iterator[None]:
     """Turn any exception of the model libraries inside this block into an ExportError of one line.
 
-    `stage` is a function that shows a line of progress. With it, the weights of a model on the hub are downloaded
-    before the block, so that the download's progress can be shown.
+    With `stage`, the weights of a model on the hub are downloaded before the block, so that the download's progress can
+    be shown.
 
-    Raises ExportError before the block runs when `source` is neither a folder nor a downloaded model, and
-    the hub does not have it or cannot be reached.
+    Raises ExportError before the block runs when `source` is neither a folder nor a downloaded model, and the hub does
+    not have it or cannot be reached.
     """
     disable_progress_bar()
     check_exists(source)

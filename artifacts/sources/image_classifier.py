@@ -1,8 +1,6 @@
 """Load a Hugging Face image classifier to build artifacts from, and give its head the wanted classes.
 
-The *head* is the last layers, which turn features into logits, and the *body* is the rest. `load_base` keeps, reorders
-or replaces the head. It also reads the settings of the model's *image processor* from the file `FILE_NAME`, so that
-images get the size and the pixel statistics that the model was trained on.
+The settings of its image processor give the size and the pixel statistics that the model was trained on.
 """
 
 from __future__ import annotations
@@ -40,11 +38,7 @@ _CLASS_NAMES = ("id2label", "label2id", "label_names")
 
 @dataclass(frozen=True)
 class ImageModel:
-    """An image classifier to build artifacts from. Its pixel values are (uint8/255 - mean) / std for each channel.
-
-    Artifacts are the ONNX files and the manifest from which clients train. The build reads the same members here as of
-    a `fedbus.Model`: it exports `module`, and writes `about`, `describe` and the task type `kind` into the manifest.
-    `loss` is None, which stands for the mean cross-entropy.
+    """A `Buildable` image classifier. Its pixel values are (uint8/255 - mean) / std for each channel.
 
     Attributes:
         origin: records in the manifest where the model is from: its source, revision and image processor settings.

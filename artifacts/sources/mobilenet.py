@@ -133,7 +133,7 @@ class MobileNetV3(nn.Module):
 
 @dataclass(frozen=True)
 class _WithNewHead(Model):
-    """The model as a build takes it. The build copies `about` into the manifest of the artifacts."""
+    """The model as a build takes it."""
 
     @property
     def about(self) -> dict[str, Any]:

@@ -36,7 +36,7 @@ def load_function(
 
     The name may also be that of a ``torch.nn.Module`` subclass or of a variable. A bare module does not describe its
     input, so it is assumed to take ``examples``, the format of the dataset. ``quantity`` is set for regression. The
-    ``classes`` are then the numbers to which the dataset has rounded its labels.
+    ``classes`` are then its levels.
 
     This executes the file with the permissions of the current user. Random weights depend on ``seed``, unless the file
     sets its own.
@@ -87,7 +87,6 @@ def _create(path: Path, name: str, examples: ExampleFormat | None) -> Model:
                     )
                 value = value()
             model = _as_model(value, source, examples)
-            # The export needs the module in float32 on the CPU, without wrappers such as DataParallel.
             return replace(model, module=make_plain(model.module, model.input))
     except FileNotFoundError:
         raise

@@ -1,8 +1,8 @@
 """Compute the first head of a text classifier from the features of its class names.
 
-The head is the linear layer after a sentence encoder, and features are the encoder's embeddings. With this head, a text
-gets the class whose name is nearest, before any training. The features of all names have much in common, for instance
-because names are short. So their mean is subtracted, and each class's weights point from there to its name.
+With this head, a text gets the class whose name is nearest, before any training. The features of all names have much in
+common, for instance because names are short. So their mean is subtracted, and each class's weights point from there to
+its name.
 """
 
 from __future__ import annotations

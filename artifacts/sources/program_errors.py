@@ -1,7 +1,4 @@
-"""Turn an exception of a user's Python file into an error with the line that caused it, and with advice.
-
-`fedbus artifacts build --model FILE.py:function` runs such a file, the *program*, to get its model.
-"""
+"""Turn an exception of a user's Python file into an error with the line that caused it, and with advice."""
 
 from __future__ import annotations
 

@@ -1,11 +1,4 @@
-"""Suggest a model for a dataset: a small neural network with random weights, which fedbus trains from scratch.
-
-The mode "full" in the build options means that all parameters are trained. A "quantity" is the label of a regression.
-
-The dataset's manifest shows the kind of its examples: it has an `image` format, a number of `tokens` for texts, or a
-number of `values` for vectors. Vectors from a table also have its schema in `table`. A `Model` pairs a torch module
-with the matching description of its inputs: `Images`, `Text` or `Vectors`.
-"""
+"""Suggest a model for a dataset: a small neural network with random weights, which fedbus trains from scratch."""
 
 from __future__ import annotations
 
@@ -32,9 +25,11 @@ from fedbus.data.wording import OTHER_DATA
 HIDDEN_WIDTH = 128
 """Width of the hidden layer of a plain perceptron."""
 MANY_NUMBERS = 100
-"""Count of numeric inputs above which the learning rate is lower. AdamW moves each weight by about the rate in its
-first steps. For correlated inputs, such as those of a time series, these moves add up, and the loss diverges. A table
-with so many numbers also gets no bins, which are extra features that mark the interval in which each number lies."""
+"""Count of numeric inputs above which the learning rate is lower.
+
+AdamW moves each weight by about the rate in its first steps. For correlated inputs, such as those of a time series,
+these moves add up, and the loss diverges. A table with so many numbers also gets no bins in `TableFeatures`.
+"""
 RATE_FOR_MANY_NUMBERS = 0.005
 _RATE_FOR_FEW_NUMBERS = 0.05
 """Learning rate of a plain perceptron with up to `MANY_NUMBERS` numeric inputs."""

@@ -1,7 +1,6 @@
 """Load a Hugging Face classifier or encoder of texts, as a text classifier to build training artifacts from.
 
-Training artifacts are the ONNX graphs and weights that clients train with, and their manifest describes them. The
-classifier's torch module takes token ids only, and computes the attention mask from the padding token.
+The classifier's torch module takes token ids only, and computes the attention mask from the padding token.
 
 The `classes` of a `Tokenizer` are its vocabulary: the text of each token, in the order of their ids. They are unrelated
 to the classes that the model predicts.
@@ -58,7 +57,6 @@ class TextClassifier:
     name: str
     about: Mapping[str, Any]
     tokenizer: Path | None
-    # The build reads the task type and the loss from every kind of model. None selects the default cross-entropy.
     kind = "text-classification"
     loss = None
 

@@ -1,7 +1,4 @@
-"""Run a user's Python file as Python itself would, without its main block.
-
-`fedbus artifacts build --model FILE.py:function` takes its model from such a file.
-"""
+"""Run a user's Python file as Python itself would, without its main block."""
 
 from __future__ import annotations
 
@@ -36,7 +33,7 @@ class _StandardModules(MetaPathFinder):
     def find_spec(
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        """Find a top-level standard module outside the program's folders. Python calls this for each new import."""
+        """Find a top-level standard module outside the program's folders."""
         if path is not None or fullname not in sys.stdlib_module_names:
             return None
         return PathFinder.find_spec(fullname, [folder for folder in sys.path if folder not in _latest.folders])

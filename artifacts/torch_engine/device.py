@@ -1,8 +1,4 @@
-"""Open the CPU or GPU that ``--device`` names, for computing in float32 within its memory.
-
-Simulations compute many examples, or the training steps of many clients, in one *call* of a model's graph.
-``bytes_per_call`` is the memory budget from which the torch engine derives how many.
-"""
+"""Open the CPU or GPU that ``--device`` names, for computing in float32 within its memory."""
 
 from __future__ import annotations
 

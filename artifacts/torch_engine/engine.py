@@ -1,7 +1,6 @@
 """Train many simulated users in one call of torch. Their parameters and optimizers stay on the device between steps.
 
-The engine runs the same ONNX graphs as real clients do. Their roles, or keys in the manifest, are "prefix" for the
-frozen backbone, "predict" for the trained part, and "step" for one training step. `vmap` maps the step over the users.
+The engine runs the same ONNX graphs as real clients do.
 """
 
 from __future__ import annotations
@@ -53,8 +52,6 @@ class TorchEngine:
         assert manifest.step is not None, "the files of this engine come with their description"
         self._manifest = manifest
         self._spec = manifest.step
-        """The step's description: the shapes of one example's `features` and `outputs`, and as `state` the number of
-        vectors that the optimizer keeps between steps, such as 2 for AdamW and 0 for plain SGD."""
         self._device = device
         outputs = {
             "prefix": [names.FEATURES],
@@ -182,7 +179,7 @@ class TorchEngine:
     def _in_parts(self, role: str, run: Callable[..., T], *arrays: NDArray[Any]) -> list[T]:
         """Call a function with as many rows of the arrays at a time as fit into the memory, and return the results.
 
-        `computing` raises DeviceError if the memory runs out. The limit for this `role` is then halved for good.
+        If the memory runs out, the limit for this `role` is halved for good.
         """
         results = []
         start = 0

@@ -4,9 +4,8 @@ Reading a value back from a GPU makes the program wait for it. So shapes and oth
 first call with inputs of some shapes computes everything that follows from shapes and constants, and records the
 remaining operators as the *plan* for those shapes. Later calls only run the plan, whose constants are on the device.
 
-Throughout, `fixed` contains the tensors that do not depend on the examples, and `values` those that do, by name.
-To *fold* an operator is to compute it in advance, because all its inputs are fixed. `OPERATORS` has a torch function
-for each ONNX operator, and `PLAIN_INPUTS` the positions of the arguments that it takes as Python lists.
+Throughout, `fixed` contains the tensors that do not depend on the examples, and `values` those that do, by name. To
+*fold* an operator is to compute it in advance, because all its inputs are fixed.
 """
 
 from __future__ import annotations

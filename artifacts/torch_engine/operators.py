@@ -1,9 +1,9 @@
 """Compute ONNX's operators (opset 20) with torch.
 
 ``graph.py`` runs a training graph by calling the function in ``OPERATORS`` for each node, with the inputs by position
-and the attributes by name. A function has to work under ``torch.func.vmap``, which trains many users at once. It must
-not convert a tensor's values to Python numbers, which fails under vmap and would wait for the GPU. And it must not make
-a tensor on another device than that of its inputs.
+and the attributes by name. A function has to work under ``torch.func.vmap``. It must not convert a tensor's values to
+Python numbers, which fails under vmap and would wait for the GPU. And it must not make a tensor on another device than
+that of its inputs.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
 """Train batch norms that have never seen an example with the statistics of each batch.
 
-A batch norm normalises with running statistics, the mean and variance of each channel. In a pretrained model, these
-describe its training data, and fedbus keeps them. In a model with random weights, all means are 0 and all variances 1,
-so that the layer would normalise nothing. Its training step therefore does what torch does in training mode: it
-normalises with the statistics of the batch, and moves the running statistics towards them. The running statistics are
-part of the trained parameters, so the server averages them like weights.
+The running statistics of a pretrained model describe its training data, and fedbus keeps them. In a model with random
+weights, all means are 0 and all variances 1, so that a batch norm would normalise nothing. The training step of such a
+model therefore does what torch does in training mode: it normalises with the statistics of the batch, and moves the
+running statistics towards them. The running statistics are part of the trained parameters, so the server averages them
+like weights.
 """
 
 from __future__ import annotations

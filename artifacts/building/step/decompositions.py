@@ -4,8 +4,8 @@ The gradients of convolutions and of pooling extract windows from the images, an
 faster way for the most common convolutions.
 
 torch's tracer calls each function in place of the operator that the table at the end names, with the same arguments. A
-function returns `NotImplemented` to leave the operator as it is. An "extent" is the size of a tensor along one axis.
-In the `_backward` functions, `gradient` is that of the operator's result, and `positions` counts its windows per axis.
+function returns `NotImplemented` to leave the operator as it is. In the `_backward` functions, `gradient` is that of
+the operator's result, and `positions` counts its windows per axis.
 
 `images` and `gradient` are [batch, channels, *spatial axes], and a convolution's `weight` is [output channels, input
 channels / groups, *spatial axes]. So the spatial axes begin at index 2.
@@ -56,7 +56,6 @@ def convolution_backward(
     images_gradient = weight_gradient = bias_gradient = None
     stride, padding, dilation = (_per_axis(values, weight.ndim - 2) for values in (stride, padding, dilation))
     needs_images, needs_weight, needs_bias = output_mask
-    # A plain convolution has a stride and a dilation of 1, and one group.
     is_plain = not transposed and {*stride, *dilation, groups} == {1}
     if is_plain and winograd.saves_time(images, weight):
         of_images, of_weight, of_bias = winograd.gradients(gradient, images, weight, padding)

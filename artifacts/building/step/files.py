@@ -1,11 +1,7 @@
 """Write a model's traced graphs as the ONNX files with which clients train without a training API (the engine `step`).
 
-These are `prefix` for the frozen backbone, `predict` for the trained part, and `step` for one training step. Such a key
-of a file in the manifest is its role. The files have only standard operators. They share the frozen weights by
-referring to ranges of bytes in one safetensors file.
-
-`parts` has the torch graphs of the `whole` model, its `prefix` and its `trained` part. Its `layout` lists the trained
-tensors, which the graphs take as one flat input.
+These are `prefix` for the frozen backbone, `predict` for the trained part, and `step` for one training step. The files
+have only standard operators. They share the frozen weights by referring to ranges of bytes in one safetensors file.
 """
 
 from __future__ import annotations
@@ -115,14 +111,13 @@ def write_step(folder: Path, parts: SplitModel, loss: Loss, options: BuildOption
     return StepSpec(
         features=tuple(features.shape[1:]),
         outputs=tuple(parts.outputs.shape[1:]),
-        # The step has further inputs: so many vectors of optimizer state, and for FedProx the initial parameters.
         state=STATE_ROWS[options.optimizer],
         anchored=options.proximal > 0,
     )
 
 
 def _frozen_weights(parts: SplitModel, graph: GraphModule) -> dict[str, torch.Tensor]:
-    """Return the frozen tensors that a graph uses, by their names without the parts that wrapper modules add."""
+    """Return the frozen tensors that a graph uses, by their plain names."""
     return {exported_name(name): value for name, value in frozen_tensors(graph, parts.layout).items()}
 
 

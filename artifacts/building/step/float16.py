@@ -2,9 +2,6 @@
 
 onnxruntime's converter does the work. This module tells it which nodes must stay in float32. They carry no marks, so
 they are found by what they depend on: the update, for example, is everything downstream of the finished gradient.
-
-A step's graph computes the model's OUTPUTS from the batch's FEATURES, then the LOSS, the gradient and NEW_PARAMETERS.
-It multiplies the loss by GRADIENT_SCALE, so that small gradients survive in float16, and divides the gradient again.
 """
 
 from __future__ import annotations

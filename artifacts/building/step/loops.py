@@ -1,18 +1,14 @@
 """Export recurrent layers and their gradients as loops (ONNX's operator Scan), instead of a copy for each time step.
 
-`cells.py` defines a time step and its gradient. This module takes them to ONNX in three stages:
+`cells.py` defines a time step, its gradient and the names of their values. This module takes both steps to ONNX in
+three stages:
 
 1. While a model is exported, `RecurrentLayersAsLoops` replaces its recurrent layers by the custom operator `LOOP`.
 2. The gradient of `LOOP` is another `LOOP`, which takes the cell's `backward` step in the opposite direction.
 3. `write_scan` translates each `LOOP` into a Scan.
 
 `backward` means that a loop computes gradients. `reverse` means that it goes from the last position to the first, as
-one half of a bidirectional layer does. `of_x` is the gradient of x, and `projected` is a layer's input after its input
-weight and bias.
-
-A step returns its states, followed by two further results. In a forward step, these are the hidden state before the
-step, and the values that are saved for the gradient. In a backward step, they are the gradients of `projected` and of
-the product with the recurrent weight.
+one half of a bidirectional layer does.
 """
 
 from __future__ import annotations
@@ -36,7 +32,6 @@ _OPERATORS = {
 
 
 def _step(cell: str, backward: bool) -> CellStep:
-    """Return the step of a cell, or of its gradient."""
     return CELLS[cell].backward if backward else CELLS[cell].forward
 
 
@@ -110,7 +105,6 @@ class RecurrentLayersAsLoops(TorchFunctionMode):
     """Computes ``torch.nn.LSTM``, ``GRU`` and ``RNN`` with `LOOP`, unless they have projections or packed inputs."""
 
     def __torch_function__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
-        """Replace a call of a recurrent layer. While this mode is active, torch passes all its calls through here."""
         name = getattr(func, "__name__", "")
         # The nine arguments are those of `_layers` after `cell`. For packed inputs, the fourth one is the parameters
         # instead of `has_biases`.

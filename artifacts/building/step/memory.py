@@ -1,8 +1,4 @@
-"""Estimate from a model's graph how much memory it needs, so that clients can choose the size of their batches.
-
-In an exported torch graph, `node.meta["val"]` is a tensor without data that has the shape of the node's result. Its
-batch size is a symbol, and all other sizes are numbers.
-"""
+"""Estimate from a model's graph how much memory it needs, so that clients can choose the size of their batches."""
 
 from __future__ import annotations
 
@@ -27,7 +23,7 @@ def estimate_memory(parts: SplitModel) -> MemoryEstimate:
 
     A forward pass needs the inputs and the result of its largest operator. A training step also keeps the results of
     the operators after the frozen backbone (`parts.trained`) for the backward pass. Operators in `_FREE_OPERATORS` do
-    not count. The fields `…_per_image` are per example, whatever kind of data the model takes.
+    not count.
     """
     peak = max(result + sum(inputs) for result, inputs in _sizes(parts.whole))
     parameters = sum(parameter.numel() for parameter in parts.model.parameters())

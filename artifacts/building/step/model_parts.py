@@ -1,8 +1,4 @@
-"""Export a model as the torch graphs from which a build writes its files: the whole, its backbone and the trained part.
-
-The backbone, or prefix, is the frozen layers before the first trained one. Clients run it once for each example, and
-then train on its results, the features. `split.py` finds the place at which the graph can be cut.
-"""
+"""Export a model as the torch graphs that a build needs: the whole, its backbone and the trained part."""
 
 from __future__ import annotations
 
@@ -58,7 +54,6 @@ def split_model(model: TrainableModel, order: Sequence[str], example: torch.Tens
     `order` lists the trained parameters, with the names from `model.plain_parameters`, in the order of the flat
     parameter buffer. Raises ExportError when the model cannot be exported.
     """
-    # New batch norms with `momentum=None` get a fixed momentum, with which a step updates their statistics.
     set_momentum(model)
     whole = export_graph(model, example)
     parameters = dict(model.named_parameters())
@@ -74,7 +69,6 @@ def split_model(model: TrainableModel, order: Sequence[str], example: torch.Tens
         outputs = trained(features.clone()) if prefix else model(example)
     statistics = untrained_statistics(trained)
     if statistics:
-        # The server's optimizer or its noise could make a running variance negative.
         keep_variances_positive(trained, statistics)
         shapes |= {name: value.shape for name, value in statistics.items()}
     layout = FlatLayout(shapes, tuple(statistics))
@@ -83,7 +77,7 @@ def split_model(model: TrainableModel, order: Sequence[str], example: torch.Tens
 
 
 def describe_norms(parts: SplitModel) -> dict[str, Any]:
-    """Describe the batch norms that have never seen an example, for `base`, the manifest's free-form facts.
+    """Describe the batch norms that have never seen an example, for `ArtifactManifest.base`.
 
     If the trained part has such layers, `train_on` makes runs train on all of a user's examples by default, because the
     statistics need batches of different examples. `untrained_norms` is the number of such layers in the frozen

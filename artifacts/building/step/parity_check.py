@@ -1,11 +1,7 @@
 """Check that an exported training step behaves like torch, before a build publishes its files.
 
-`TorchSteps` takes three steps with torch. `check_parity` repeats them with a `StepEngine`, which runs the ONNX files,
-and compares the results. The engine takes features, which are the results of the model's frozen layers. Further checks
-cover what this comparison misses: the model's initial weights, and unusual batches.
-
-The engine's `begin` loads parameters and a learning rate. `predict` and `train_step` take features, and the latter
-returns the loss before its step. On both sides, the trained parameters are one flat float32 vector.
+Both take the same three steps. Further checks cover what this comparison misses: the model's initial weights, and
+unusual batches.
 """
 
 from __future__ import annotations
@@ -154,7 +150,6 @@ class TorchSteps:
 
     def update_error(self, parameters: NDArray[np.float32]) -> float:
         """Return the difference between parameters after the same steps and torch's, relative to their change."""
-        # AdamW scales even a gradient that is mere rounding noise to a full step. Such parameters are not comparable.
         comparable = self.reference.comparable.numpy()
         learned = self.reference.layout.learned
         expected = np.where(comparable, (self.reference.parameters - self.start).numpy(), 0)
@@ -208,8 +203,8 @@ def check_parity(
 ) -> StepAgreement:
     """Compare an engine's outputs and three training steps with torch. Return the largest differences.
 
-    `features` are the activations of the engine's frozen backbone for the inputs of `expected`. Raises SelfCheckError
-    when a difference exceeds `tolerance`, or when a result is not finite.
+    `features` are the engine's, for the inputs of `expected`. Raises SelfCheckError when a difference exceeds
+    `tolerance`, or when a result is not finite.
     """
     trainer.begin(expected.start.numpy(), expected.rate)
     difference = np.abs(trainer.predict(features) - expected.outputs).max()
@@ -254,8 +249,8 @@ def _relative_error(difference: float, magnitude: float) -> float:
 def check_first_step(trainer: StepEngine, expected: TorchSteps, features: NDArray[np.float32]) -> None:
     """Raise SelfCheckError with the cause unless a step from the model's own parameters is finite.
 
-    `check_parity` does not cover this, because it begins with perturbed parameters. `features` are the activations of
-    the engine's frozen backbone for the inputs of `expected`.
+    `check_parity` does not cover this, because it begins with perturbed parameters. `features` are the engine's, for
+    the inputs of `expected`.
     """
     if _first_step_is_finite(trainer, expected, features[: len(expected.labels[0])]):
         return

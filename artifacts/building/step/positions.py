@@ -1,12 +1,11 @@
 """Let a model's torch graph skip the tokens that its result does not need.
 
-A transformer's classifier reads one token, as in `hidden[:, 0]`, but the last layer computes all of them.
-An operator that treats tokens separately computes the same result for a token with or without the others. So the
-selection of a token, such as the one that a classifier reads, can move from the end of the graph towards its
-beginning. It stops at operators that combine tokens, such as the products with an attention layer's keys.
+A transformer's classifier reads one token, as in `hidden[:, 0]`, but the last layer computes all of them. An operator
+that treats tokens separately computes the same result for a token with or without the others. So the selection of a
+token, such as the one that a classifier reads, can move from the end of the graph towards its beginning. It stops at
+operators that combine tokens, such as the products with an attention layer's keys.
 
-Axes are negative throughout, because broadcasting aligns tensors at their last axis. The "users" of a node are the
-nodes that read its result, and an "extent" is the size along an axis.
+Axes are negative throughout, because broadcasting aligns tensors at their last axis.
 """
 
 from __future__ import annotations
@@ -121,7 +120,7 @@ def _sources(node: Any, axis: int) -> _Sources | None:
     if node.target is aten.permute.default:
         return {inputs[0]: node.args[1][axis] % ndim - ndim}
     if node.target in (*_RESHAPES, aten.flatten.using_ints):
-        # A reshape keeps the axis if all sizes up to it stay the same. The batch size is a symbol, so compare as text.
+        # A reshape keeps the axis if all sizes up to it stay the same.
         before = _extents(inputs[0])
         end = ndim + axis + 1
         keeps_axis = list(map(str, before[:end])) == list(map(str, _extents(node)[:end]))

@@ -1,7 +1,4 @@
-"""Check that a model's frozen layers, its backbone, still work after they were stored as float16 or int8.
-
-A `StepEngine` runs the exported ONNX files. Its `features` runs the backbone, and its `predict` the remaining layers.
-"""
+"""Check that a backbone still works after it was stored as float16 or int8."""
 
 from __future__ import annotations
 

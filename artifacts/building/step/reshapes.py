@@ -4,9 +4,7 @@ torch reshapes activations [n, tokens, width] to a matrix of rows [n * tokens, w
 weight matrix, and back afterwards. Native runtimes hide most of that work, but WebAssembly does not. Operators that
 treat all rows alike can work on the matrix of rows too. A "region" is a connected group of such operators.
 
-The "users" of a node are the nodes that read its result. `node.meta["val"]` is a tensor with the shape of that result.
-`node.target` is its operator, and `node.args[0]` its first input. A "view" is a reshape, with the arguments (input,
-shape).
+A "view" is a reshape, with the arguments (input, shape).
 """
 
 from __future__ import annotations

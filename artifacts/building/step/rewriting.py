@@ -1,8 +1,7 @@
 """Simplify the torch graph of a model's forward pass, so that the training step derived from it is smaller and faster.
 
 ``simplify_graph`` folds constants, and replaces operators whose gradient cannot be exported. With ``prune_positions``,
-it also skips tokens that the result does not need, such as all but the class token in a transformer's last layer. The
-"users" of a node are the nodes that read its result, and ``meta["val"]`` has the shape and type of that result.
+it also skips tokens that the result does not need, such as all but the class token in a transformer's last layer.
 
 This work is not left to the runtimes. Unnecessary operators cost little in native ones but much in WebAssembly, and
 each runtime would remove different ones. The rules depend on operators and shapes, not on the model. An operator

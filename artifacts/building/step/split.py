@@ -1,11 +1,7 @@
 """Split a model into a frozen backbone and a trained part, so that the backbone runs only once for each example.
 
-This works on the exported `torch.fx` graph, so it needs no knowledge of the architecture. The backbone is also called
-the prefix, its result the features, and the trained part the suffix. `source` is the node of the model's input, and the
-"users" of a node are the nodes that read its result.
-
-`node.meta["val"]` is a tensor without data that has the shape of the node's result. Its batch size is a symbol, so this
-module compares sizes as text.
+This works on the exported `torch.fx` graph, so it needs no knowledge of the architecture. `source` is the node of the
+model's input.
 """
 
 from __future__ import annotations

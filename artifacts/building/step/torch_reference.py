@@ -1,11 +1,7 @@
 """Train a model with torch's own autograd, as the reference that an exported training step has to match.
 
 Like the exported step, the reference keeps all trained parameters in one flat vector, and leaves the model unchanged.
-It uses neither the tracer nor the rewritten gradients, so it shows their mistakes. `parity_check.py` compares the two.
-
-A `TrainableModel` wraps the model that is being built, which lengthens the names of its tensors. Their *plain* names
-lack these additions. `FlatLayout.tensors` divides the flat vector into tensors by plain name. `apply_update` is the
-optimizer step. `find_origin` repeats a computation, and returns the cause of a value that is not finite, or None.
+It uses neither the tracer nor the rewritten gradients, so it shows their mistakes.
 """
 
 from __future__ import annotations
@@ -58,7 +54,6 @@ class TorchReference:
         learned_count = self.layout.learned
         state_vectors = STATE_ROWS[options.optimizer]
         self._state = torch.zeros(state_vectors, learned_count) if state_vectors else None
-        # FedProx's proximal term pulls the parameters towards this anchor.
         self._anchor = start[:learned_count].clone() if options.proximal else None
         self._rate = torch.tensor(options.learning_rate)
         self._steps = 0
@@ -147,7 +142,7 @@ class TorchReference:
 
 
 def plain_tensors(model: TrainableModel) -> dict[str, torch.Tensor]:
-    """Return the model's parameters and buffers by their names without the parts that wrapper modules add."""
+    """Return the model's parameters and buffers by their plain names."""
     buffers = {plain_name(name): value for name, value in model.wrapped.named_buffers()}
     return {**buffers, **dict(model.plain_parameters())}
 

@@ -1,8 +1,8 @@
 """Trace a training step into one graph of torch's core operators: forward pass, loss, gradient and parameter update.
 
 The step is a pure function. It takes all trained parameters as one flat vector, and returns the new vector, so any ONNX
-runtime can train. The same goes for the prediction. Both begin at the features, which the frozen backbone (the prefix)
-computes in a graph of its own. `files.py` converts the traced programs to ONNX.
+runtime can train. The same goes for the prediction. Both begin at the features, which the backbone computes in a graph
+of its own.
 """
 
 from __future__ import annotations
@@ -46,10 +46,7 @@ Otherwise small gradients would become zero in float16 (`float16.py`). Multiplyi
 in float32.
 """
 _EXACT_MASKS = get_decompositions([torch.ops.aten.threshold_backward, torch.ops.aten.hardtanh_backward])
-"""Decompositions of the gradients of ReLU and hardtanh that select values, for `BuildOptions.exact_masks`.
-
-The default ones in `decompositions` multiply by 0 or 1 instead. That is faster, but turns a masked infinity into NaN.
-"""
+"""Decompositions of the gradients of ReLU and hardtanh that select values, for `BuildOptions.exact_masks`."""
 
 
 @dataclass(frozen=True)
@@ -134,9 +131,8 @@ def trace_step(
     """Trace a training step as a program.
 
     Its arguments are (features, targets, parameters, rate, state, step, anchor) and its results (loss, outputs,
-    parameters, state). `rate` is the learning rate, `state` and `step` are the optimizer's vectors and step count, and
-    `anchor` has the parameters towards which FedProx pulls. Those that the optimizer does not need are left out.
-    `example` is a batch of features, and `targets` are its targets.
+    parameters, state); see `UpdateInputs`. Those that the optimizer does not need are left out. `example` is a batch of
+    features, and `targets` are its targets.
     """
     flat = torch.zeros(layout.count)
     state_rows = STATE_ROWS[options.optimizer]

@@ -1,7 +1,4 @@
-"""Extract the windows that a kernel covers (im2col), with operators that all backends of onnxruntime have.
-
-The gradients of convolutions and of pooling are computed from these windows.
-"""
+"""Extract the windows that a kernel covers (im2col), with operators that all backends of onnxruntime have."""
 
 from __future__ import annotations
 

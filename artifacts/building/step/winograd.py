@@ -88,8 +88,8 @@ def gradients(
 def _overlaps(extents: Sequence[int], padding: Sequence[int], tiles: Sequence[int], side: int) -> Iterator[Tensor]:
     """Yield index tensors int64 [pixels] that together list, for each pixel of an image, all windows that cover it.
 
-    Each entry is a pixel's place in one window, as a flat index into [pixels of a window + 1, tiles]. A pixel that has
-    fewer windows than others gets the index `nowhere` instead, which points to the additional row of zeros.
+    Each entry is a pixel's position in one window, as a flat index into [pixels of a window + 1, tiles]. A pixel that
+    has fewer windows than others gets the index `nowhere` instead, which points to the additional row of zeros.
     """
     nowhere = _WINDOW**2 * prod(tiles)
     # The flat index has the axes [row in the window, column in the window, row of tiles, column of tiles].
@@ -97,7 +97,7 @@ def _overlaps(extents: Sequence[int], padding: Sequence[int], tiles: Sequence[in
     tile_strides = (tiles[1], 1)
 
     def along(axis: int) -> Iterator[Tensor]:
-        """Yield this axis's part of the places: for the last window that covers a pixel, then for earlier ones."""
+        """Yield this axis's part of the positions: for the last window that covers a pixel, then for earlier ones."""
         pixels = np.arange(extents[axis]) + padding[axis]
         for back in range(ceil(_WINDOW / side)):
             tile = pixels // side - back

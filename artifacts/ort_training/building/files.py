@@ -1,10 +1,6 @@
-"""Write the files of a Vision Transformer for onnxruntime's training build. `self_check.py` checks them.
+"""Write the files of a Vision Transformer for onnxruntime's training build.
 
-That build is the package onnxruntime-training, which derives gradients itself. If only the last layers are trained, the
-model is also written in two parts: the frozen prefix runs once for each example, and the suffix trains on its results.
-
-The mode selects what is trained: "head" is the classifier, "head-weight" the same without its bias, and "last" also
-includes the last `mode.size` encoder blocks. Other modes, such as "full" and "lora", get no separate prefix.
+In the modes "head", "head-weight" and "last", the model is also written in two parts, as prefix and suffix.
 """
 
 from __future__ import annotations

@@ -1,10 +1,4 @@
-"""Export a torch model as the ONNX files that the training API of the package onnxruntime-training opens.
-
-These are an eval model with the forward pass and the loss, a training model that adds the gradient, and a checkpoint
-with the parameters.
-
-A model may be split into its frozen first layers, the prefix or backbone, and the trained rest, the suffix.
-"""
+"""Export a torch model as the ONNX files that the training API of the package onnxruntime-training opens."""
 
 from __future__ import annotations
 
@@ -42,7 +36,7 @@ OPSET = 15
 _PROTOBUF_LIMIT = 2**31 - 2**24
 _ERROR_SEVERITY = 3
 NamedParameters = Mapping[str, torch.nn.Parameter]
-"""The parameters that a model uses, frozen or trained, by their names without the parts that wrapper modules add."""
+"""The parameters that a model uses, frozen or trained, by their plain names."""
 
 
 def export_forward(model: torch.nn.Module, named: NamedParameters, example: torch.Tensor, *, source: str) -> Any:
@@ -126,8 +120,8 @@ def write_training_graphs(
 ) -> dict[str, NDArray[np.float32]]:
     """Write training model, eval model and checkpoint for a result of `export_forward`.
 
-    `paths` has the target files by their keys in the manifest. Set `suffix` if `forward` is only the trained part of a
-    split model; the keys then begin with "suffix_".
+    `paths` has the target files by role. Set `suffix` if `forward` is only the trained part of a split model; the roles
+    then begin with "suffix_".
 
     Both models compute the logits and the mean cross-entropy. The training model also accumulates the gradients. Label
     smoothing e turns a one-hot target into (1 - e) onehot + e / classes (Szegedy et al. 2016, arXiv 1512.00567).

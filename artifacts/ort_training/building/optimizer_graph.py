@@ -1,7 +1,6 @@
 """Create the optimizer model for the training API of the package onnxruntime-training.
 
-That API runs this small ONNX graph after the backward pass, to update the parameters. It prescribes the names of the
-graph's inputs. The graph does not depend on the model that is trained.
+That API prescribes the names of the graph's inputs. The graph does not depend on the model that is trained.
 """
 
 from __future__ import annotations

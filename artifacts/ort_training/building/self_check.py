@@ -1,8 +1,4 @@
-"""Check that new files for onnxruntime's training build compute the same logits and gradients as torch.
-
-A `NativeTrainer` runs these files. It keeps all trained parameters in one flat vector. `manifest.trainable` lists the
-tensors in that vector, each with its name, its shape, and its slice (`span`).
-"""
+"""Check that new files for onnxruntime's training build compute the same logits and gradients as torch."""
 
 from __future__ import annotations
 
@@ -43,10 +39,9 @@ def check_training_files(
     This checks the files of the whole model and, if they exist, those of the separate backbone and trained part. Raises
     SelfCheckError when a difference is too large.
 
-    `paths` are the files by their role, which is their key in the manifest. `named` are the parameters of `model`, by
-    their names in the manifest.
+    `paths` are the files by their role. `named` are the parameters of `model`, by their names in the manifest.
     """
-    # The "prefix" is the frozen backbone. Without its file, the trainer runs the graphs of the whole model.
+    # Without the backbone's file, the trainer runs the graphs of the whole model.
     whole = {role: path for role, path in paths.items() if role != "prefix_model"}
     initial = np.fromfile(paths[TRAINABLE], "<f4").astype(np.float32)
     variants = (whole, paths) if manifest.prefix else (whole,)

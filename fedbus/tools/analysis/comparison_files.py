@@ -1,9 +1,4 @@
-"""Write the comparison of two models, ``a`` and ``b``, into the output folder of ``fedbus evaluate``.
-
-``check_output`` refuses to replace a file unless its content matches a pattern. The plot's ``Confusion`` calls its two
-
-matrices ``base`` and ``final``. A *quantity* is a numeric label.
-"""
+"""Write the comparison of two models, ``a`` and ``b``, into the output folder of ``fedbus evaluate``."""
 
 from __future__ import annotations
 

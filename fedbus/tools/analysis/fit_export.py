@@ -38,7 +38,7 @@ def readme_of(result: FitResult, table: TableSchema, about: str, graph: str) -> 
     printing = Template(output.printing).substitute(spec_key=MODEL_SPEC_KEY)
     sections = [f"# {markdown_text(result.title)}", *map(markdown_text, result_in_words(result)), about]
     sections.append(f"`{COEFFICIENTS}` has the estimates in the units of the columns.")
-    # The example program reads a CSV file, which cannot hold a table with several numbers in one cell.
+    # The example program reads a CSV file.
     if has_plain_cells(table):
         sections.append(table_usage(table, _output_code(printing, graph), keeps_gaps=True))
     sections.append(

@@ -1,11 +1,10 @@
-"""Convert the model of a fit, which is a linear or additive model of a table, into an ONNX graph.
+"""Convert the model of a fit into an ONNX graph.
 
 The graph takes encoded rows, float32 [n, positions]. A numeric column has one *position*, with the unscaled value, or
-NaN if that is missing (a *gap*). A column of words has a position for each category (one-hot).
+NaN for a gap. A column of words has a position for each category (one-hot).
 
-The model has a *term* for each column: a ``Slope``, the effects of its ``Levels`` (categories), or a ``Curve`` that is
-straight between its knots. Each of them is a sum of *pieces* of the form ``slope * clip(value, low, high)``. So the
-whole graph is one gather, one clip and one matrix product, plus a constant and what the gaps add.
+Each term of the model is a sum of *pieces* of the form ``slope * clip(value, low, high)``. So the whole graph is one
+gather, one clip and one matrix product, plus a constant and what the gaps add.
 """
 
 from __future__ import annotations
@@ -48,7 +47,7 @@ class _Pieces:
 
     def __init__(self, model: TableModel) -> None:
         assert model.basis is not None
-        # The study describes the table's columns. This list has the slice of positions of each input column.
+        # The slice of positions of each input column.
         positions = [span for _, span in model.formula.positions()]
         by_output = model.vector.reshape(model.formula.outputs, -1).T
         coefficients = family_of(model.formula).exported(by_output, model.formula)
@@ -58,7 +57,6 @@ class _Pieces:
         self.fillings = np.zeros(positions[-1].stop)
         self.of_gaps = np.zeros((len(self.fillings), len(self.constant)))
         self.is_known = np.zeros((len(self.fillings), 1))
-        # ``span`` selects the term's rows of ``coefficients``, and ``term.input`` is the index of its column.
         for term, span in model.basis.spans():
             match term:
                 case Slope():

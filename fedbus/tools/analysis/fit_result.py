@@ -1,9 +1,4 @@
-"""Find the result of a fit among the events of its run.
-
-A *fit* is a regression that is solved from sums over the rows of a table. Once it has converged, its coefficients are
-
-stored as a JSON object, a ``FitResult``. The event of its last model refers to that object by a ``Ref``.
-"""
+"""Find the result of a fit among the events of its run."""
 
 from __future__ import annotations
 

@@ -1,10 +1,4 @@
-"""Present the result of a fit as tables: complete in ``coefficients.csv``, and rounded for the terminal.
-
-A *fit* is a linear, logistic, Cox or additive model, solved from sums over the sites' rows. An *effect* is one of its
-coefficients, with its confidence interval. It is the slope of a numeric column, or compares a category (``level``) with
-the column's ``reference`` category. ``FitResult.ratio`` names the exponential of an effect, "odds ratio" or "hazard
-ratio", and is empty if the model predicts a number.
-"""
+"""Present the result of a fit as tables: complete in ``coefficients.csv``, and rounded for the terminal."""
 
 from __future__ import annotations
 
@@ -78,7 +72,6 @@ def effects_table(result: FitResult) -> TextTable:
     rows = []
     for effect in tested[:_SHOWN_EFFECTS]:
         assert effect.p_value is not None
-        # A slope is shown for a power of ten near its column's standard deviation, as in "per 10 years".
         step = effect.usual_step
         plain = [step * value for value in (effect.estimate, effect.low, effect.high)]
         middle, low, high = map(_three_digits, _ratios(effect, step) if result.ratio else plain)

@@ -1,11 +1,7 @@
 """Compare two models on the same labelled examples, for ``fedbus evaluate``.
 
-A model is either an export that runs by itself (an ``InferenceModel``), or it belongs to *artifacts*: a folder with the
-graphs and weights that clients train, which its *manifest* describes.
-
-A regression model estimates a *quantity*. Ranges of that number serve as its classes, so the same counts apply to it.
-A *task type* decodes examples, and turns a model's outputs into predictions and scores. ``ModelFacts`` describe a
-model's input and classes.
+A model is either an export that runs by itself, or it belongs to artifacts. Ranges of its quantity serve as the classes
+of a regression model, so the same counts apply to it.
 """
 
 from __future__ import annotations

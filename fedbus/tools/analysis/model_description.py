@@ -1,8 +1,4 @@
-"""Describe an exported model for its README: where it comes from, and how good it is.
-
-A run selects its best round by a measure, the *criterion*. If possible, it uses only one half of the held-out examples
-for that, so that the score on the other half is unbiased. The exported model need not be that of the best round.
-"""
+"""Describe an exported model for its README: where it comes from, and how good it is."""
 
 from __future__ import annotations
 
@@ -33,14 +29,13 @@ def describe_best(model: RunModel) -> str:
 def introduction(model: RunModel) -> str:
     """Return the first paragraphs of the README as Markdown: warnings, the model's origin, score and privacy."""
     name = f"global model after round {model.round}" if model.round else "base model"
-    # `doubts` are sentences on why the score may mean little. `privacy` describes any masking and noise.
     doubts = map(with_package_pages, model.doubts)
     text = "".join(f"**Warning:** {markdown_text(line)}\n\n" for line in doubts)
     text += (
         f"{EXPORT_MARK} this is the {name} of the fedbus run {markdown_text(model.run)}. "
         f"The SHA-256 of its trained parameters is {model.sha256}."
     )
-    # The caveat is about the training examples, so it does not apply to the base model (round 0).
+    # The caveat is about the training examples, so it does not apply to the base model.
     if model.caveat and model.round:
         text += f" {model.caveat}"
         if model.score is None:
@@ -55,15 +50,12 @@ def score_in_words(model: RunModel) -> str:
     """Return the README's sentences on the score of the model and of the run's best one, if it was evaluated."""
     if model.score is None:
         return ""
-    # `scored_by` names the sites (institutions) that measured the score on their own examples. It is empty if the
-    # server has the held-out examples.
     sites = first_of(model.scored_by, 10)
     pooled = f"Scores that {sites} measured on their own held-out examples, pooled: {measures_text(model.score)}."
-    # A statistical fit, such as a linear model, has only its final result and no best round.
+    # A fit has only its final result and no best round.
     if model.fitted:
         return pooled if model.scored_by else f"Scores on held-out examples: {measures_text(model.score)}."
-    # `best.users` names the sites that scored the best round. If they differ, so do the examples, and the two scores
-    # cannot be compared.
+    # If other sites scored the best round, they used other examples, and the two scores cannot be compared.
     if model.best is None or model.best.users != model.scored_by:
         return pooled if model.scored_by else ""
     text = pooled if model.scored_by else _held_out_sentences(model.score, _metric(model))
@@ -103,19 +95,16 @@ def _comparison_with_best(model: RunModel, score: Score, best: ScoredRound) -> s
 
     if best.round != model.round:
         sentences = []
-        # Only a run with early stopping has a `result`: the model's score on the half that did not decide the stop.
         if model.result is not None:
             sentences.append(f"It has {quality(model.result)} on {REPORT_HALF}.")
         which = "the base model" if best.round == 0 else f"the one after {best.name}"
         sentences.append(f"The best model of this run is {which}, with {quality(best.score)}.")
         # On all examples, this model can beat the one that was best on one half. That needs an explanation.
-        # A higher `merit` is better, also if the criterion is a loss.
         seems_better = criterion.merit(score) > criterion.merit(best.score)
         if seems_better:
             sentences.append("It was selected on one half of these examples.")
         return " ".join(sentences)
     if best.halves:
-        # The examples were divided, and `reported` is the score on the half that did not select the round.
         return (
             "This is the best model of its run. It was selected on one half of these examples, and has "
             f"{quality(best.reported)} on the other half. That estimates its {name} on new data, roughly if "

@@ -1,12 +1,6 @@
 """Write a run's model to files in common formats, with its classes and its preprocessing.
 
-``run_model.py`` fetches the model. Its *manifest* decides which formats are possible: an ``ArtifactManifest`` describes
-a neural network with an ONNX graph, a ``CodeManifest`` only the tensors of the sites' own code, and a ``FitManifest`` a
-statistical model of a table.
-
-A ``RunModel`` has the trained parameters as one vector in ``trained``, and the network's tensors by name in
-``weights``. For a model of a table, ``table`` is the schema of the columns. ``scaling`` standardises the inputs, and
-``fitted`` is the result of a statistical model that has converged. The *card* is the export's README.md.
+The type of its manifest decides which formats are possible.
 """
 
 from __future__ import annotations
@@ -184,7 +178,6 @@ def _write_code_model(
     out.mkdir(parents=True, exist_ok=True)
     paths = [write_tensors(out, manifest, model.trained)] if ExportFormat.SAFETENSORS in forms else []
     sections = [f"# {markdown_text(manifest.name)}", about]
-    # These sections explain how to load the tensors, and how the rows of a table become inputs.
     if paths:
         sections.append(USAGE)
     if model.table:

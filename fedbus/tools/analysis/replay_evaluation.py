@@ -57,7 +57,7 @@ def opened_held_out(started: RunStarted, objects: Objects) -> Iterator[HeldOut]:
     """
     dataset = RunDataset.model_validate_json(find_object(objects, started.dataset))
     if started.config.fit:
-        # A fit is a linear or additive model of a table. Unlike a neural network, it has no ONNX graph to run.
+        # A fit has no ONNX graph to run.
         of_fit = FitManifest.model_validate_json(find_object(objects, started.artifacts))
         yield FitScorer(of_fit, dataset, find_object(objects, on_server(dataset.held_out))).scores_now
         return
@@ -68,7 +68,6 @@ def opened_held_out(started: RunStarted, objects: Objects) -> Iterator[HeldOut]:
             f"another version of fedbus wrote the recorded model's manifest: {describe_error(error)}",
             hint="replay only the other agents with --agent, or use the version that recorded the run",
         ) from None
-    # The task type, such as image classification, knows how the stored examples are encoded.
     task_type = open_task_type(started.config.kind, manifest.model)
     examples, labels = task_type.decode(find_object(objects, on_server(dataset.held_out)))
     if labels is None:
@@ -77,8 +76,7 @@ def opened_held_out(started: RunStarted, objects: Objects) -> Iterator[HeldOut]:
         )
     with temporary_folder("replay") as folder:
         paths = {}
-        # An engine is a runtime for the model's ONNX files. ``choose`` picks one that this machine has, among those for
-        # which the manifest offers files. It opens them by path, so they are written out of the recording first.
+        # Engines open files by path, so these are written out of the recording first.
         choice = choose(offered=manifest.offered)
         for role, file in choice.files(manifest).items():
             paths[role] = folder / file.sha256

@@ -1,7 +1,6 @@
 """Fetch one of a run's models from a bus or a recording, with all that an export says about it.
 
-A round's model has only the trained parameters. The frozen weights and the graph come from the run's *artifacts*, whose
-*manifest* lists their files by role. A *fit* is a statistical model of a table, which needs no artifacts.
+A round's model has only the trained parameters. The frozen weights and the graph come from the run's artifacts.
 """
 
 from __future__ import annotations
@@ -60,10 +59,10 @@ class RunModel:
     """A run's model after a round.
 
     Attributes:
-        round: the round; 0 is the base model.
+        round: the round that made the model.
         sha256: digest of the trained parameters.
         manifest: description of the run's training artifacts.
-        files: the artifacts' files that make up the whole model, by their key in the manifest's ``files``.
+        files: the artifacts' files that make up the whole model, by role.
         weights: all weights of the model by name, trained and frozen. Empty for a fit, and for a model that the
             operator's own training code defines.
         content: the stored model: its trained parameters, or the JSON of a fit.
@@ -73,8 +72,7 @@ class RunModel:
         best: the run's best round, if any was evaluated.
         warning: a sentence for the operator if this model is clearly worse than the best one.
         privacy: sentences on the run's secure aggregation and noise, if it had any.
-        result: the unbiased score of a run that can stop early. Such a run decides on one half of the held-out
-            examples when to stop, and this is the score on the other half.
+        result: the score on the report half, if the run has a stop rule.
         labeller: name of the model that labelled the users' examples, if one did.
         true_classes: whether ``score`` was measured against true classes, despite a labeller.
         scored_by: the sites that measured ``score`` on their own data. Empty if the server measured it.

@@ -1,7 +1,6 @@
 """Read a run from a bus or a recording, and save its report in a folder.
 
-Commands and the dashboard's downloads share this. The files are report.json and report.html. A *fit*, which is a
-statistical model such as a regression, also gets coefficients.csv.
+The files are report.json and report.html. A fit also gets coefficients.csv.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Record a run in a file, for ``fedbus record`` and for simulations.
 
-A recording has all events of the run, and some of the *objects* to which they refer: models, updates and examples. The
-bus writes the file. This module chooses the objects of a *summary*, which needs knowledge of federated learning.
+The bus writes the file. This module chooses the objects of a summary, which needs knowledge of federated learning.
 """
 
 from __future__ import annotations
@@ -50,7 +49,7 @@ async def record_run(
 
     This raises the same errors as ``fedbus.bus.recording.files.record``.
     """
-    # ``expired_in`` finds the old objects that an endless run has deleted, which cannot be recorded any more.
+    # Objects that an endless run has deleted cannot be recorded any more.
     if include == "summary" or await events_so_far(bus, run, SiteWithdrawn):
         return await record(bus, run, path, select=partial(summary_objects, bus), expired=expired_in, progress=progress)
     return await record(bus, run, path, include=include, expired=expired_in, progress=progress)
@@ -75,7 +74,7 @@ async def summary_objects(bus: EventBus, events: Sequence[Stored]) -> list[Ref]:
     if chosen := models.result_round:
         rounds.add(chosen)
     refs: list[Ref | None] = [started.dataset, started.artifacts, dataset.truth]
-    # Statistical fits and the models of the user's own code have no ONNX graph. A fit has a table of results instead.
+    # Fits and own code have no ONNX graph. A fit has a table of results instead.
     if started.config.has_graph:
         refs += await _exported_files(bus, started.artifacts)
     if result := result_in(events):

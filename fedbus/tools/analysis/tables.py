@@ -1,11 +1,7 @@
 """Convert a run into tables of typed values, for data frames in Python and for the CSV and Parquet exports.
 
-``table_of`` returns a table by name, from the run's *view*: the state that follows from its events. A table has only
-the columns that the run can fill, which ``view.has`` (a ``RunContents``) tells. A run with masked updates, for example,
-has no figures of single users, but noisy means over them.
-
-A ``ResultTable`` takes the type of each column by name, and a tuple for each row. The *base* model, from which the run
-starts, is round 0. Columns named after images count examples of any kind.
+A table has only the columns that the run can fill. A run with masked updates, for example, has no figures of single
+users, but noisy means over them.
 """
 
 from __future__ import annotations
@@ -44,7 +40,6 @@ _NOISY_MEANS = ("noisy_accuracy", "noisy_loss")
 _REPORTED_COUNTS = ("new_examples", "corrections")
 """How many examples a website's visitors have added, and how many of these the model had predicted wrongly."""
 _NEEDED_BY = {
-    # Updates are not masked, so each reports its user's counts and times.
     "user_figures": (
         "images",
         "mismatched_images",
@@ -54,22 +49,18 @@ _NEEDED_BY = {
         "own_accuracy_before",
         *_REPORTED_COUNTS,
     ),
-    # The server has the labels of the users' examples. An example is mismatched if prediction and label differ.
     "labels": ("images", "mismatched_images", "trained_images", "predict_s", "own_accuracy_before", *_NOISY_MEANS),
-    # The model is a classifier.
     "classes": ("own_accuracy_before", "noisy_accuracy", "corrections"),
-    # Visitors of a website take the tasks.
     "places": _REPORTED_COUNTS,
-    # Web pages use the model during the run, and the operator can go back to an earlier one.
     "shared_model": ("went_back_to",),
-    # Models are scored on held-out examples. ``ModelFigures`` has a field for each score.
     "evaluations": (*ModelFigures.model_fields, "evaluation_seconds"),
     # Only the helpers of a masked run account for a privacy budget.
     "masks": tuple(_BUDGET_COLUMNS),
 }
 """For each flag of ``view.has``, the columns that need it. A column that is listed twice needs both flags.
 
-``MEASURES``, which describes each kind of score, names further such flags in ``needs``."""
+``MEASURES`` names further such flags in ``needs``.
+"""
 _ROUND_COLUMNS: dict[str, type] = {
     "round": int,
     # Accuracy and loss, which every run has, come first.
@@ -84,9 +75,10 @@ _ROUND_COLUMNS: dict[str, type] = {
     **dict.fromkeys(("megabytes_up", "megabytes_down"), float),
     **dict.fromkeys((*_REPORTED_COUNTS, "went_back_to"), int),
 }
-"""The columns of ``rounds``. ``RoundReport`` describes most of them. A name that is repeated keeps its first place.
+"""The columns of ``rounds``. ``RoundReport`` describes most of them. A name that is repeated keeps its first position.
 
-``own_accuracy_before`` is the accuracy of the model that the round starts from, on the users' own labelled examples."""
+``own_accuracy_before`` is the accuracy of the model that the round starts from, on the users' own labelled examples.
+"""
 
 
 class TableUnknownError(FedbusError):
@@ -166,7 +158,6 @@ def rounds_table(view: RunView, rounds: Iterable[RoundReport]) -> ResultTable:
     columns = _columns_of(view, _ROUND_COLUMNS)
     columns |= {measure.key: float for measure in measures}
     if view.has.named_users:
-        # The users are sites, such as hospitals, which score each model themselves. This column lists their names.
         columns["scored_by"] = str
     select = itemgetter(*columns)
     rows = [select(_round_values(view, row, measures)) for row in rounds]
@@ -232,7 +223,6 @@ def client_rows(view: RunView) -> list[ClientRow]:
     counted: dict[str, list[TaskView]] = {name: [] for name in view.clients}
     for round_view in view.rounds.values():
         for task in round_view.tasks.values():
-            # A task ``counts`` if its update is part of the round's model.
             if task.counts:
                 counted[task.client].append(task)
     return [
@@ -328,7 +318,6 @@ def _columns_of(view: RunView, columns: dict[str, type]) -> dict[str, type]:
     # The flag ``labels`` may have removed this column. It stays if clients report the accuracy on their own labels.
     if view.has.reported_accuracy and view.has.masks and view.has.classes:
         lacking.discard("noisy_accuracy")
-    # `of_class` is the score of one class, and exists only if a criterion such as recall:fraud selects the best round.
     if not view.criterion.class_name:
         lacking.add("of_class")
     return {name: kind for name, kind in columns.items() if name not in lacking}

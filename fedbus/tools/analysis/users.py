@@ -1,13 +1,13 @@
 """Compute the accuracy for each user of a run, from its events or with the examples themselves.
 
-``fedbus users`` calls ``measure_users``, which compares up to three models for each user:
+Up to three models are compared for each user:
 
-1. The base model, from which the run started.
-2. The newest model, or the user's *personal* version of it if the run has trained one, as Ditto does.
-3. On request, a model that is trained here on the user's examples *alone*.
+1. The base model.
+2. The newest model, or the user's personal version of it if the run has trained one, as Ditto does.
+3. On request, a model that is trained here on the user's examples alone.
 
-If the run has *held back* some of each user's examples from training, the models predict these. Otherwise, the accuracy
-is an estimate: each class's accuracy on the server's *held-out* test set is weighted by its share of the user's labels.
+If the run has held-back examples, the models predict these. Otherwise, the accuracy is an estimate: each class's
+accuracy on the held-out examples is weighted by its share of the user's labels.
 
 The work reuses the worker processes of simulations. These only know how to train tasks into updates, so a measurement
 is passed to them as a task (``_measuring_task``), and comes back as an update (``_MeasuredUser``).
@@ -195,10 +195,7 @@ class _Measurement:
 
 
 class _LoneLearner(EngineLearner):
-    """Measures one user after the other. The pool ``Elastic`` calls ``train``, in several processes if that pays.
-
-    The base class provides the engine: ``_examples`` decodes a user's examples, ``_run`` trains a task, and ``scores``
-    evaluates a model on the held-out examples.
+    """Measures one user after the other.
 
     A model that a user trains alone starts from the base model. It goes through the tasks that the user had in the run,
     with their learning rates and epochs, but each task continues from the result of the one before.
@@ -256,7 +253,6 @@ class _LoneLearner(EngineLearner):
         labels = np.array([inputs.task.labels[index] for index in indices], np.int64)
         correct = []
         for model in models:
-            # Load the parameters into the engine. Predicting needs no learning rate.
             self._model.begin(model, None)
             (predicted,) = predict_tasks([inputs], self._task_type, self._model)
             correct.append(float(np.count_nonzero(predicted.labels[indices] == labels)))
@@ -305,7 +301,6 @@ def _results(
     # The columns are those of the base model, the newest model and, if requested, the user's own one.
     unmeasured = (0.0, 0.0, 0.0) if alone else (0.0, 0.0)
     columns = np.array([measured[user].correct or unmeasured for user in users.labels]).T
-    # The first argument records how the accuracy was measured. ``results_of`` drops users whose count is 0.
     return results_of("held-back" if users.started.config.held_back else "classes", newest, users, counts, *columns)
 
 

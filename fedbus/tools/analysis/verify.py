@@ -1,9 +1,8 @@
 """Verify a run: replay it, and check for missing events and objects.
 
 Together, the checks show that every model is the aggregate of exactly the accepted updates, and that the numbers of
-examples that clients report match their tasks. In a *protected* run, updates are masked, and parties called *helpers*
-unmask their sum. The checks then also show that the helpers signed the run's privacy settings, such as its noise, and
-that its sums and its ε keep to these settings.
+examples that clients report match their tasks. In a protected run, they also show that the helpers signed the run's
+privacy settings, such as its noise, and that its sums and its ε keep to these settings.
 
 ``fedbus replay`` reports every difference from the rules. A sound run can have some, because an event may arrive while
 an agent decides. So ``verify`` compares only what timing cannot change (``_FACTS``). It reads models and updates one at
@@ -71,9 +70,7 @@ class _Fact(NamedTuple):
 
 _FACTS: dict[type[Payload], tuple[_Fact, ...]] = {
     RoundPlanned: (
-        # The server state is what an aggregation strategy keeps between rounds, such as a momentum.
         _Fact("server_state", state_digest, "the planned server state is not that of the previous round"),
-        # ``without`` names labelled examples of a website's visitors ("answers") that the operator removes.
         _Fact("removal", lambda plan: plan.without, "the round takes out other answers than were requested"),
     ),
     TaskAssigned: (
@@ -113,7 +110,6 @@ _FACTS: dict[type[Payload], tuple[_Fact, ...]] = {
             "the model is {recorded}, but its accepted updates give {replayed}",
         ),
         _Fact("server_state", state_digest, "the server state is {recorded}, but its accepted updates give {replayed}"),
-        # ``head`` describes a linear head that is solved from the summed features of each class.
         _Fact("answers", lambda model: model.head, "the model claims {recorded}, but its class sums give {replayed}"),
         _Fact(
             "privacy", lambda model: model.privacy, "the run reports {recorded}, but its unmasked sum gives {replayed}"
@@ -192,7 +188,6 @@ async def verify_runs(bus: Bus, runs: Sequence[str]) -> dict[str, Verification]:
 
 async def verify_recording(recording: RecordingContent) -> Verification:
     """Verify a recorded run like ``verify_run``, except for gaps, which events of other runs leave in a recording."""
-    # A summary is a recording that omits the updates.
     result = Verification(has_updates=recording.include != "summary")
     return await _verify(DryRun(MemoryObjects(recording.objects)), recording.events, result)
 
@@ -205,10 +200,6 @@ def check_sequence(sequences: Sequence[int], first: int, last: int) -> list[Prob
 
 async def _verify(driver: DryRun, events: Sequence[Stored], result: Verification) -> Verification:
     """Replay the events of one run, and add what it finds to ``result``.
-
-    Each agent of the server has a replay class, whose ``check`` takes the recorded events in order. It returns the
-    event that the agent's rules give in place of each, or a text on why they give none. After all events,
-    ``_check_round`` looks for what each round lacks.
 
     Args:
         driver: reads objects, and aggregates a round without publishing anything.
@@ -247,7 +238,7 @@ async def _verify(driver: DryRun, events: Sequence[Stored], result: Verification
             recomputed_event = await _recompute(driver, aggregator.run.round(data.round), result)
             if recomputed_event is not None:
                 recomputed.add(data.round)
-                # ``fit`` refers to the result of a regression. Equal numbers in other bytes are no difference.
+                # Two results of a fit with equal numbers in other bytes are no difference.
                 if await driver.agrees_with(data.fit, recomputed_event.fit):
                     recomputed_event = recomputed_event.model_copy(update={"fit": data.fit})
                 found += _contradictions(stored, recomputed_event)
@@ -258,7 +249,6 @@ async def _verify(driver: DryRun, events: Sequence[Stored], result: Verification
                 found += _contradictions(stored, "it failed with unusable_sum, but its uploads and sums give a model")
         for check in checks:
             replayed = check(stored, ignored_outcome)
-            # A check returns the very object that it got if it cannot judge the event.
             if replayed is not data:
                 found += _contradictions(stored, replayed)
         # Recomputing and replaying can find the same problem.
@@ -350,7 +340,6 @@ async def _recompute(driver: DryRun, aggregation: RoundAggregation, result: Veri
     decision = await driver.last_event(aggregation)
     if isinstance(decision, ModelPublished):
         return decision
-    # Instead of an event, ``last_event`` can return the text of the error that prevents one.
     reason = decision.reason if isinstance(decision, RoundFailed) else decision
     text = f"round {aggregation.state.round}: its model cannot be recomputed: {reason}"
     result.problems.append(Problem("object", text))
@@ -379,7 +368,6 @@ async def _check_round(
     if state.round < result.first_round:
         return
     spec = await _document(objects, result, f"{where}: the spec", state.plan.spec, TaskSpec)
-    # The spec has the settings that clients got for this round, including the helpers' signed statements.
     if spec and budget.contradicts(state.plan, spec):
         text = f"{where}: clients got another norm or other statements than the events have"
         result.problems.append(Problem("protection", text))
@@ -390,8 +378,6 @@ async def _check_round(
     if not has_read_updates:
         for pending in accepted:
             needed.append((f"update of {pending.update.user}", pending.update.update, pending.sequence))
-        # Only a protected round has ``helper_replies``: the events in which its helpers publish the sums of their
-        # masks.
         sums = state.helper_replies.sums if state.helper_replies else {}
         needed += [(f"sum of the helper {name}", reply.sum, None) for name, reply in sums.items()]
     if state.failed is not None and state.failed.code in LOST_OBJECT_CODES:

@@ -94,7 +94,7 @@ class OtherAggregation:
                 "the sums of a fit answer only the recorded models, so they cannot show another run",
                 hint="start or simulate that run; it takes only a few rounds",
             )
-        # A protected run masks its updates, so only their sum is known. ``require_single_updates`` raises for it.
+        # A protected run masks its updates, so only their sum is known.
         features = {"leaving out users": self.without, "other clipping": self.clip_to_median, "an attack": self.attack}
         for feature, value in features.items():
             if value:
@@ -179,7 +179,6 @@ class AggregatedRound:
         for error in aggregation.sum.add_all(updates).values():
             raise error
         base = aggregation.required_plan().base_model
-        # In a protected run, the sums from the helpers of secure aggregation cancel the masks.
         sums = [find_object(self._objects, ref) for ref in aggregation.sum.helper_sums or ()]
         # An asynchronous run with batch norms also needs the models from which its stale updates were trained.
         earlier = [find_object(self._objects, ref) for ref in aggregation.earlier_models]

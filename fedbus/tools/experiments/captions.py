@@ -1,8 +1,6 @@
 """Word the caveats that go into the caption of an experiment's table or figure.
 
-A stop rule ends a run early: ``stop_at`` at a target score, and ``stop_after`` after some rounds without a gain. The
-rule looks at one half of the held-out examples, so only the scores on the other half (``run.reported``) are unbiased.
-That changes what the numbers in a table mean, so most of these notes are about stop rules.
+Most are about stop rules, with which only the scores on the report half are unbiased.
 """
 
 from __future__ import annotations
@@ -19,11 +17,9 @@ def notes_on(measures: Sequence[RunMeasure], runs: Collection[RunScores]) -> lis
     """Return the caveats of these measures of these runs, as parts of a caption."""
     notes = []
     has_stop_rule = any(run.has_stop_rule and run.reported for run in runs)
-    # "final" is the score of the last round, and "late" the mean over the last few rounds.
     shows_last_rounds = any(measure.kind in ("final", "late") for measure in measures)
     if has_stop_rule and shows_last_rounds:
         notes.append(f"because of a stop rule, the last rounds of all runs are measured on {REPORT_HALF}")
-    # A measure with a target is a cost such as "rounds until 80% accuracy". `stops_by` has the criteria of `stop_at`.
     with_target = {measure.criterion for measure in measures if measure.target is not None}
     if any(with_target & run.stops_by for run in runs):
         notes.append("because of stop_at, all runs reach a target on the half of the held-out examples that stops runs")

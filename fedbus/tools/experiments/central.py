@@ -6,8 +6,6 @@ does if every user takes part in every round.
 
 It trains on all examples in batches, also if the run's users train only on misclassified images. A single learner that
 saw only its mistakes for a whole round would forget everything else.
-
-``central_run`` derives the baseline's settings when an experiment is planned, and ``simulate_central`` runs it later.
 """
 
 from __future__ import annotations
@@ -50,11 +48,9 @@ _FEDERATED_SETTINGS: dict[str, Any] = {
 def central_run(run: PlannedRun, label: str = CENTRAL) -> PlannedRun:
     """Return the baseline of a run.
 
-    A run's digest is a hash of all that decides its result. Runs that differ only in federated settings get baselines
-    with the same digest, so one simulation serves them all.
+    Runs that differ only in federated settings get baselines with the same digest, so one simulation serves them all.
     """
     if not run.sources.datasets:
-        # The researcher's own code reads the data, with its function ``load``.
         raise RunFileError(
             "a central baseline pools the examples, which only the code's load reads", hint="omit central"
         )
@@ -62,7 +58,7 @@ def central_run(run: PlannedRun, label: str = CENTRAL) -> PlannedRun:
     steps = Steps(select="all", batch_size=run.config.steps.batch_size or DEFAULT_BATCH_SIZE, augmentations=0)
     settings["training"] |= steps._asdict()
     config = RunConfig.model_validate(settings)
-    # ``together`` trains many users in one call, which has no meaning for a single one.
+    # ``together`` has no meaning for a single user.
     speed = run.speed._replace(together=False)
     # Empty ``devices`` switch off the simulation of slow and failing devices.
     return with_digest(replace(run, label=label, config=config, devices="", speed=speed, is_central=True))
@@ -73,14 +69,13 @@ def simulate_central(name: str, run: PlannedRun, options: SimulationOptions) -> 
 
     These events have the users of the federated run and the models of the baseline.
     """
-    # 1. Start the federated run on a bus in memory, only to divide and label its examples. ``InOrder`` supplies the
-    # wall clock, and ``Simulated()`` marks the run as a simulation with default settings.
+    # 1. Start the federated run on a bus in memory, only to divide and label its examples.
     objects = MemoryObjects()
     bus = MemoryBus(EventLog(InOrder().clock), objects)
     started = run_to_end(start_and_label(bus, name, run.config, run.sources, Simulated(), options.labels))
     events = list(bus.log)
     pooled = _pooled(started, events, objects)
-    # 2. Describe a run with one user. Its stored examples (shard) are empty, because the option ``pooled`` has them.
+    # 2. Describe a run with one user. Its shard is empty, because the option ``pooled`` has the examples.
     one_user = {
         "users": (UserShard(user=CENTRAL, shard=objects.add(b"", MEDIA_TYPE)),),
         # The stored true labels belong to the original users.
@@ -91,15 +86,15 @@ def simulate_central(name: str, run: PlannedRun, options: SimulationOptions) -> 
     stored = objects.add(dataset.model_dump_json().encode(), JSON_TYPE)
     changes = {
         "users": 1,
-        # ``pooled`` already lacks the examples that the users keep out of training for their own evaluation.
+        # ``pooled`` already lacks the held-back examples.
         "held_back": 0.0,
-        # The one user can have more examples than ``images_per_user`` allows as a weight, so give it the weight 1.
-        # A fit, which is a regression that is solved from sums, does not take this setting.
+        # The one user can have more examples than ``images_per_user`` allows as a weight, so give it the weight 1. A
+        # fit does not take this setting.
         "equal_weights": not run.config.fit,
         "images_per_user": min(len(pooled.examples), MAX_EXAMPLES_PER_USER),
     }
     config = run.config.model_copy(update=changes)
-    # 3. Simulate that run. ``sources`` names its dataset and model as stored objects, which ``copies`` provides.
+    # 3. Simulate that run.
     sources = objects_of(started.model_copy(update={"dataset": stored}))
     copies = CopiedSources(objects, run.sources.artifacts, run.sources.code)
     # ``predictions=False`` skips predicting the examples before training, since all of them are trained on.

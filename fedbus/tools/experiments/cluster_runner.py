@@ -41,10 +41,7 @@ _News = Step | str | Future[Any]
 
 
 class ClusterRunner:
-    """A ``Runner`` that gives each run one *place* on a cluster, which is a worker's capacity for one job.
-
-    The experiment calls ``share`` to ask whether another run can begin, then ``start``, and polls ``steps`` for news.
-    """
+    """A ``Runner`` that gives each run one slot of a cluster."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
@@ -53,7 +50,7 @@ class ClusterRunner:
         self._news = queue.SimpleQueue[tuple[PlannedRun, _News]]()
 
     def share(self, waiting: int) -> int:
-        """Return the number of workers for the next run: 1 if a place is free, and 0 if the run has to wait."""
+        """Return the number of workers for the next run: 1 if a slot is free, and 0 if the run has to wait."""
         return 1 if len(self._paths) < self._cluster.slots else 0
 
     def start(self, run: PlannedRun, path: Path, workers: int) -> None:
@@ -70,7 +67,7 @@ class ClusterRunner:
         def report(news: _News) -> None:
             self._news.put((run, news))
 
-        # The description of the simulated devices can name files. This calls ``pack`` for each part that may be one.
+        # The description of the simulated devices can name files.
         with_files(run.devices, pack)
         remote_run = replace(run, sources=parcels.sources(run.sources))
         try:
@@ -87,10 +84,7 @@ class ClusterRunner:
         self._cluster.submit(job, parcels, run.speed.device, report).add_done_callback(report)
 
     def steps(self) -> Iterator[tuple[PlannedRun, Step | str]]:
-        """Wait briefly, and yield a run with its news, if there is any.
-
-        A ``Step`` is a round with its score. A text ends the run: it says why the run failed, or is empty on success.
-        """
+        """Wait briefly, and yield a run with its news, if there is any."""
         with contextlib.suppress(queue.Empty):
             run, news = self._news.get(timeout=STOP_CHECK_S)
             if isinstance(news, Future):

@@ -1,13 +1,6 @@
 """Compare two methods, A and B, over the same seeds, for ``fedbus compare`` and its Python function.
 
-Each method is a ``Side`` with one run for each seed. The two runs with the same seed form a pair, and the verdict rests
-on the differences within the pairs (``paired.py``). A central baseline trains on all examples in one place.
-
-The *metric* of the runs is their accuracy or R². A *measure* is the one number of each run that is compared:
-
-- ``FINAL`` and ``BEST`` are the metric of the last and of the best model. A measure can also use another criterion.
-- ``USERS`` is the users' mean accuracy on examples that each has held back from the training.
-- A cost counts rounds, megabytes or seconds, possibly until a *target* score. A run that misses it costs infinity.
+The verdict rests on the differences within the pairs (``paired.py``).
 """
 
 from __future__ import annotations
@@ -70,8 +63,7 @@ class MethodComparison:
     """A comparison of the methods A (``first``) and B (``second``), and its results so far.
 
     Attributes:
-        scores: the results of finished runs, by the digest that identifies each planned run. Equal runs have the same
-            digest, and are simulated once.
+        scores: the results of finished runs, by digest.
         detect: the difference that a larger comparison should show, in the unit of the measure, or None.
         baselines: the central baseline that A and B share, or that of each, if they are wanted.
     """
@@ -96,8 +88,6 @@ class MethodComparison:
             for seed, run in side.scores_by_seed(self.scores).items():
                 all_runs[index, seed] = run
         by_side: list[dict[int, RunScores]] = [{} for _ in self.sides]
-        # A run that can stop early decides that on one half of the held-out examples, and is scored on the other half.
-        # If any run can, ``comparable`` makes all runs use that other half.
         for (index, seed), run in comparable(all_runs).items():
             by_side[index][seed] = run
         return by_side
@@ -133,7 +123,6 @@ class MethodComparison:
         runs_of_a, runs_of_b, *_ = self._by_seed
         common_seeds = sorted(runs_of_a.keys() & runs_of_b.keys())
         pairs = [Pair(seed, runs_of_a[seed], runs_of_b[seed]) for seed in common_seeds]
-        # ``held_out`` is the number of the server's evaluation examples. ``of`` is None if a run lacks the measure.
         if any((one.task_type, one.held_out) != (other.task_type, other.held_out) for _, one, other in pairs):
             raise RunFileError(OTHER_EXAMPLES)
         return [pair for pair in pairs if None not in (pair.first.of(self.measure), pair.second.of(self.measure))]
@@ -221,7 +210,7 @@ class MethodComparison:
             counts = [count for count in run.classes.values() if count]
             examples = min(counts) * len(counts)
         if run.is_on_half(self.measure):
-            # One half of the examples has chosen the round, and only the other half scores it.
+            # Only the report half gives this score.
             examples /= 2
         return max(self.unit.detect, 1 / max(1, examples))
 
@@ -234,20 +223,18 @@ class MethodComparison:
     def notes(self) -> list[str]:
         """Sentences that warn of ways to misread the result."""
         notes = []
-        # With personalisation, each user has a personal model besides the shared one.
         has_personal = any(scores.has_personal for scores in self.finished)
         digests_of_a = [run.digest for run in self.first.runs]
         digests_of_b = [run.digest for run in self.second.runs]
         if digests_of_a and digests_of_a == digests_of_b:
             notes.append("A and B have the same settings.")
         elif all(pair.first.model == pair.second.model for pair in self.pairs):
-            # ``model`` is the digest of a run's last model, as ``dataset`` below is that of its training data.
             shared = "shared " if has_personal else ""
             notes.append(f"A and B end with the same {shared}models, bit for bit.")
         is_central = any(scores.is_central for scores in self.finished)
         if not is_central and any(pair.first.dataset != pair.second.dataset for pair in self.pairs):
             notes.append("A and B train on different examples, so the same seed does not make their results similar.")
-        # Runs measure their best round on a separate half of the held-out examples, but older recordings do not.
+        # Runs measure their best round on the report half, but older recordings do not.
         if self.measure == BEST and len({run.is_on_half(BEST) for run in self.finished}) > 1:
             notes.append(MIXED_BEST)
         if self.measure != USERS and has_personal:
@@ -257,7 +244,6 @@ class MethodComparison:
             notes.append(
                 f"A rare class hardly affects the accuracy. See the metric {rare_class_measures[0].criterion}."
             )
-        # A run has stalled if it stopped early, before any gain over its base model.
         stalled = stall_notes([("A", self._runs_of_a), ("B", self._runs_of_b)])
         return notes + [f"Note: {note}." for note in (*notes_on([self.measure], self.finished), *stalled)]
 
@@ -338,7 +324,6 @@ def plan_comparison(
         chosen_seeds = seeds_of(DEFAULT_SEEDS if seeds is None else seeds, first_seed or 0)
     # Paths in the methods are relative to the current folder.
     sides = both_sides(methods, chosen_seeds, folder=Path(), options=options, preparer=RunPreparer(listener))
-    # This check returns a warning if A and B differ in more than one setting.
     if differences := check_sides(*sides):
         listener.note(differences)
     measure = choose_measure(measures, [side.all_runs for side in sides], listener.note)

@@ -1,10 +1,7 @@
 """Plan a cross-validation over users, which shows how well a model works for users who did not train it.
 
-The users are divided into groups. Each fold is a whole run that trains without one group, and is evaluated on that
-group's examples. It gets its own copy of the datasets, standardised without the held-out users.
-
-An *owner* is the person or group to whom the dataset assigns an example, in the field ``user`` of the example's entry.
-The folds divide these owners. They are also the run's simulated users if its partition is ``BY_USER``.
+The folds divide the dataset's owners, who are also the run's simulated users if its partition is ``BY_USER``. Each fold
+gets its own copy of the datasets, standardised without the held-out users.
 """
 
 from __future__ import annotations
@@ -44,7 +41,7 @@ _SAME_SCALING = 0.01
 
 
 class Fold(NamedTuple):
-    """A run, the owners that it holds out, and if wanted a baseline that trains on the same examples in one place."""
+    """A run, the owners that it holds out, and if wanted its central baseline."""
 
     run: PlannedRun
     held_out: tuple[str, ...]
@@ -119,7 +116,7 @@ def plan_folds(
     dataset = load_dataset(sources.users)
     examples, needs_rescaling = _all_examples(dataset, sources)
     owners = [entry.user or "" for entry in examples.entries]
-    # Windows of running text and the numeric labels of a regression are no classes to balance across the folds.
+    # Windows and quantities are no classes to balance across the folds.
     has_classes = not dataset.manifest.has_windows and quantity_of(dataset.manifest) is None
     # Count each owner's examples by class, and divide the owners into groups with similar counts.
     counts = counts_of(owners, [entry.label if has_classes else None for entry in examples.entries])
@@ -132,8 +129,8 @@ def plan_folds(
         training = examples.at(row for row, owner in enumerate(owners) if owner not in group)
         held_out = examples.at(row for row, owner in enumerate(owners) if owner in group)
         parts = [training, held_out]
-        # Measure the scaling again, so that nothing of the held-out users leaks into the training. A linear or additive
-        # model (`fit`) is exempt. It converts the values back anyway, and needs the old scaling to find missing ones.
+        # Measure the scaling again, so that nothing of the held-out users leaks into the training. A fit is exempt. It
+        # converts the values back anyway, and needs the old scaling to find missing ones.
         if needs_rescaling and not config.fit:
             parts = _standardised_anew(parts)
         fold_folder = folder / str(number)
@@ -192,8 +189,8 @@ def _prepared_parts(dataset: Dataset, sources: RunSources) -> list[Dataset]:
 def _all_examples(dataset: Dataset, sources: RunSources) -> tuple[Examples, bool]:
     """Return the training and held-out examples together, and whether each fold has to standardise them anew.
 
-    The *scaling* is the mean and deviation by which each column was standardised. If it was measured on the training
-    examples, it includes users whom a fold holds out, and must be measured again. One from an earlier dataset is kept.
+    If the scaling was measured on the training examples, it includes users whom a fold holds out, and must be measured
+    again. One from an earlier dataset is kept.
     """
     manifest = dataset.manifest
     parts = _prepared_parts(dataset, sources)
@@ -231,8 +228,8 @@ def _unscaled(examples: Examples) -> Examples:
 def _standardised_anew(parts: Sequence[Examples]) -> list[Examples]:
     """Standardise a fold's training and held-out examples, in this order, by the statistics of the training examples.
 
-    The model recognises a missing value (a gap) by its standardised number. All folds start from the same model, so
-    these numbers stay as they were.
+    The model recognises a gap by its standardised number. All folds start from the same model, so these numbers stay as
+    they were.
     """
     table = parts[0].table
     gaps = encoded_gaps(table, parts[0].scaling) if table else {}

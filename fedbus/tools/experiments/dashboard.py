@@ -34,10 +34,10 @@ HOST = "127.0.0.1"
 """Only programs on this machine reach the server, because it asks for no token."""
 HEADERS = {"Cache-Control": "no-store", "X-Content-Type-Options": "nosniff", "X-Frame-Options": "DENY"}
 END_REPLY_S = 60.0
-"""Seconds after which a waiting request for ``/end`` gets an empty answer. Firefox would give up after 300."""
+"""Seconds after which a waiting request for ``/end`` gets an empty response. Firefox would give up after 300."""
 _RECORDING = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]*\.jsonl\.gz")
 _POLICY = "default-src 'none';"
-"""Beginning of the viewer's Content-Security-Policy, which allows no connections at all."""
+"""Beginning of the viewer's Content-Security-Policy, which allows no connections at all, as suits a local file."""
 
 
 def page_of(folder: Path) -> str:
@@ -48,7 +48,7 @@ def page_of(folder: Path) -> str:
     """
     if not VIEWER.is_file():
         raise PageMissingError("the dashboard is not built", hint=missing_page_hint())
-    # The viewer is normally opened as a file, so its policy forbids all connections. Allow those to this server.
+    # Allow connections to this server.
     page = VIEWER.read_text(encoding="utf-8").replace(_POLICY, f"{_POLICY} connect-src 'self';", 1)
     # The page puts the folder into the shell commands that it suggests.
     mark = f'<meta name="fedbus-sweep" content="{escape(shlex.quote(str(folder)))}" />'

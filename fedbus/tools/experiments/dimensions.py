@@ -1,7 +1,6 @@
 """Describe the dimensions of a sweep: the settings that it varies, with a label for each of their values.
 
-A sweep simulates a run for each combination of some settings' values. In its file, ``fraction = [0.1, 0.5]`` under
-``[grid]`` is a dimension with two choices.
+In a sweep file, ``fraction = [0.1, 0.5]`` under ``[grid]`` is a dimension with two choices.
 """
 
 from __future__ import annotations
@@ -52,8 +51,8 @@ class Dimension(NamedTuple):
     def value_of(self, label: str) -> bool | int | float | str | None:
         """Return the value with this label, converted to the type ``kind``.
 
-        A central baseline, which trains on all examples in one place, has a label such as "central, 0.5". If it serves
-        several values of a numeric or boolean dimension, its label matches no choice, and the result is None.
+        A central baseline has a label such as "central, 0.5". If it serves several values of a numeric or boolean
+        dimension, its label matches no choice, and the result is None.
         """
         if self.kind is str:
             return label

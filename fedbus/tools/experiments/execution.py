@@ -1,8 +1,4 @@
-"""Simulate those runs of an experiment that have no recording yet, several at a time.
-
-A run is identified by its digest, a hash of all that decides its result. A ``Runner`` does the simulating, in local
-processes or on a cluster. Experiments that share a folder claim each run with a file lock, so only one simulates it.
-"""
+"""Simulate those runs of an experiment that have no recording yet, several at a time."""
 
 from __future__ import annotations
 
@@ -76,7 +72,6 @@ def simulate_runs(
         while (waiting or began) and not stop():
             claimed_elsewhere = []
             while waiting:
-                # The share is the number of workers for the next run, or 0 if it has to wait for free ones.
                 share = runner.share(len(waiting))
                 if not share:
                     break
@@ -100,7 +95,6 @@ def simulate_runs(
             waiting.extend(claimed_elsewhere)
             for run, step in runner.steps():
                 if isinstance(step, str):
-                    # A text ends a run. It is the reason of its failure, or empty.
                     done = _done(run, recordings, step, time.monotonic() - began.pop(run.digest))
                     claims.release(run)
                     yield done

@@ -1,8 +1,4 @@
-"""Draw the runs of an experiment for print, for ``fedbus plot`` and the ``plot`` methods of results.
-
-A figure has panels, and each panel has methods, whose runs differ only in their seeds or folds (``plotted.py``). This
-module checks the user's choices, and passes the chosen methods to ``figure_curves`` or ``figure_bars``.
-"""
+"""Draw the runs of an experiment for print, for ``fedbus plot`` and the ``plot`` methods of results."""
 
 from __future__ import annotations
 

@@ -1,14 +1,6 @@
 """Draw how evenly a model serves its users, as bars from the worst accuracy to the best (``--metric users``).
 
-A *method* is a group of runs with the same settings, one for each seed or fold. Central baselines, which train on the
-examples of all users in one place, are drawn in black over the bars.
-
-A run is given as its ``RunScores``. ``run.of(measure)`` returns one number of it, or None if the run lacks that. The
-measure ``FINAL``, also available as ``run.final``, is the main score of the last model, such as its accuracy.
-``run.by_user`` lists the users' accuracies from 0 to 1, and ``run.fold`` names the run's fold of a cross-validation.
-
-*Held-out* examples are the test set of the whole run. *Held-back* ones are a part of each user's own examples, and only
-runs with these have the measure ``USERS``. A *panel* is one pair of axes. Its height is given in inches.
+Central baselines are drawn in black over the bars.
 """
 
 from __future__ import annotations
@@ -56,11 +48,9 @@ def draw_fold_bars(methods: Sequence[Method]) -> Figure:
     if not runs or not all(run.fold for run in runs):
         raise PlotError("the folder has no results of named folds", hint="run fedbus cross-validate again")
     metric = common_metric(runs)
-    # The factor turns an accuracy into percent.
     factor = FINAL.unit(metric).factor
     positions = {run.fold: position for position, run in enumerate(runs, 1)}
     style: Style = {"color": "k", "linestyle": "", "marker": "_"}
-    # A run that can stop early decides that on one half of the held-out examples, and is scored on the other.
     half = "one half of " if runs[0].is_on_half(FINAL) else ""
     notes = [f"Each bar is the last model of one fold, on {half}the examples of the users that it holds out."]
     labels = ("held-out users, from worst to best", FINAL.heading(metric).removeprefix("final "))

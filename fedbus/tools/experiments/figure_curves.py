@@ -1,10 +1,6 @@
 """Draw the learning curves of an experiment: for each method, the mean of its runs with a band for their spread.
 
-A *method* is one combination of settings, whose runs differ only in their seeds or folds. The band is one standard
-deviation on each side. A central method is a baseline that trains on the examples of all users in one place.
-
-A run's ``curves`` map each score to an array with its value after each round. Its ``costs`` have such an array for each
-possible horizontal axis. A *panel* is one subplot, and a ``Style`` has matplotlib's arguments for a method's line.
+The band is one standard deviation on each side.
 """
 
 from __future__ import annotations
@@ -53,7 +49,6 @@ def draw_curves(panels: Mapping[str, Sequence[Method]], measure: RunMeasure, x: 
     choose_measure([measure], [method.runs for method in methods], lambda warning: None)
     check_count([*panels], MAX_PANELS, "panels")
     styles = styles_of(methods)
-    # The runs' main metric is the accuracy, or R² for regression. The factor is 100 for percentages, and otherwise 1.
     metric = common_metric(runs)
     factor = measure.unit(metric).factor
     notes = [spread_note(methods, repeats, "Lines", "Bands"), *_curve_notes(methods, runs, x)]

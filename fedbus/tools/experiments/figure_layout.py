@@ -1,7 +1,7 @@
 """Give the figures of experiments their look for print: size, fonts, colours, legend and notes.
 
 A figure has the width of one or two columns of a paper, so that its text keeps its 8 points. Each method has its own
-colour, line style and marker, so that it can also be recognised in grey. ``figure_curves`` and ``figure_bars`` fill it.
+colour, line style and marker, so that it can also be recognised in grey.
 """
 
 from __future__ import annotations
@@ -91,7 +91,7 @@ def check_count(names: Sequence[str], most: int, things: str) -> None:
 
 
 def styles_of(methods: Sequence[Method]) -> dict[str, Style]:
-    """Return each method's style by name. Central baselines, which train in one place, are black without markers."""
+    """Return each method's style by name. Central baselines are black without markers."""
     federated = list(dict.fromkeys(method.name for method in methods if not method.is_central))
     central = list(dict.fromkeys(method.name for method in methods if method.is_central))
     check_count(federated, MAX_CURVES, "curves")

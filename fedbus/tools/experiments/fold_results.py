@@ -1,7 +1,6 @@
 """Summarise the scores of a cross-validation over users, in sentences and tables.
 
-Each fold is a run that is evaluated on a group of users who did not train (``cross_validation.py``). It can have a
-central baseline, which trains on the same examples in one place. The argument ``central`` chooses between the two.
+The argument ``central`` chooses between the folds and their baselines.
 """
 
 from __future__ import annotations
@@ -35,10 +34,8 @@ class FoldResults:
     """The results of a cross-validation so far.
 
     Attributes:
-        folds: each has its federated ``run``, any baseline (``central``), and the names of its ``held_out`` users.
-        scores: the scores of each finished run, by the digest that identifies the run.
-        wanted: the measures to show, if any were requested. A measure picks one number from a run's scores, such as
-            the last model's accuracy or R² (``FINAL``) or its loss (``LOSS``).
+        scores: the scores of each finished run, by digest.
+        wanted: the measures to show, if any were requested.
     """
 
     folds: Sequence[Fold]
@@ -69,7 +66,7 @@ class FoldResults:
 
     @property
     def methods(self) -> list[Method]:
-        """The finished folds and their baselines, as pairs of a name and scores. A chart shows each as one series."""
+        """The finished folds and their baselines, for a figure."""
         return [
             Method(CENTRAL if central else "federated", self.finished(central=central)) for central in self.trainings
         ]
@@ -98,8 +95,7 @@ class FoldResults:
 
     def name_of(self, measure: RunMeasure, *, central: bool) -> str:
         """Return the name of a measure, such as "accuracy" or "central loss"."""
-        # The common metric is the accuracy, or R² for a numeric label. It decides how measures are named and formatted.
-        # Those of the last model begin with "final", which all names and headings in this module omit.
+        # All names and headings in this module omit "final".
         name = measure.name(common_metric(self.scores.values())).removeprefix("final ")
         return f"{CENTRAL} {name}" if central else name
 
@@ -111,7 +107,6 @@ class FoldResults:
             return ""
         name = f"{self.name_of(measure, central=central)} for new users"
         metric = common_metric(self.scores.values())
-        # A cost such as "rounds until 80% accuracy" is infinite for a run that never reaches the target.
         if never := values.count(math.inf):
             return f"{name}: never in {never} of {len(values)} folds"
         mean, low, high = (measure.text(value, metric) for value in (spread.mean, min(values), max(values)))
@@ -146,14 +141,12 @@ class FoldResults:
                 rows.append(facts + results)
         for central in self.trainings:
             runs = self.finished(central=central)
-            # The last two arguments give the remark "(3 of 5 folds)" while some are unfinished.
             cells = (spread_text(runs, measure, metric, len(self.folds), "folds") for measure in measures)
             label = f"mean, {CENTRAL}" if central else "mean"
             rows.append([label, "", "", "", *cells])
         headings = ["fold", "held-out users", "users who train", "examples"]
         headings += [measure.heading(metric).removeprefix("final ") for measure in measures]
         caption = f"mean ± standard deviation over {len(self.folds)} folds"
-        # The first two columns label a row, and the others have numbers.
         return TextTable("; ".join([caption, *self._notes]), headings, rows, labels=2)
 
     def table(self) -> ResultTable:

@@ -35,10 +35,7 @@ class _Running:
 
 
 class LocalRunner:
-    """A ``Runner`` with a process for each run. Use it as a context manager, which ends them.
-
-    An experiment asks ``share`` whether the next run can begin, calls ``start`` if so, and reads ``steps`` in between.
-    """
+    """A ``Runner`` with a process for each run. Use it as a context manager, which ends them."""
 
     def __init__(self, workers: int) -> None:
         self._workers = workers
@@ -77,11 +74,7 @@ class LocalRunner:
         self._running[receiver] = _Running(run, process, workers)
 
     def steps(self) -> Iterator[tuple[PlannedRun, Step | str]]:
-        """Wait for the next messages of the processes, at most ``STOP_CHECK_S``, and yield each with its run.
-
-        A ``Step`` is a round and its score. A text means that the run has ended: it is the reason of a failure, or
-        empty after a success.
-        """
+        """Wait for the next messages of the processes, at most ``STOP_CHECK_S``, and yield each with its run."""
         for connection in wait(list(self._running), STOP_CHECK_S):
             assert isinstance(connection, Connection)
             running = self._running[connection]

@@ -1,12 +1,11 @@
 """Define the measures by which experiments compare runs, which users choose with ``--metric``.
 
 A measure is ``[final-|best-|late-]SCORE``, ``users``, or ``COST[-until-[SCORE=]VALUE]``. A score is a ``Criterion``,
-and accuracy if it is left out. A cost is ``rounds``, ``megabytes`` or ``seconds``.
-For example, ``best-f1`` is the F1 of the best round, and ``rounds-until-0.8`` counts the rounds until 80 % accuracy.
+and accuracy if it is left out. A cost is ``rounds``, ``megabytes`` or ``seconds``. For example, ``best-f1`` is the F1
+of the best round, and ``rounds-until-0.8`` counts the rounds until 80 % accuracy.
 
 Three types have similar names. A ``Criterion`` selects a score of one model, such as ``recall:fraud``. A ``Measure``
 has a score's name and format. A ``RunMeasure``, which this module defines, reduces a whole run to one number.
-``criterion.metric(main)`` returns the criterion's ``Measure``, given that of the run's main score.
 """
 
 from __future__ import annotations
@@ -60,12 +59,10 @@ COSTS = {
 class RunMeasure(NamedTuple):
     """One number of a finished run.
 
-    The argument ``metric`` of its methods is the run's main score: the accuracy, or R² for regression. The default
-    ``Criterion()`` stands for that score.
+    The argument ``metric`` of its methods is the run's metric, for which the default ``Criterion()`` stands.
 
     Attributes:
-        kind: one of ``MOMENTS`` or ``COSTS``, or ``users`` for the users' mean accuracy on own examples that they
-            have kept out of training.
+        kind: one of ``MOMENTS`` or ``COSTS``, or ``users`` for the users' mean accuracy on held-back examples.
         criterion: the score to read, or the one that has to reach ``target``.
         target: the value of the criterion until which a cost counts. Without it, the cost is that of the whole run.
     """

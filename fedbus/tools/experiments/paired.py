@@ -1,7 +1,7 @@
 """Compare two methods over paired seeds: the mean difference, its confidence interval, and the seeds needed.
 
-A *pair* is the results of both methods with one seed. Pairs *show* a difference if it is significant in a two-sided
-paired t test. Functions import scipy when they need it, because it would slow down the start of commands.
+Pairs *show* a difference if it is significant in a two-sided paired t test. Functions import scipy when they need it,
+because it would slow down the start of commands.
 """
 
 from __future__ import annotations

@@ -1,11 +1,4 @@
-"""Put the difference between two methods into words, for ``fedbus compare``.
-
-The difference is always B minus A, over runs with the same seeds (``paired.py``). It counts as shown if its confidence
-interval excludes 0. The ends of that interval, ``low`` and ``high``, are None if there are too few pairs of runs.
-
-A ``Unit`` formats a difference: it is multiplied by ``factor``, such as 100 for percentage points, rounded to
-``digits`` decimal places, and followed by ``suffix``.
-"""
+"""Put the difference between two methods into words, for ``fedbus compare``."""
 
 from __future__ import annotations
 
@@ -27,7 +20,7 @@ def verdict_text(
 
     Args:
         measure: the compared number, such as the final accuracy or the rounds until a target.
-        metric: the runs' main score, accuracy or R², on which the measure's unit depends.
+        metric: the runs' metric, on which the measure's unit depends.
         detect: the smallest difference of interest. If no difference is shown, the sentence says how many seeds would
             detect this one. Each unit has a default.
     """

@@ -70,7 +70,6 @@ class Speed(NamedTuple):
             raise RunFileError(f"together is true or false, not {self.together!r}")
         # A process that has opened a GPU cannot fork. So check with the CPU here, and let each run open the GPU.
         is_gpu = re.fullmatch(r"mps|cuda(:\d+)?", str(self.device))
-        # The result is the device for torch, or None if onnxruntime trains. ``devices`` is passed to detect a mix-up.
         device = torch_device(self.engine, "cpu" if is_gpu else self.device, devices)
         if device:
             # ``together`` makes no difference to torch, so it gets its default.
@@ -122,7 +121,7 @@ def plan_run(
     devices = settings.pop(DEVICES, "")
     if not isinstance(devices, str):
         raise RunFileError(f"{DEVICES} is a name or a file, not {devices!r}")
-    # The text can name several files. ``with_files`` passes each possible name to the function, which may replace it.
+    # The text can name several files.
     devices = with_files(devices, lambda name: _path_if_file(folder, name))
     speed = Speed(**{name: settings.pop(name) for name in Speed._fields if name in settings})
     prepared = (preparer or RunPreparer()).prepare(RunRequest.from_settings(settings, RUN_FILE, folder))
@@ -142,7 +141,7 @@ def checked_run(label: str, config: RunConfig, sources: RunSources, devices: str
     run = with_digest(PlannedRun(label, config, sources, devices, speed.checked(devices)))
     if sources.code and run.speed.given():
         raise RunFileError("own code replaces the engine", hint="omit together, engine and device")
-    # A regression from sums and a user's own code have no ONNX graph to compare with the data and the settings.
+    # Fits and own code have no ONNX graph to compare with the data and the settings.
     if config.has_graph:
         check_model(config, sources)
     return run

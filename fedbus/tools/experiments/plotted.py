@@ -1,9 +1,5 @@
 """Arrange the runs of an experiment into the panels and methods that ``figure.py`` draws.
 
-A *panel* is a subplot, and a *method* is one of its curves. A sweep varies some settings, its *dimensions*, and has an
-*entry* for each combination of their values. An entry can have a *central* baseline: another entry, which trains on all
-examples in one place. Its ``baseline`` is the index of that entry, and its ``labels`` are its values in the dimensions.
-
 ``fedbus plot`` reads the runs of a finished experiment from its folder. A sweep's state file names the recordings
 there. A comparison or a cross-validation leaves a list of them for this purpose (``METHODS``).
 """
@@ -57,7 +53,7 @@ class Method(NamedTuple):
 
     @property
     def is_central(self) -> bool:
-        """Whether it is a baseline that trains on all examples in one place. This needs at least one run."""
+        """Whether it is a central baseline. This needs at least one run."""
         return self.runs[0].is_central
 
 
@@ -93,7 +89,6 @@ def of_sweep(
     indices_by_title: dict[str, list[int]] = {}
     for index, entry in enumerate(entries):
         if not entry.is_central:
-            # ``column_name`` names an entry by its values in some of the dimensions.
             title = column_name(dimensions, columns, entry.labels)
             indices_by_title.setdefault(title, []).append(index)
     panels = {}
@@ -200,8 +195,8 @@ def _of_recordings(paths: Sequence[Path]) -> Plotted:
     repeats = Counter[tuple[str, int]]()
     for path in dict.fromkeys(paths):
         scores = read_scores(path)
-        # ``scores.method`` stands for all settings but the seed. Two runs that also share the seed must differ in
-        # something else, such as their data. So the second one goes into a second group, and so on.
+        # Two runs that share method and seed must differ in something else, such as their data. So the second one goes
+        # into a second group, and so on.
         repeats[scores.method, scores.seed] += 1
         repeat = repeats[scores.method, scores.seed]
         groups.setdefault((scores.method, repeat), {})[path] = scores

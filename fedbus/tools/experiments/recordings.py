@@ -1,8 +1,4 @@
-"""Manage the folder with the recordings of an experiment's runs, which is also the cache of their results.
-
-A recording is a file with the events of one run. Its name ends in the run's digest, a hash of all that decides the
-result, so a repeated experiment finds it and does not simulate that run again.
-"""
+"""Manage the folder with the recordings of an experiment's runs, which is also the cache of their results."""
 
 from __future__ import annotations
 

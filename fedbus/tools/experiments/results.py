@@ -1,11 +1,4 @@
-"""Summarise the scores of a sweep's runs as tables of numbers, for CSV files and data frames.
-
-A sweep has an entry for each combination of the settings that it varies (its dimensions), and an entry has a run for
-each seed. A measure is one number of a run, such as its final accuracy. A criterion is a score that every round has.
-A *central* entry is a baseline that trains on the examples of all users in one place.
-
-An entry's ``runs`` are only plans, each identified by a ``digest``. A finished run has ``RunScores``.
-"""
+"""Summarise the scores of a sweep's runs as tables of numbers, for CSV files and data frames."""
 
 from __future__ import annotations
 
@@ -53,13 +46,11 @@ class SweepResults:
     lead: RunMeasure = FINAL
 
     def __post_init__(self) -> None:
-        # A run that can stop early decides that on one half of the held-out examples, and is scored on the other half.
-        # If any run can, all must use that other half, because it may be easier or harder than the whole.
         object.__setattr__(self, "scores", comparable(self.scores))
 
     @cached_property
     def metric(self) -> Measure:
-        """The metric of all runs: accuracy, or R² if the models estimate a quantity."""
+        """The metric of all runs."""
         return common_metric(self.scores.values())
 
     @cached_property
@@ -74,14 +65,11 @@ class SweepResults:
         if self.sweep.measures:
             return list(self.sweep.measures)
         runs = self.scores.values()
-        # These are the criteria by which the runs choose their best round, and the scores of a rare class.
         further = further_measures(runs)
         if self.sweep.columns:
             # The sweep spreads one dimension over the table's columns. Each measure then needs a whole block of rows,
             # so only a few are shown.
             return [*further, self.lead]
-        # ``FINAL`` is the last model's accuracy. ``USERS`` is the mean accuracy on the users' own examples, which only
-        # some runs measure.
         measures = [*further, FINAL]
         if any(scores.users is not None for scores in runs):
             measures.insert(0, USERS)
@@ -114,8 +102,6 @@ class SweepResults:
     @cached_property
     def _further(self) -> list[RunMeasure]:
         """The measures that follow the fixed first columns (``BASIC_MEASURES``) in the CSV files."""
-        # Each criterion is taken at three moments: the last round, the best one, and the mean of the last ten. The
-        # costs are rounds, megabytes and seconds.
         scores = [RunMeasure(moment, criterion) for moment in MOMENTS for criterion in self._criteria]
         measures = dict.fromkeys([*map(RunMeasure, COSTS), *self.shown, *scores])
         return [measure for measure in measures if measure not in BASIC_MEASURES.values()]
@@ -130,7 +116,6 @@ class SweepResults:
         is_chosen = self.sweep.measures or self.lead != FINAL
         measure = self.lead if is_chosen else deciding_measure(self.scores.values())
         federated = [entry for entry in self.sweep.entries if not entry.is_central]
-        # A spread has the mean and the standard deviation over an entry's seeds.
         spreads = [(entry, spread_of(values_of(self.finished(entry), measure))) for entry in federated]
         means = [(entry, spread.mean) for entry, spread in spreads if spread]
         if not means:
@@ -149,7 +134,7 @@ class SweepResults:
         return columns
 
     def _settings(self, entry: SweepEntry, *, typed: bool) -> Sequence[Any]:
-        """Return the entry's value in each dimension. ``entry.labels`` has these values as texts."""
+        """Return the entry's value in each dimension."""
         if not typed:
             return entry.labels
         return [dimension.value_of(label) for dimension, label in zip(self.sweep.dimensions, entry.labels, strict=True)]
@@ -167,7 +152,6 @@ class SweepResults:
             key = measure.key(self.metric)
             columns |= {f"{key}_mean": float, f"{key}_std": float}
             if measure.target is not None:
-                # This measure is a cost, such as the rounds until a run reaches a score. Some runs may never do so.
                 columns[f"{key}_never"] = int
         rows = []
         for entry in self.sweep.entries:
@@ -179,9 +163,8 @@ class SweepResults:
     def run_table(self, *, typed: bool = False) -> ResultTable:
         """Return a row for each run, with its seed, its scores and the SHA-256 of its final model.
 
-        ``typed`` is that of ``table``. The cost until a target that the run never reached is infinite.
+        ``typed`` is that of ``table``.
         """
-        # The two columns of digests stand between these groups. ``LATE`` is the mean accuracy of the last ten rounds.
         before_digests = [FINAL, BEST, LOSS]
         after_digests = [LATE, USERS, *self._further]
         columns = self._setting_columns(typed=typed) | {"seed": int}
@@ -207,7 +190,6 @@ class SweepResults:
         rows: list[tuple[Any, ...]] = []
         for entry in self.sweep.entries:
             for run in self.finished(entry):
-                # Each of these arrays has a value for every round, beginning with the base model as round 0.
                 curves = [run.costs.get("megabytes"), run.costs.get("seconds"), *map(run.curves.get, self._criteria)]
                 missing = [math.nan] * (run.rounds + 1)
                 lists = [missing if curve is None else curve.tolist() for curve in curves]

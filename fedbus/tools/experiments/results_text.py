@@ -1,10 +1,6 @@
 """Lay out the results of a sweep as a table for people, with cells such as "76.4 ± 0.5".
 
-A cell summarises one measure over the seeds of one entry, which is a combination of the settings that the sweep varies
-(its dimensions). Central baselines, which train on all examples in one place, get the last rows.
-
-``sweep.rows`` and ``sweep.columns`` name the dimensions along each side of the table. ``results.shown`` lists the
-measures to print, such as the final accuracy. ``results.metric`` is the accuracy or R², and decides on names and units.
+A cell summarises one measure over the seeds of one entry. Central baselines get the last rows.
 """
 
 from __future__ import annotations
@@ -127,7 +123,6 @@ def _rows(sweep: SweepPlan) -> list[_Row]:
 
 def _central_rows(sweep: SweepPlan, federated: Sequence[_Row]) -> list[_Row]:
     """Return the rows of the baselines. Federated rows with the same baselines in all columns share one."""
-    # An entry's ``baseline`` is the index of its central counterpart in ``sweep.entries``.
     entries_by_baselines: dict[tuple[int, ...], list[SweepEntry]] = {}
     for row in federated:
         baselines = tuple(entry.baseline for entry in row.entries if entry.baseline is not None)
@@ -152,7 +147,6 @@ def spread_text(runs: Sequence[RunScores], measure: RunMeasure, metric: Measure,
     spread = spread_of(values)
     if spread is None:
         return NONE
-    # A cost until a target, such as the rounds until 80 % accuracy, is infinite if a run never reached the target.
     if never := values.count(math.inf):
         return f"never in {never} of {spread.seeds} {repeats}" if planned > 1 else "never"
     numbers = [spread.mean] if spread.deviation is None else [spread.mean, spread.deviation]

@@ -1,7 +1,4 @@
-"""Let several processes simulate runs into the same folder, without doing any run twice.
-
-A run is identified by its digest, a hash of all that decides its result. ``DIGITS`` of its hexadecimal digits count.
-"""
+"""Let several processes simulate runs into the same folder, without doing any run twice."""
 
 from __future__ import annotations
 

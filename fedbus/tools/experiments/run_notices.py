@@ -1,7 +1,6 @@
 """Collect the notices about data and privacy that an experiment prints for its runs, without repeating them.
 
-A run's label names the settings in which it differs from the others. Runs with the same label differ only in the seed.
-A *protected* run uses secure aggregation, usually with noise. Other runs have no notices about privacy.
+Runs with the same label differ only in the seed. Only protected runs have notices about privacy.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""Track how far the runs of an experiment are, for the terminal and the dashboard.
-
-``execution.simulate_runs`` yields the steps that this module defines, and ``ExperimentProgress`` adds them up. Runs are
-identified by their digest, a hash of all that decides their result.
-"""
+"""Track how far the runs of an experiment are, for the terminal and the dashboard."""
 
 from __future__ import annotations
 
@@ -25,7 +21,7 @@ class RunBegan:
 
 @dataclass(frozen=True)
 class RunAdvanced:
-    """The latest model of a run, with its accuracy or R². Round 0 is the base model, which has no score at first."""
+    """The latest model of a run, with its accuracy or R². The base model has no score at first."""
 
     run: PlannedRun
     round: int = 0
@@ -146,11 +142,8 @@ def _result_text(scores: RunScores) -> str:
     """Return a run's final accuracy or R², or its loss if it reports neither.
 
     The mean accuracy of the users and the F1 of a rare class follow, if the run has them.
-    ``scores.of`` returns the value of a measure, or None if the run lacks it. ``FINAL`` is the measure for the last
-    model's accuracy or R², and ``scores.metric`` names and formats whichever of these the run has.
     """
     metric = scores.metric
-    # This measure ranks runs: the loss if there is no accuracy, the F1 if a class is rare, and otherwise FINAL.
     deciding = deciding_measure([scores])
     deciding_value = deciding.text(scores.of(deciding), metric)
     if scores.of(FINAL) is None:

@@ -1,10 +1,6 @@
 """Hold the scores of an experiment's finished runs, and compute measures such as the best accuracy from them.
 
-``scores.py`` reads them from recordings. The held-out examples have two halves. The selection half chooses the best
-round and decides when a run stops. A round that was chosen in this way is scored on the other, the report half.
-
-A *criterion* is a score that every round has, such as the loss. A *measure* reduces its curve to one number. The
-measure's ``kind`` is "final", "best", "late", "users", or a cost such as the rounds until a target.
+The selection half also decides when a run stops. Any round that it has chosen is scored on the report half.
 """
 
 from __future__ import annotations
@@ -31,7 +27,7 @@ _EXACT_DIGITS = 12
 LATE_ROUNDS = 10
 """Number of last rounds whose mean is ``late``, as papers report it for runs that swing between rounds."""
 Curve = NDArray[np.float64]
-"""A value for each round from 0, which is the base model. It is NaN where the run has none."""
+"""A value for each round from 0. It is NaN where the run has none."""
 
 
 @dataclass(frozen=True)
@@ -50,14 +46,14 @@ class RunScores:
         stops_by: the criteria with a target that stops this run, or any run that it is compared with.
         costs: the rounds, megabytes and seconds until each model. A central run has only rounds.
         classes: the number of held-out examples of each class.
-        users: the mean accuracy of the users on the examples that each has kept out of training, if it was measured.
+        users: the mean accuracy of the users on their held-back examples, if it was measured.
             Each user counts with the personal model, if the run trained one.
         by_user: the accuracies of up to ``MAX_USERS`` users in ascending order. Without ``users``, they are those on
             the held-out examples, weighted by each user's classes.
         has_personal: whether the run trained personal models. The other scores are those of the shared model.
         size: the numbers of users, of examples of each, and of planned rounds.
         has_stop_rule: whether the run can stop early, or is compared with one that can (``comparable``).
-        is_central: whether the run is a baseline that trains on the examples of all users in one place.
+        is_central: whether the run is a central baseline.
         is_virtual: whether the seconds are those of simulated devices.
         method: a text that runs share if their settings differ only in the seed.
         recording: the file that the scores are from.

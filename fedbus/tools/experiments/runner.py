@@ -1,8 +1,4 @@
-"""Define how the runs of an experiment are simulated, wherever that happens.
-
-``execution.py`` hands each run to a ``Runner``, which calls ``record`` in a local process (``local_runner.py``) or on a
-worker of a cluster (``cluster_runner.py``).
-"""
+"""Define how the runs of an experiment are simulated, wherever that happens."""
 
 from __future__ import annotations
 
@@ -30,7 +26,10 @@ Step = tuple[int, float | None]
 
 
 class Runner(Protocol):
-    """Simulates several runs at a time."""
+    """Simulates several runs at a time, each by calling ``record``.
+
+    An experiment asks ``share`` whether the next run can begin, calls ``start`` if so, and reads ``steps`` in between.
+    """
 
     def share(self, waiting: int) -> int:
         """Return how many workers the next run gets while ``waiting`` runs are left to start, or 0 if none is free."""
@@ -57,15 +56,13 @@ def record(run: PlannedRun, path: Path, options: SimulationOptions, report: Call
         if isinstance(data, ModelEvaluated):
             report((data.round, data.updated.value))
 
-    # Predictions cost time. They are needed if users keep examples out of training (``held_back``), because the
-    # dashboard computes the accuracy on these from them. ``speed`` has the experiment's choices, such as the engine.
+    # Predictions cost time. They are needed for held-back examples, because the dashboard computes the accuracy on
+    # these from them.
     choices = {"predictions": run.config.held_back > 0, **run.speed.given()}
-    # All runs start at the same virtual time, because that decides which simulated devices are online.
     options = replace(options, devices=run.devices or None, starts_at=STARTS_AT, watch=watch, **choices)
     try:
         events: Iterable[Stored]
         if run.is_central:
-            # This baseline trains on the examples of all users in one place.
             simulated, events = simulate_central(name, run, options)
         else:
             simulated = simulate(name, run.config, run.sources, options)

@@ -1,11 +1,7 @@
 """Read the scores of a finished run from its recording, for the tables and figures of experiments.
 
 A recording has a JSON line for its header, for each event, and for each stored object. The events have the overall
-scores of each round. Those of single classes are in an object for each evaluation, its details. The held-out examples
-have two halves: the selection half chooses the best round, and the report half gives its unbiased score.
-
-A *criterion* names one score, such as the loss or the recall of a class. A *curve* has its value for each round, with
-NaN where it is unknown.
+scores of each round. Those of single classes are in an object for each evaluation, its details.
 """
 
 from __future__ import annotations
@@ -72,8 +68,7 @@ def read_scores(path: Path) -> RunScores:
         hint = _hint_without_scores(first_start(reader.events))
         raise MalformedRecordingError(f"{path.name} has no finished run with scores", hint=hint)
     scores = replace(scores_of(reader.events, reader.details), recording=path)
-    # Each user may have kept some own examples out of its training. A file beside the recording then has the accuracies
-    # on these, which replace the estimated ones.
+    # Accuracies on held-back examples replace the estimated ones.
     if measured := read_users(path):
         by_user = tuple(sorted(measured)) if len(measured) <= MAX_USERS else ()
         return replace(scores, users=statistics.fmean(measured), by_user=by_user)
@@ -138,8 +133,6 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
     evaluated = {data.round: data for data in payloads if isinstance(data, ModelEvaluated)}
     config = started.config
     last = evaluated[max(evaluated)]
-    # ``rounds_in`` returns the scores of the base model, and then those of the evaluation's own round. Each has a
-    # ``score`` on all held-out examples, any scores on the two ``halves``, and as ``reported`` that on the report half.
     base_round, _ = rounds_in(last)
     rounds = [base_round, *(own_round for _, own_round in map(rounds_in, evaluated.values()))]
     best = best_round(rounds)
@@ -150,7 +143,7 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
         )
     length = last.round + 1
     cost = RunCost.of(events)
-    # A central baseline trains on all examples in one place, so it has no users and no traffic.
+    # A central baseline has no users and no traffic.
     is_central = started.partition == CENTRAL
     criteria = [*map(Criterion, CRITERIA), config.criterion]
 
@@ -171,7 +164,6 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
     if newest is not None and traits_of(config.kind).classes:
         of_classes = _class_scores(details_by_round, last.round)
         if not is_central:
-            # Take each user's accuracy from the events, or else estimate it from the last model's results by class.
             with suppress(NoUserResultsError):
                 by_user = sorted(user_results(events, newest).after.tolist())
 
@@ -179,12 +171,10 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
     reported = {}
     if best.halves:
         reported = of_classes.reported | curves({scored.round: scored.reported for scored in rounds})
-    # Early stopping ends a run after ``stop_after`` rounds without a gain. The run has stalled if these were its very
-    # first rounds. A merit is a score for which more is better, and ``merits[0]`` is the base model's.
+    # The run has stalled if its very first ``stop_after`` rounds brought no gain. ``merits[0]`` is the base model's.
     merits = [config.criterion.merit(scored.halves.selection) for scored in rounds if scored.halves]
     has_gain = any(merit > merits[0] for merit in merits)
     stopped_at_first_chance = 0 < last.round < config.rounds and last.round == config.stop_after
-    # A simulation can imitate the speed of phones. This text names them, and its times are then virtual.
     devices = started.simulated.devices if started.simulated else ""
     return RunScores(
         seed=config.seed,
@@ -203,10 +193,8 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
         has_stop_rule=config.has_stop_rule,
         is_central=is_central,
         is_virtual=cost.is_virtual,
-        # Runs that differ only in their seeds have the same text here.
         method=f"{config.model_dump_json(exclude={'seed'})} {started.partition} {started.artifacts.sha256} {devices}",
         selection=curves({scored.round: scored.halves.selection for scored in rounds if scored.halves}),
-        # This is the criterion whose target value ends the run, if it has a target.
         stops_by=frozenset([config.criterion] if config.stop_at else []),
         best_by=Criterion.parse(last.best_by),
         has_stalled=stopped_at_first_chance and not has_gain,
@@ -232,7 +220,7 @@ class _ClassScores(NamedTuple):
 
 
 def _class_scores(details_by_round: Mapping[int, EvaluationDetails], last_round: int) -> _ClassScores:
-    """Collect the curves of each class. In the details, ``updated`` has the results of the round's own model."""
+    """Collect the curves of each class."""
     on_all = {}
     on_half = {}
     for number, details in details_by_round.items():

@@ -1,6 +1,6 @@
 """Parse a variant of a run for ``fedbus compare``, written as changes to its settings: ``proximal=0.1 epochs=2``.
 
-A *table* is a section of a run's TOML file. A setting's *dotted name* includes its table, as in ``training.epochs``.
+A setting's *dotted name* includes its table, as in ``training.epochs``.
 """
 
 from __future__ import annotations

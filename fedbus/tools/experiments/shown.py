@@ -1,10 +1,7 @@
 """Choose the measures that an experiment shows.
 
-A measure is one number of a run, such as its final accuracy (``measures.py``). Those that the user asks for are checked
-before anything is simulated. The defaults add others where the accuracy would mislead: with personal models, and with
-a rare class. ``FINAL`` is the accuracy of the last shared model. ``USERS`` is the mean accuracy of the users, each with
-any personal model, on examples that they keep out of training (``held_back``). A measure's *criterion* is the score
-that it takes from each round, such as the loss or the recall of one class.
+Those that the user asks for are checked before anything is simulated. The defaults add others where the accuracy would
+mislead: with personal models, and with a rare class.
 """
 
 from __future__ import annotations
@@ -67,14 +64,13 @@ def _has_personal_models(run: AnyRun) -> bool:
 def _problem(criterion: Criterion, run: AnyRun) -> str:
     """Return why a run has no value for a criterion, and what to do. Return "" if it has one."""
     if isinstance(run, RunScores):
-        # The run has finished. Its ``curves`` have the value of each recorded criterion in every round.
+        # The run has finished.
         if criterion in run.curves:
             return ""
         if run.task_type == OWN_CODE:
-            # The user's own Python file has defined, trained and scored the model.
             return "their code does not report it: choose another metric, such as loss"
-        # Before blaming the recording, check whether the criterion is impossible. It may name an unknown class, or
-        # need classes although the model predicts a number (a quantity).
+        # Before blaming the recording, check whether the criterion is impossible. It may name an unknown class, or need
+        # classes although the model predicts a quantity.
         is_quantity = traits_of(run.task_type).quantity
         problem = ""
         if run.classes or is_quantity:
@@ -102,7 +98,6 @@ def for_rare_class(runs: Collection[RunScores]) -> list[RunMeasure]:
 
     A model that predicts tokens gets none, because most tokens are rare.
     """
-    # ``classes`` has the number of test examples by class name. ``rare_classes`` lists the rarest one first.
     classes = next((run.classes for run in runs if traits_of(run.task_type).named_classes), {})
     rare_indices = rare_classes(list(classes.values()))
     if not rare_indices:

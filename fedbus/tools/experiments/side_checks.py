@@ -1,8 +1,7 @@
 """Check before a comparison starts that its two methods, the sides A and B, can be compared fairly.
 
-A side either has ``runs`` that are still to be simulated, or the scores of ``finished`` ones. The runs of a side differ
-only in their seeds, so the first one stands for all. A *central* run is a baseline that trains on all examples in one
-place. It is meant to differ from a federated run in many settings, so it gets no note about them.
+The runs of a side differ only in their seeds, so the first one stands for all. A central run is meant to differ from a
+federated run in many settings, so it gets no note about them.
 """
 
 from __future__ import annotations

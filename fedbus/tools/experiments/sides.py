@@ -1,8 +1,7 @@
-"""Find the two methods of a comparison, which are called its sides: settings to simulate, or finished runs.
+"""Find the two sides of a comparison: settings to simulate, or finished runs.
 
 Users name a method by a strategy, a file, a folder, or changes to the settings such as ``proximal=0.1 epochs=2``.
-``central`` is the other method's baseline, which trains on all examples in one place. ``FITS`` are the statistical
-models (linear and additive). An *entry* of a sweep is one combination of its settings, with a run for each seed.
+``central`` is the other method's baseline.
 """
 
 from __future__ import annotations
@@ -107,7 +106,6 @@ def both_sides(
         FedbusError: data or model are missing, or two settings contradict each other.
     """
     first, second = methods
-    # Each is None if its method has to be simulated.
     a = _finished_side(first)
     b = _finished_side(second)
     scores_of_a = a.finished if a else None

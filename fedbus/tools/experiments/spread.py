@@ -1,7 +1,4 @@
-"""Summarise one result of several runs, which differ in their seeds or folds, by its mean and standard deviation.
-
-A result can be a cost, such as the rounds until a *target* score. It is infinite for a run that has missed the target.
-"""
+"""Summarise one result of several runs, which differ in their seeds or folds, by its mean and standard deviation."""
 
 from __future__ import annotations
 

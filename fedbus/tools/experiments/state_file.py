@@ -1,9 +1,6 @@
 """Keep the state of a sweep as a file in its folder.
 
-The dashboard shows this file live, and ``fedbus compare`` and ``fedbus plot`` find the finished runs in it. A sweep has
-an entry for each combination of the settings that it varies (its dimensions), and an entry has a run for each seed.
-
-An entry can also be a *central baseline*, which trains on the examples of all users in one place.
+The dashboard shows this file live, and ``fedbus compare`` and ``fedbus plot`` find the finished runs in it.
 """
 
 from __future__ import annotations
@@ -43,8 +40,6 @@ class RunState(Frozen):
     round: int = 0
     score: float | None = Field(default=None, description="accuracy or R² of the latest model")
     # The next five fields must be named like the keys of BASIC_MEASURES, from which `_run_state` fills them.
-    # `final` and `loss` are those of the last round. `best` is the score of the best round, and `late` the mean score
-    # of the last few rounds.
     final: float | None = None
     best: float | None = None
     loss: float | None = None
@@ -100,7 +95,7 @@ class StateWriter:
 
     Args:
         recordings: finds the file with the events of a finished run.
-        measure: reduces a run to the number by which the entries are ranked. ``FINAL`` is its last accuracy or R².
+        measure: reduces a run to the number by which the entries are ranked.
     """
 
     def __init__(self, folder: Path, sweep: SweepPlan, recordings: RunRecordings, measure: RunMeasure = FINAL) -> None:
@@ -113,7 +108,6 @@ class StateWriter:
         self._began = time.monotonic()
         self._written = -math.inf
         folder.mkdir(parents=True, exist_ok=True)
-        # Refuse to overwrite a sweep.json that fedbus did not write.
         check_output(folder / STATE, r'\{"version":')
 
     def write(self, progress: ExperimentProgress, *, is_over: bool = False) -> None:
@@ -122,7 +116,6 @@ class StateWriter:
         if now - self._written < WRITE_S and not is_over:
             return
         self._written = now
-        # ``results.shown`` lists the measures in the sweep's table. ``results.metric`` names and formats the score.
         results = SweepResults(self._sweep, progress.scores, self._ranking_measure)
         sweep = self._sweep
         metric = results.metric
@@ -179,7 +172,7 @@ def read_state(folder: Path) -> SweepState:
 def _run_state(
     run: PlannedRun, scores: RunScores | None, progress: ExperimentProgress, recordings: RunRecordings
 ) -> RunState:
-    """Return the state of one run. ``scores`` is None unless it is done. ``progress`` knows runs by their digest."""
+    """Return the state of one run. ``scores`` is None unless it is done."""
     seed = run.config.seed
     if scores:
         path = recordings.find(run)

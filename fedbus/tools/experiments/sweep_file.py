@@ -1,15 +1,9 @@
 """Read a sweep file, and return the plan of its runs.
 
 A sweep file is a run file (TOML) with further keys. Each list under ``[grid]`` is a dimension, and so are the tables
-``[[runs]]`` together. The sweep has an entry for each combination of the dimensions' values, and each entry has a run
-for each seed. ``[short]`` has the changes for a quick trial with ``--short``.
+``[[runs]]`` together. ``[short]`` has the changes for a quick trial with ``--short``.
 
-``rows``, ``columns`` and ``metric`` lay out the table of results. ``central = true`` adds baselines that train on all
-examples in one place.
-
-``Settings`` are nested dictionaries, called *tables* as in TOML. ``nested`` expands dotted keys into tables, and
-``config_names`` renames keys to the fields of a run's config. A dimension's values are its ``choices``, each with a
-``label`` for people and the ``settings`` that it changes.
+``rows``, ``columns`` and ``metric`` lay out the table of results. ``central = true`` adds central baselines.
 """
 
 from __future__ import annotations

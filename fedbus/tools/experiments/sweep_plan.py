@@ -1,9 +1,4 @@
-"""Hold the planned runs of a sweep, as ``sweep_file.py`` reads them.
-
-A sweep has an entry for each combination of the settings that it varies (its dimensions), and an entry has a run for
-each seed. Further entries can be central baselines, which train on the examples of all users in one place. Entries that
-differ only in federated settings share a baseline.
-"""
+"""Hold the planned runs of a sweep, as ``sweep_file.py`` reads them."""
 
 from __future__ import annotations
 
@@ -76,7 +71,7 @@ def with_central(sweep: SweepPlan) -> SweepPlan:
     Raises:
         RunFileError: the users of an entry have too many examples for a baseline.
     """
-    # A digest covers all that decides a run's result. So entries whose baselines have the same digest can share one.
+    # Entries that differ only in federated settings have baselines with the same digest, and share one.
     digests = [central_run(entry.runs[0]).digest for entry in sweep.entries]
     groups: dict[str, list[SweepEntry]] = {}
     for digest, entry in zip(digests, sweep.entries, strict=True):

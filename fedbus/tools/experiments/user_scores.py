@@ -1,7 +1,7 @@
 """Keep the accuracy of each user of an experiment's run in a CSV file beside its recording.
 
-With the setting ``held_back``, each user keeps some examples out of training. A recording has neither these examples
-nor the users' personal models, so the accuracies are measured right after the simulation.
+A recording has neither the held-back examples nor the users' personal models, so the accuracies are measured right
+after the simulation.
 """
 
 from __future__ import annotations
@@ -31,7 +31,6 @@ def write_users(bus: EventBus, events: Sequence[Stored], recording: Path, worker
     """Measure the users on their held-back examples, and write a row for each. The file is empty if none has any."""
     text = ""
     with suppress(NoUserResultsError):
-        # ``alone`` would also train a model on each user's examples only, for comparison.
         results = run_to_end(measure_users(bus, events, alone=False, workers=workers))
         text = as_csv(results_table(results))
     recording.parent.mkdir(parents=True, exist_ok=True)
@@ -49,7 +48,6 @@ def read_users(recording: Path) -> list[float]:
         return []
     try:
         with path.open(encoding="utf-8", newline="") as file:
-            # The column "after" has the accuracy at the end of the training.
             return [float(row["after"]) for row in csv.DictReader(file)]
     except (KeyError, TypeError, ValueError) as error:
         raise MalformedRecordingError(f"{path.name} is damaged: {error}", hint="simulate the run again") from None

@@ -11,10 +11,7 @@ from fedbus.tools.exports.files import TableFiles
 
 
 class Export(TableFiles):
-    """Writes ``rounds.csv``, ``users.csv``, ``clients.csv`` and ``classes.csv``.
-
-    ``TableFiles`` builds the tables and writes the files. This subclass supplies only their format.
-    """
+    """Writes ``rounds.csv``, ``users.csv``, ``clients.csv`` and ``classes.csv``."""
 
     ENDING = ".csv"
 
@@ -23,10 +20,7 @@ class Export(TableFiles):
         return as_csv(table).encode()
 
     def columns_of(self, path: Path) -> list[str]:
-        """Return the header of an existing file, or an empty list if it is no CSV.
-
-        ``TableFiles`` calls this before it replaces a file, to check that an earlier export has written it.
-        """
+        """Return the header of an existing file, or an empty list if it is no CSV."""
         with suppress(csv.Error, ValueError), path.open(encoding="utf-8", newline="") as file:
             return next(csv.reader(file), [])
         return []

@@ -1,8 +1,4 @@
-"""Feed a run's rounds to an exporter, each as soon as its metrics are final.
-
-``fedbus export`` calls ``export_run`` for one run, or ``export_runs`` for all. An exporter writes to one *target*:
-table files, or an experiment tracker such as MLflow. ``Exporter`` is the interface that each target implements.
-"""
+"""Feed a run's rounds to an exporter, each as soon as its metrics are final."""
 
 from __future__ import annotations
 
@@ -56,11 +52,10 @@ class ExportUnknownError(FedbusError):
 
 
 class Exporter(Protocol):
-    """Exports one run's metrics to one target. Each ``view`` is the state of the run, computed from its events so far.
+    """Exports one run's metrics to one target.
 
-    Methods are called in threads, where they may block. If the export is interrupted, ``end`` may be called while
-    another method still runs. An exporter replaces or continues what an earlier export of the same run left. Only
-    ``otel`` sends everything again.
+    ``begin`` comes first, ``take`` whenever further rounds are final, and ``end`` last. They are called in threads,
+    where they may block. If the export is interrupted, ``end`` may be called while another method still runs.
     """
 
     hint: str
@@ -70,7 +65,7 @@ class Exporter(Protocol):
         """Open the export. The run has started."""
 
     def take(self, rounds: Sequence[RoundReport], view: RunView) -> None:
-        """Export the next rounds, in order. Their metrics are final. Round 0 is the base model."""
+        """Export the next rounds, in order. Their metrics are final."""
 
     def end(self, view: RunView) -> None:
         """Close the export: the run has finished, or the export was interrupted."""
@@ -90,7 +85,7 @@ def exporter(target: str, run: str, folder: Path) -> Exporter:
 
 
 def settled(view: RunView) -> list[RoundReport]:
-    """Return the rounds before the first one whose metrics can still change. Round 0 is the base model."""
+    """Return the rounds before the first one whose metrics can still change."""
     # A run with a website's visitors may have no held-out examples. Its rounds are final once they have a model.
     last_phase = "evaluated" if view.has.evaluations else "published"
     final = []

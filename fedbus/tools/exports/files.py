@@ -25,11 +25,7 @@ KEYS = {
 
 
 class TableFiles(ABC):
-    """Writes each of ``TABLES`` into ``FOLDER/RUN``. A subclass supplies the file format.
-
-    This is an ``Exporter``: ``fedbus export`` calls ``begin`` once, ``take`` whenever the metrics of further rounds are
-    final, and ``end`` last. Each gets the run's ``view``, its state after the events so far.
-    """
+    """An ``Exporter`` that writes each of ``TABLES`` into ``FOLDER/RUN``. A subclass supplies the file format."""
 
     ENDING: ClassVar[str]
     """File name extension, with its dot."""

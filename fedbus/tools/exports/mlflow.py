@@ -33,11 +33,7 @@ log = logging.getLogger(__name__)
 
 
 class Export:
-    """Exports to a run of the MLflow experiment ``fedbus``. A later export of the same run continues it.
-
-    As with every ``Exporter``, the caller calls ``begin`` once, ``take`` whenever rounds are complete, and ``end`` at
-    last. ``view`` is the state of the run so far, and ``hint`` tells the user how to open the result.
-    """
+    """Exports to a run of the MLflow experiment ``fedbus``. A later export of the same run continues it."""
 
     def __init__(self, run: str, folder: Path) -> None:
         self._run = run

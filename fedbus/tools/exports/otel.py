@@ -39,9 +39,7 @@ class CollectorError(FedbusError):
 class Export:
     """Sends one trace for each finished round.
 
-    ``fedbus export`` calls ``begin`` once, ``take`` whenever further rounds are final, and ``end`` last. It calls them
-    in threads, and after an interruption ``end`` can come while ``take`` still runs. ``hint`` tells the user where to
-    find the result. All exporters get a run's name and a folder, but this one needs neither.
+    All exporters get a run's name and a folder, but this one needs neither.
 
     After a failure, and in a later export of the run, spans may be sent again, with the same ids.
     """
@@ -72,7 +70,7 @@ class Export:
         """
         with self._sending:
             for row in rounds:
-                # Round 0 is the base model, which has no trace.
+                # The base model has no trace.
                 if row.round and row.round not in self._sent:
                     self._send(spans_of(view.rounds[row.round]), row.round)
                     self._sent.add(row.round)
@@ -104,7 +102,6 @@ class Export:
             parent=context(span.parent) if span.parent else None,
             resource=self._resource,
             attributes=span.attributes,
-            # ``failed`` is the reason of a failure, or empty.
             status=self._api.Status(code.ERROR if span.failed else code.UNSET, span.failed or None),
             start_time=_nanoseconds(span.began),
             end_time=_nanoseconds(span.ended),

@@ -13,11 +13,7 @@ EXTRA = "fedbus[parquet]"
 
 
 class Export(TableFiles):
-    """Writes ``rounds.parquet``, ``users.parquet``, ``clients.parquet`` and ``classes.parquet``.
-
-    ``TableFiles`` calls ``encode`` whenever it rewrites a table. Before the first time, it calls ``columns_of`` to
-    check that an existing file is an earlier export, which it may replace.
-    """
+    """Writes ``rounds.parquet``, ``users.parquet``, ``clients.parquet`` and ``classes.parquet``."""
 
     ENDING = ".parquet"
 

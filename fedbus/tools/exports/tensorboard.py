@@ -21,11 +21,7 @@ log = logging.getLogger(__name__)
 
 
 class Export:
-    """Writes an event file into ``FOLDER/RUN``. It replaces the file of an earlier export of this run.
-
-    This is an ``Exporter``: ``fedbus export`` calls ``begin`` once, ``take`` whenever the metrics of further rounds are
-    final, and ``end`` last. It shows ``hint`` to the user, as the way to open the result.
-    """
+    """Writes an event file into ``FOLDER/RUN``. It replaces the file of an earlier export of this run."""
 
     def __init__(self, run: str, folder: Path) -> None:
         self._run = run

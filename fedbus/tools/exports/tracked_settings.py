@@ -1,8 +1,4 @@
-"""Flatten the settings of a run into the named values that experiment trackers, such as MLflow, log.
-
-``view`` is the state of the run, computed from its events, and the flags in ``view.has`` tell its kind. Its
-``real_users`` are its *sites*, institutions that train on their own data.
-"""
+"""Flatten the settings of a run into the named values that experiment trackers, such as MLflow, log."""
 
 from __future__ import annotations
 

@@ -1,8 +1,6 @@
 """Flatten each round of a run into the named metrics that experiment trackers log.
 
 The exports to MLflow, TensorBoard and Weights & Biases share these, so that a metric has the same name in all of them.
-``view`` is the state of the run, computed from its events so far. A ``row`` has the figures of one round. A *site* is
-an institution that scores each model on its own examples.
 """
 
 from __future__ import annotations
@@ -24,8 +22,8 @@ def round_metrics(row: RoundReport, view: RunView) -> dict[str, float]:
     """Return the known metrics of a round by name. The base model has only those of its evaluation.
 
     In a regression, "r2" takes the place of the accuracy. The measures of single classes have names such as
-    "recall_by_class/fraud", for up to ``MAX_CLASSES`` classes. Those of a site (a *real user*) are called
-    "accuracy_by_user/lyon" and "accuracy_alone/lyon".
+    "recall_by_class/fraud", for up to ``MAX_CLASSES`` classes. Those of a site are called "accuracy_by_user/lyon" and
+    "accuracy_alone/lyon".
     """
     metrics = _table_metrics(row, view) | _site_metrics(row.round, view)
     metrics = {_accepted_name(name): value for name, value in metrics.items()}
@@ -43,8 +41,7 @@ def _table_metrics(row: RoundReport, view: RunView) -> dict[str, float]:
     if row.round:
         wanted = columns.keys() - {"round"}
     else:
-        # Round 0 is the base model, which has scores but no counts or times. ``of_class`` is the score of the class
-        # that the run's criterion names, and ``backdoor`` is the success of an attack.
+        # The base model has scores, but no counts or times.
         wanted = {"of_class", *(measure.key for measure in row.measures())} - {"backdoor"}
     cells = {name: value for name, value in zip(columns, values, strict=True) if name in wanted}
     return {name: float(value) for name, value in cells.items() if isinstance(value, int | float)}

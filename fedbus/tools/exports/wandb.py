@@ -32,9 +32,6 @@ class Export:
     """Exports to a run of the W&B project ``fedbus``.
 
     An offline export replaces the files of an earlier one. An online export continues the run of an earlier one.
-
-    ``fedbus export`` calls ``begin`` once, ``take`` whenever further rounds are final, and ``end`` last. Each gets the
-    run's state as ``view``. The command then prints ``hint``, which tells the user where to find the export.
     """
 
     def __init__(self, run: str, folder: Path) -> None:

@@ -1,9 +1,4 @@
-"""Decide when the updates of a simulated run arrive: as soon as they are trained, or in the virtual time of devices.
-
-``SimulatedRun`` passes the tasks of a round to ``begin``, which has them trained by a ``Crew``: this process, or its
-workers. It then takes the updates one by one from ``next``. A ``Fleet`` describes the speed and the availability of
-each user's device. ``shared`` has the inputs that all tasks of a round share, such as its model and its settings.
-"""
+"""Decide when the updates of a simulated run arrive: as soon as they are trained, or in the virtual time of devices."""
 
 from __future__ import annotations
 

@@ -43,7 +43,6 @@ class Periods:
         stop = self.first[device + 1]
         if first == stop:
             return None
-        # A simulated clock may round a time down, so look a millisecond ahead.
         at_s += EARLY_S
         repeat_s = self.repeat_s[device]
         repetition_start = 0.0

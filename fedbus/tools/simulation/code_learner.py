@@ -2,8 +2,6 @@
 
 One child serves all users of this process, so each task first selects its user there. Code with ``load`` reads each
 user's file itself, and keeps the result. Other code gets the examples from fedbus before each task.
-Each call to the child is a message, such as ``Select`` or ``Train``. A *site* is an institution that would run the same
-code on its real data.
 """
 
 from __future__ import annotations
@@ -65,13 +63,12 @@ _NO_USER = "held-out"
 
 
 class SimulatedCodeLearner(SimulatedLearner):
-    """Calls the code's ``train`` and ``evaluate``. Without ``evaluate``, fedbus scores the model's ONNX graph itself.
+    """Calls the code's ``train`` and ``evaluate``.
 
-    A simulation calls ``train`` with tasks of each round, and ``scores`` for each model.
+    Without ``evaluate``, fedbus scores the model's ONNX graph itself.
     """
 
     forks = False
-    """Workers with this learner must be fresh processes, and not forked ones."""
     start_s = 8.0
     """Estimated seconds until a fresh worker can train, because its child may have to import torch."""
 
@@ -96,7 +93,7 @@ class SimulatedCodeLearner(SimulatedLearner):
         return process
 
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
-        """Train a round's tasks, and yield their updates in order. ``shared`` has the round's model and settings."""
+        """Train a round's tasks, and yield their updates in order."""
         for task in tasks:
             yield self._update(task, shared)
 
@@ -104,7 +101,6 @@ class SimulatedCodeLearner(SimulatedLearner):
         """Train one task. A user without examples gets an update of zeros, and keeps the state."""
         spec = shared.spec
         tensors = self._data.manifest.trainable
-        # A state is what the code passes on from one training of a user to the next.
         state = shared.states.get(task.user)
         size = self._prepare_training(task)
         if size == 0:
@@ -123,12 +119,9 @@ class SimulatedCodeLearner(SimulatedLearner):
         trained = self._call_for(task.user, call)
         delta, state = update_in(trained, shared.base, tensors, has_control=spec.has_control)
         if state is not None:
-            # This refuses a state in a run that cannot keep one, because it is asynchronous or masks its updates.
             check_state_kept(shared, keeps_states=self._config.asynchronous is None)
-        # ``size`` is None for a Flower app, which reports its number of examples only with its result.
         examples = size or trained.measured.examples
         result = TaskResult(delta, metrics_of(min(examples, MAX_WEIGHT)))
-        # This encodes the update. If the update is invalid, the result has a ``problem`` instead.
         update = checked_update(task.user, result, shared)
         if update.problem:
             return self._naming_tensor(update, delta, shared)
@@ -136,7 +129,6 @@ class SimulatedCodeLearner(SimulatedLearner):
 
     def _naming_tensor(self, refused: TrainedUpdate, delta: Vector, shared: RoundInputs) -> TrainedUpdate:
         """Return the refused update, with a reason that names the tensor if a value is too large or not finite."""
-        # ``largest`` is the round's limit on the magnitude of an update's values, if it has one.
         bound = shared.largest or LARGEST_FLOAT
         try:
             check_update(delta, self._data.manifest.trainable, bound, self._config.selected_users)
@@ -145,10 +137,7 @@ class SimulatedCodeLearner(SimulatedLearner):
         return refused
 
     def scores(self, model: bytes, end: RoundEnd = BEFORE_TRAINING) -> Scores:
-        """Return the code's means over the held-out examples. Raise OwnCodeError if they cannot rank models.
-
-        ``end`` has the number of the model's round, and the users' states after it.
-        """
+        """Return the code's means over the held-out examples. Raise OwnCodeError if they cannot rank models."""
         if self._graph:
             return self._graph.scores(model)
         # The pool averages the users' metrics by their numbers of examples. Own code has no results by class.
@@ -183,7 +172,7 @@ class SimulatedCodeLearner(SimulatedLearner):
         """Return whether the pooled means contain one by which the run can choose its best round."""
         if not pool.examples:
             return False
-        # A criterion is a mean by which rounds are ranked. The loss or the accuracy can replace the one of ``best_by``.
+        # The loss or the accuracy can replace the criterion of ``best_by``.
         criteria = (self._config.criterion, Criterion("loss"), Criterion("accuracy", direction="max"))
         return any(criterion.value(pool.score()) is not None for criterion in criteria)
 
@@ -206,7 +195,6 @@ class SimulatedCodeLearner(SimulatedLearner):
         """Give the code a task's examples. Return their number, or None if a Flower app reports it only later."""
         if loaded := self._select(task.user):
             return loaded.training
-        # A central baseline has one user, who trains on all examples (``pooled``). Any other user has a ``shard``.
         examples, labels = _labelled(self._data.pooled or self._decoded(task.shard), task.labels)
         # ``Take`` hands both sets of examples to the child, which replies with their sizes. Only one is needed here.
         call = Take(training=examples, training_labels=labels, held_out=examples[:0], held_out_labels=[])

@@ -1,8 +1,6 @@
 """Copy the data and the model of an earlier run into memory, so that a simulation can start from them.
 
-The earlier run is on a broker or in a recording. Sources of the type ``RunObjects`` reuse both its examples and its
-model, and ``DataForModel`` only the model. Both name three stored objects: the *dataset*, a document that refers to
-each user's examples, the *artifacts*, a manifest of the model's files, and the weights of the base model.
+The earlier run is on a broker or in a recording.
 """
 
 from __future__ import annotations
@@ -57,13 +55,12 @@ async def copy_sources(bus: EventBus, sources: RunObjects | DataForModel, folder
     await copy((dataset, artifacts, base_model))
     if not isinstance(sources, DataForModel):
         document = await read_document(bus, dataset, RunDataset)
-        # These are the test set, and the true labels of the users' examples.
         await copy((document.held_out, document.truth))
-        # `shard` has a user's examples. If a simulated attack has changed them, `clean` has the originals.
+        # If a simulated attack has changed a user's examples, `clean` has the originals.
         await copy(user.clean or user.shard for user in document.users)
         await copy(user.state for user in document.users)
         if sources.forked_from is not None:
-            # A fork continues the earlier run, so it also needs the strategy's state, such as a momentum.
+            # A fork continues the earlier run, so it also needs the strategy's state.
             await copy((sources.forked_from.server_state,))
     manifest = await read_document(bus, artifacts, ArtifactManifest)
     # Recordings and exports of the new run need the files too.

@@ -1,7 +1,7 @@
 """Define the interface of a crew: whatever does the computing for a simulated run.
 
 ``Elastic`` is the crew of this machine's processes, and ``ClusterCrew`` that of a Dask cluster. A rehearsal, which
-simulates a run at sites such as hospitals, has those sites as its crew.
+simulates a run at sites, has those sites as its crew.
 """
 
 from __future__ import annotations
@@ -22,17 +22,14 @@ class Crew(Protocol):
         """Name of the software that trains, as events contain it."""
 
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
-        """Yield the updates of the tasks in their order. ``shared`` has the round's base model and settings."""
+        """Yield the updates of the tasks in their order."""
 
 
 class ScoringCrew(Crew, Protocol):
     """Also evaluates the run's models: the processes of this machine, or the workers of a cluster."""
 
     def evaluate(self, model: bytes, end: RoundEnd) -> None:
-        """Queue the evaluation of these trainable parameters, whose result a later call of ``scores`` returns.
-
-        ``end`` has the round's number, and the users' states and metrics after it, for the user's own evaluation code.
-        """
+        """Queue the evaluation of these trainable parameters, whose result a later call of ``scores`` returns."""
 
     def scores(self) -> Scores:
         """Wait for the oldest queued evaluation, remove it from the queue, and return its result."""

@@ -1,9 +1,6 @@
 """Train simulated users with the function of ``fedbus.simulate(train=...)``, for instance with another framework.
 
-Unlike the file of ``--code``, the function runs in the caller's own Python. A *protected* run masks its updates.
-
-``shared`` has what all tasks of a round have in common: the model's parameters ``base``, the settings ``spec``, and any
-server state ``control``. A task's ``shard`` refers to its user's stored examples, which are decoded only on demand.
+Unlike the file of ``--code``, the function runs in the caller's own Python.
 """
 
 from __future__ import annotations
@@ -130,7 +127,6 @@ class CustomLearner(EngineLearner):
             _split=lambda: split(base, self._shapes, dtypes={}),
         )
         try:
-            # `arithmetic` is the stopwatch for the time that the simulation spends on training.
             timed_train = self.arithmetic.timed(self._train)
             result = timed_train(base, user)
             trained, state = checked_result(result, user, has_control=shared.spec.has_control)

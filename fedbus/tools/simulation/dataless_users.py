@@ -1,7 +1,7 @@
 """Simulate a population: users for whom fedbus stores nothing, because the training function has its own data.
 
 The run's dataset names a single user without examples, who stands for all. So a population can be much larger than any
-dataset. A central baseline, whose one user has all examples, also uses ``populate``: no event could list their labels.
+dataset. A central baseline also uses ``populate``: no event could list the labels of its only user.
 """
 
 from __future__ import annotations

@@ -39,11 +39,7 @@ DeviceFault = LostUpdate | SlowDevice | Offline
 
 
 class FaultyFleet:
-    """Wraps a ``Fleet``, the users' simulated devices, and adds faults to some of them.
-
-    The simulation calls its methods for each task, to decide when the update arrives or whether it is lost. All times
-    are virtual seconds since the start of the run.
-    """
+    """Wraps a ``Fleet``, and adds faults to some of its devices."""
 
     def __init__(self, fleet: Fleet, faults: Iterable[DeviceFault]) -> None:
         self._fleet = fleet
@@ -60,7 +56,7 @@ class FaultyFleet:
                     self._offline[user].append(fault)
 
     def device(self, user: str) -> Device:
-        """Return the user's device, a tuple of its speeds of training, download and upload, after any slowdown."""
+        """Return the user's device, after any slowdown."""
         device = self._fleet.device(user)
         factor = self._slowdowns.get(user, 1.0)
         return Device(*(speed / factor for speed in device))

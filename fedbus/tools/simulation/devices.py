@@ -1,8 +1,5 @@
 """Draw the devices of simulated users at random: their speeds, their networks, and when they are available.
 
-A fleet is the devices of all users (``fleet.py``). ``SimulatedFleet`` draws them from the distributions of a
-``FleetSpec``.
-
 Everything about a user's device follows from the seed and the user's name. So it depends neither on other users nor on
 the order of the calls, and nothing is stored.
 """
@@ -186,7 +183,6 @@ class SimulatedFleet:
         if self._is_always_available:
             return at_s
         start, end = self._period(user, at_s, later=0)
-        # ``EARLY_S`` is a tolerance of a millisecond, because a simulated clock may round a time down.
         if at_s + EARLY_S >= end:
             start, _ = self._period(user, at_s, later=1)
         return start if at_s + EARLY_S < start else at_s

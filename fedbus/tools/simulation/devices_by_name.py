@@ -1,8 +1,4 @@
-"""Turn the text of ``--devices`` into a fleet, the simulated devices of all users.
-
-The text names built-in distributions, such as ``phones``, or a trace, which is a file with measurements of real
-devices. Settings can follow.
-"""
+"""Turn the text of ``--devices`` into a fleet."""
 
 from __future__ import annotations
 

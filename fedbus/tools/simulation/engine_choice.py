@@ -1,7 +1,6 @@
 """Resolve ``--engine`` and ``--device`` of a simulation, before any data or model is loaded.
 
-``--device`` is the processor on which torch trains. It is easily confused with ``--devices``, the simulated phones of
-the users, so each error names the option that was probably meant.
+``--device`` is easily confused with ``--devices``, so each error names the option that was probably meant.
 """
 
 from __future__ import annotations

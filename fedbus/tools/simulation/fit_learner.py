@@ -1,8 +1,8 @@
-"""Do the work of simulated users in a fit: a linear or additive model that the server solves from sums.
+"""Do the work of simulated users in a fit.
 
-In each round, every user returns the gradient and the Hessian at the server's model, summed over
-the user's rows. Real sites first merge rare values with frequent ones, for privacy. Simulated users do not, so every
-partition of the rows gives the same model.
+In each round, every user returns the gradient and the Hessian at the server's model, summed over the user's rows. Real
+sites first merge rare values with frequent ones, for privacy. Simulated users do not, so every partition of the rows
+gives the same model.
 """
 
 from __future__ import annotations
@@ -38,20 +38,18 @@ from fedbus.tools.simulation.round_data import (
 
 
 class SimulatedContributors(SimulatedLearner):
-    """Computes the sums of all users. The simulation calls ``train`` for each round, and ``scores`` for its model."""
+    """Computes the sums of all users."""
 
     engine = "sums native"
-    """The name that the run's events give as the engine."""
 
     def __init__(self, data: RunData, name: FitName) -> None:
         super().__init__(data)
         self._fit = fit_named(name)
         self._prepared = PreparedRows(data.dataset)
-        """Converts the dataset's encoded examples back into the rows of a table."""
 
     @cached_property
     def _contributors(self) -> dict[str, Contributor]:
-        """A cache of each user's decoded rows. The base class omits cached properties when it is pickled."""
+        """A cache of each user's decoded rows."""
         return {}
 
     @cached_property
@@ -74,22 +72,20 @@ class SimulatedContributors(SimulatedLearner):
             else:
                 labelled_rows = len(task.labels) - task.labels.count(None)
                 metrics = metrics_of(labelled_rows)
-                # The update consists of the sums alone, without a change of weights.
                 yield checked_update(task.user, TaskResult(NO_DELTA, metrics, sums=sums), shared)
 
     def _contributor_of(self, task: TaskAssigned) -> Contributor:
         """Decode the labelled rows of a task's user."""
         if self._data.pooled:
-            # A central baseline has a single user with all examples, which are passed beside the task.
             examples, labels = self._data.pooled
         else:
             examples, labels = decode_examples(find(self._data.contents, on_server(task.shard)), None)
         if labels is None:
-            # A user's stored examples (the shard) have no labels. The task has them, with None for an unlabelled row.
+            # A shard has no labels. The task has them, with None for an unlabelled row.
             examples = examples[[label is not None for label in task.labels]]
             labels = np.array([label for label in task.labels if label is not None], np.int64)
         return self._fit.contributor_of(self._prepared.rows(examples, labels))
 
     def scores(self, model: bytes, end: RoundEnd = BEFORE_TRAINING) -> Scores:
-        """Return the scores of a model on the held-out examples. Only learners with custom code need ``end``."""
+        """Return the scores of a model on the held-out examples."""
         return self._scorer.scores_now(model)

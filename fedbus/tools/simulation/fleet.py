@@ -1,8 +1,4 @@
-"""Define the interface of a fleet: the simulated devices of all users of a run (``--devices``).
-
-``arrivals.py`` asks it when each update would arrive. ``devices.py`` draws a fleet at random, ``traces.py`` takes one
-from a file, and ``device_faults.py`` adds faults to either.
-"""
+"""Define the interface of a fleet (``--devices``)."""
 
 from __future__ import annotations
 

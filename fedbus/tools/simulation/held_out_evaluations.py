@@ -1,10 +1,6 @@
 """Produce the evaluator's events for a simulated run.
 
-A crew of processes scores each model in the background, while the next round trains. Each event compares these scores
-with those of the base model, from which the run started. The base model counts as round 0.
-
-An engine of fedbus returns ``ModelScores``, with results by class. *Own code*, the requester's Python file or Flower
-app, can evaluate instead, and returns ``PooledSums`` of its metrics.
+A crew of processes scores each model in the background, while the next round trains.
 """
 
 from __future__ import annotations
@@ -81,7 +77,7 @@ class HeldOutEvaluations:
         return bool(self._waiting)
 
     def begin(self, model: Ref, end: RoundEnd) -> None:
-        """Queue a round's model with the crew. ``end`` has the round's number, and what own code needs to score it."""
+        """Queue a round's model with the crew."""
         if not self._repeats_base(model, end):
             self._crew.evaluate(self._objects.read(model), end)
         self._waiting.append((model, end))
@@ -103,7 +99,7 @@ class HeldOutEvaluations:
             # The crew returns its results in the order of ``begin``.
             scores = self._base if self._repeats_base(model, end) else self._crew.scores()
         except OwnCodeError as error:
-            # Tolerate only an exception that the code raises for the base model, which is round 0.
+            # Tolerate only an exception that the code raises for the base model.
             if end.round or error.problem != "code_failed":
                 raise
             return self._without_base(model, error)
@@ -111,7 +107,6 @@ class HeldOutEvaluations:
         if self._base is None:
             self._base = scores
         evaluated = self._event(end, model, self._base, scores)
-        # Delete the earlier models that can no longer turn out to be the best.
         self._models.fold(evaluated)
         return evaluated
 

@@ -1,9 +1,5 @@
 """Simulate the helpers of a run with secure aggregation, with the rules of real ones.
 
-Each user adds one mask for each helper to the update, and encrypts (*seals*) the mask's seed for that helper. After a
-round, each helper publishes the sum of its masks with any noise, so that the aggregator can unmask only the total. A
-helper's *statement* is what it signs when it joins: its public key, and the protection that it promises.
-
 Keys, masks and noise follow from the run's seed, so that a simulation can be repeated. Everybody who knows the seed can
 therefore remove them: a simulation shows the effect of protection, and protects nothing. Simulated updates need no
 seals, because the helpers derive the same seeds.
@@ -88,17 +84,14 @@ class SimulatedHelpers:
     def next(self) -> Payload | None:
         """Return the next event of a helper, or None if none is due. It reports checked seals, or a round's sum."""
         for statement, run in zip(self._statements, self._runs, strict=True):
-            # A ``HelperRun`` is the state machine of a real helper. ``decide`` returns what it would do next.
             action = run.decide()
             # The rules do no I/O, so they ask for the settings of a round that they have not read.
             while isinstance(action, ReadSpec):
                 run.read_spec(action.spec, self._objects.read(action.spec))
                 action = run.decide()
             if isinstance(action, SealsChecked):
-                # The helper reports whether it can decrypt the seeds of the submitted updates.
                 return action
             if isinstance(action, NewSum):
-                # The answer is the helper's sum for a round. Its event refers to the stored bytes.
                 self._forget_sum(statement.helper)
                 total = self._objects.add(action.sum, DEFAULT_TYPE)
                 self._sums[statement.helper] = total.sha256

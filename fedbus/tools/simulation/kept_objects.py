@@ -1,7 +1,6 @@
 """Limit the memory of a simulation, by keeping only the models that it still needs.
 
-``objects`` is the simulation's object store, a dict by SHA-256. With ``keeps_all``, the store keeps every model,
-because a recording that can be replayed needs them all.
+With ``keeps_all``, the object store keeps every model, because a recording that can be replayed needs them all.
 """
 
 from __future__ import annotations

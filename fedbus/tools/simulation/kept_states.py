@@ -1,8 +1,4 @@
-"""Limit the memory of a simulation, by keeping only the newest state of each user.
-
-A user's *state* is what the user keeps between rounds: a control variate or a personal model. ``objects`` is the
-simulation's object store, a dict by SHA-256.
-"""
+"""Limit the memory of a simulation, by keeping only the newest state of each user."""
 
 from __future__ import annotations
 

@@ -1,12 +1,6 @@
 """Define the learner of a simulation, which trains all users and evaluates the models.
 
-``EngineLearner`` is the default: it computes as native clients and the evaluator of a live run do. Other modules have
-learners for many users in one call, for torch, for the user's training function or code, and for statistical fits.
-
-An *engine* is the library that runs the model. A *task* is one user's training in one round, and ``task.shard`` refers
-to that user's examples. ``RoundInputs`` contains what all tasks of a round share: the settings (``spec``), the
-parameters to start from (``base``), SCAFFOLD's ``control`` variate, and whether examples are predicted before training
-(``predicts``).
+``EngineLearner`` is the default: it computes as native clients and the evaluator of a live run do.
 """
 
 from __future__ import annotations
@@ -77,7 +71,7 @@ class RunData:
         return self.manifest
 
     def paths_of(self, engine: str) -> dict[str, Path]:
-        """Return the paths of the files that an engine opens, by their role, which is their key in the manifest."""
+        """Return the paths of the files that an engine opens, by their role."""
         return {role: self.folder / file.path for role, file in self.graph.files_of(engine).items()}
 
 
@@ -121,10 +115,7 @@ class SimulatedLearner(ABC):
 
     @abstractmethod
     def scores(self, model: bytes, end: RoundEnd = BEFORE_TRAINING) -> Scores:
-        """Return the scores of a stored model.
-
-        Only the user's own evaluation code needs ``end``, which has the users' states and metrics after the round.
-        """
+        """Return the scores of a stored model."""
 
     def cpu_seconds(self, jobs: float, total: float) -> CpuSeconds:
         """Return the CPU time of this process and its child, given the time of its jobs and its total."""
@@ -147,7 +138,6 @@ class EngineLearner(SimulatedLearner):
         super().__init__(data)
         self._manifest = data.graph
         self._task_type = open_task_type(data.task_type, self._manifest.model)
-        # Choose an installed engine that can open these artifacts.
         self._choice = choose(offered=self._manifest.offered)
 
     @property
@@ -164,7 +154,6 @@ class EngineLearner(SimulatedLearner):
 
     @cached_property
     def _scorer(self) -> HeldOutScorer:
-        """The scorer of the held-out examples. ``on_server`` only asserts that the run has a reference to them."""
         encoded = find(self._data.contents, on_server(self._data.dataset.held_out))
         examples, labels = self._task_type.decode(encoded)
         assert labels is not None, "the run's start has checked the labels"
@@ -203,14 +192,12 @@ class EngineLearner(SimulatedLearner):
         """Collect what a client would download for a task, and the time limit of the user's simulated device."""
         vectors = NO_VECTORS
         if shared.spec.keeps_user_state:
-            # Methods such as SCAFFOLD and personal layers keep a vector for each user between rounds.
             personal = personal_parameters(self._manifest.trainable, shared.spec.personal)
             vectors = UserVectors(shared.state_of(task.user), shared.control, personal)
         pooled = self._data.pooled
         if pooled is None or pooled.labels is None:
             examples = self._examples(task)
         else:
-            # This is a central baseline, whose only user trains on the examples of all.
             examples = pooled.examples
             task = task.model_copy(update={"labels": tuple(pooled.labels.tolist())})
         is_out_of_time = shared.end_of(task.user)

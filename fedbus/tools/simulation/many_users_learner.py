@@ -1,7 +1,7 @@
 """Train many simulated users in one call of onnxruntime, for ``--together``.
 
 This needs the model's training step as a plain ONNX graph (``STEP``). Two kinds of round fall back to one user at a
-time: those with personal models, and those whose users send sums of features instead of training (``spec.sums``).
+time: those with personal models, and those whose users send class sums instead of training (``spec.sums``).
 """
 
 from __future__ import annotations
@@ -37,16 +37,12 @@ class TogetherError(FedbusError):
 class ManyUsersLearner(EngineLearner):
     """Trains many users in one call. That is faster for small models, but changes the floating-point rounding.
 
-    A learner does the work of all clients in a simulation. Its *engine* computes the training steps. The base class
-    has an engine for one user at a time, evaluates models, and decodes the examples of a task (``_inputs``).
-
     Raises:
         TogetherError: the model's artifacts lack the training step.
     """
 
     def __init__(self, data: RunData) -> None:
         super().__init__(data)
-        # ``offered`` lists the engines for which the model's exported files (its artifacts) have graphs.
         if STEP not in data.graph.offered:
             raise TogetherError(
                 f"the artifacts in {data.folder} cannot train users together",
@@ -68,7 +64,6 @@ class ManyUsersLearner(EngineLearner):
 
     @cached_property
     def _many_users_engine(self) -> ManyUsersEngine:
-        """The engine, loaded on first use. The stopwatch ``arithmetic`` measures the time that is spent in it."""
         # Imported here, because onnx loads slowly.
         from fedbus.artifacts.engines.many_users import ManyUsersEngine
 
@@ -77,7 +72,7 @@ class ManyUsersLearner(EngineLearner):
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
         """Train the tasks of a round, and yield their updates in the same order.
 
-        ``shared`` has the round's settings and base model. An error in one call fails the tasks of all its users.
+        An error in one call fails the tasks of all its users.
         """
         size = self.at_once(shared.spec)
         if shared.spec.has_personal_models or shared.spec.sums:

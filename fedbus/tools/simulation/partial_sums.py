@@ -29,7 +29,7 @@ def train_and_sum(learner: SimulatedLearner, tasks: Sequence[TaskAssigned], shar
     """Train the tasks, and return an entry for each one's update.
 
     A summed update has only its size (``summed_bytes``) in place of its ``data``. The last of these carries the sum as
-    ``total``. ``shared.summing`` is the run's config, or None if the round needs each update separately.
+    ``total``.
     """
     config = shared.summing
     size = len(shared.base)

@@ -1,7 +1,6 @@
 """Provide the worker processes that simulations use, on this machine and on a cluster.
 
-A job and its result pass through a ``Mailbox``, and a message on a pipe announces each. A worker is either a fork, or a
-``FreshProcess`` that inherits no memory.
+A job and its result pass through a ``Mailbox``, and a message on a pipe announces each.
 """
 
 from __future__ import annotations

@@ -1,11 +1,6 @@
-"""Define and construct the values that pass between a simulated run and the learner that trains its users.
+"""Define and construct the values that pass between a simulated run and its learner.
 
-The learner gets the tasks of a round with ``RoundInputs``, and returns a ``TrainedUpdate`` for each. It can be in
-another process, so all these values can be pickled. A user's *state* is what one training leaves for the next, such as
-a control variate or personal layers.
-
-A *protected* run uses secure aggregation: each update gets one mask for each *helper*, a party that later helps to
-unmask the sum. *Own code* is the requester's Python file or Flower app, which replaces an engine of fedbus.
+The learner can be in another process, so all these values can be pickled.
 """
 
 from __future__ import annotations

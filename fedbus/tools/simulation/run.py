@@ -1,15 +1,14 @@
 """Simulate one run: apply the rules of the dispatcher, the gateway, the aggregator and the evaluator in one process.
 
-The dispatcher plans rounds and assigns tasks, *workers* train them, the gateway accepts their updates, and the
-aggregator sums these to a model. Each agent's state is computed by applying (folding) the events of the log.
+Each agent's state is computed by applying (folding) the events of the log.
 
 The main loop lets the dispatcher and the aggregator decide until neither has anything to do. It then takes the next
-update, the next score, or the next answer of a helper of secure aggregation. With simulated *devices*, time is
-*virtual*: updates arrive when these would send them, and deadlines apply. Otherwise each round waits for all updates.
+update, the next score, or the next reply of a helper. With simulated devices, time is virtual: updates arrive when
+these would send them, and deadlines apply. Otherwise each round waits for all updates.
 
-The rules and their ``Driver`` are those of the agents, so a simulation ends with the same model as a live run.
-Nothing here depends on the order in which workers finish. Updates enter the log in the order of their tasks, or in that
-of their virtual arrival, and the scores of a model before the end of the next round.
+The rules and their ``Driver`` are those of the agents, so a simulation ends with the same model as a live run. Nothing
+here depends on the order in which workers finish. Updates enter the log in the order of their tasks, or in that of
+their virtual arrival, and the scores of a model before the end of the next round.
 """
 
 from __future__ import annotations
@@ -139,7 +138,7 @@ class SimulatedRun(Driver):
         """The gateway's record of which tasks are over. Only with virtual time can an update come too late."""
         self._aggregator = RunAggregation(started)
         self._updates: dict[int, bytes] = {}
-        """Submitted updates that the aggregation still has to add, by their position in the log (sequence)."""
+        """Submitted updates that the aggregation still has to add, by sequence."""
         self._waiting_bytes = 0
         """The size of these updates."""
         self._submitted = 0
@@ -148,7 +147,6 @@ class SimulatedRun(Driver):
         """The updates whose partial sum is still to come."""
         initial_states = [user.state for user in dataset.users if user.state is not None]
         self._states = KeptStates(objects, initial_states, keeps_all=keeps_updates)
-        """What each user carries from one task to the next, such as a control variate or personal parameters."""
         self._adds_early = started.config.clip_to_median is None and started.config.asynchronous is None
         """Whether updates can be added before the round closes. Otherwise, its end decides which count, and how."""
         self._evaluations = evaluations
@@ -286,7 +284,6 @@ class SimulatedRun(Driver):
         needs_each_update = self._keeps_updates or self._arrivals.is_virtual or config.clip_to_median is not None
         workers_may_sum = not needs_each_update and aggregation.sum.can_merge
         spec = TaskSpec.model_validate_json(self._objects.read(plan.spec))
-        # This is the server's control variate in SCAFFOLD.
         control = None if spec.control is None else np.frombuffer(self._objects.read(spec.control), "<f4")
         states = self._states.begin(tasks, self._dispatcher.states.all())
         base = self._objects.read(plan.base_model)
@@ -297,10 +294,9 @@ class SimulatedRun(Driver):
             plan.largest_value,
             control=control,
             states=states,
-            # This is the seed of the masks, or None for no masks. They cancel exactly, so only a recording needs them.
+            # Masks cancel exactly, so only a recording needs them.
             masks_from=config.seed if self._keeps_updates else None,
             predicts=predicts,
-            # Workers sum their updates only if they get the run's settings here.
             summing=config if workers_may_sum else None,
         )
         self._arrivals.begin(tasks, shared, self._crew)
@@ -308,11 +304,7 @@ class SimulatedRun(Driver):
     # The gateway
 
     def _submit(self, arrival: Arrival) -> None:
-        """Submit an update, or reject it if it is too late or its task cannot be done.
-
-        An update normally has its bytes in ``data``. To send less, a worker may sum several updates itself. Each of
-        these then has only its size, in ``summed_bytes``, and the last one also has their ``total``.
-        """
+        """Submit an update, or reject it if it is too late or its task cannot be done."""
         task = arrival.task
         trained = arrival.trained
         norm = trained.norm or 0.0
@@ -424,13 +416,13 @@ class SimulatedRun(Driver):
     async def publish(self, data: Payload, cause: Event | None) -> None:
         """Publish a decision. The scores of earlier models come before the end of a round."""
         if isinstance(data, RoundClosed):
-            # Waiting here gives the scores a fixed place in the log, however long the evaluation takes.
+            # Waiting here gives the scores a fixed position in the log, however long the evaluation takes.
             while self._evaluations.are_waiting:
                 self._publish(self._evaluations.next())
         elif isinstance(data, ModelPublished):
             before = self._aggregator.rounds[data.round].required_plan().server_state
             if before is not None and before != data.server_state and not self._keeps_updates:
-                # Free the strategy's previous state, such as its momentum. Only this round needed it.
+                # Free the strategy's previous state. Only this round needed it.
                 self._objects.contents.pop(before.sha256, None)
             self._evaluations.begin(data.model, self._end_of(data.round))
         self._publish(data)

@@ -1,12 +1,7 @@
 """Simulate a run from its settings and sources to its end, in one process and without a disk.
 
-``fedbus simulate``, ``fedbus.simulate`` and experiments all come here. This module checks the options, starts and
-labels the run on a bus in memory, and chooses the parts of its ``SimulatedRun``: the *learner* that trains the users,
-the *crew* of processes in which it does so, and the order in which updates arrive.
-
-Usually an engine, onnxruntime or torch, trains the model's graph. A Python function (``options.train``) or *own code*
-(a file or Flower app from ``--code``) can replace the engine. Note that ``device`` is torch's processor, while
-``devices`` are the users' simulated phones.
+This module checks the options, starts and labels the run on a bus in memory, and chooses the learner, the crew and the
+arrivals of its ``SimulatedRun``.
 """
 
 from __future__ import annotations
@@ -149,8 +144,7 @@ def simulate(
         FedbusError: artifacts or data are missing or damaged, or a setting is unknown.
     """
     check_workers(options.workers)
-    # Both functions return None unless torch trains, and take ``devices`` only to detect a mix-up of the two options.
-    # ``torch_device`` also opens the processor, which on a cluster only the workers can do.
+    # ``torch_device`` opens the processor, which on a cluster only the workers can do.
     resolve_device = named_device if options.cluster else torch_device
     device = resolve_device(options.engine, options.device, options.devices)
     code = copies.code if copies else _files(sources).code
@@ -164,7 +158,6 @@ def simulate(
             """Return the crew. ``_carry_out`` calls this once the run has started and its data are stored."""
             learner = partial(_learner, config, options.train, device, options.together)
             if cluster is not None:
-                # The workers share no disk with this machine, so ``Parcels`` sends them the files.
                 parcels = Parcels()
                 remote_data = parcels.data(data)
                 remote_code = parcels.code(code) if code else None
@@ -173,7 +166,6 @@ def simulate(
             if device:
                 # Neither CUDA nor the threads of torch survive a fork.
                 workers = 1
-            # This crew works in the present process, and starts workers only once there is much to do.
             return stack.enter_context(Elastic(learner(data, code), workers))
 
         return _carry_out(run, config, sources, options, copies, crew_for)
@@ -185,8 +177,6 @@ def _check_options(
     """Refuse choices that exclude each other, such as two ways to train the users."""
     if code and (device or options.together or options.train):
         raise SimulationRefusedError("own code replaces the engine", hint="omit together, engine, device and train")
-    # Two kinds of run take no gradient steps, and are solved from sums over the examples. A fit is a statistical model
-    # of a table, and class sums give a linear head.
     if config.fit and options.train:
         raise SimulationRefusedError(f"the {config.fit} model comes from sums", hint="omit train, or the model")
     if config.has_class_sums and (options.train or device):
@@ -214,10 +204,8 @@ def _learner(
 ) -> SimulatedLearner:
     """Return the learner for the run's way of training. On a cluster, each worker calls this."""
     if config.fit:
-        # The users send the sums from which the server solves a regression.
         return SimulatedContributors(data, config.fit)
     if code:
-        # A file or Flower app trains in a child process.
         return SimulatedCodeLearner(data, code, config)
     if train is not None:
         # In an asynchronous run, a user's next task can begin before the last one counts, so no state is kept.
@@ -228,7 +216,6 @@ def _learner(
         from fedbus.tools.simulation.torch_learner import TorchLearner
 
         return TorchLearner(data, opened)
-    # Both use onnxruntime. The first trains many users in one call, and the second one user at a time.
     return ManyUsersLearner(data) if together else EngineLearner(data)
 
 

@@ -1,7 +1,6 @@
 """Measure what the cores do during a simulation.
 
-The *engine* is the library that runs the model, such as onnxruntime. All times are CPU times. A process that waits for
-a core inside an engine's call would otherwise count as computing.
+All times are CPU times. A process that waits for a core inside an engine's call would otherwise count as computing.
 """
 
 from __future__ import annotations
@@ -39,7 +38,7 @@ class Stopwatch:
 
 
 class _TimedMethods:
-    """A proxy for an engine, the library that runs the model. It times each call of a method."""
+    """A proxy for an engine that times each call of a method."""
 
     def __init__(self, engine: object, stopwatch: Stopwatch) -> None:
         self._engine = engine

@@ -1,10 +1,6 @@
 """Train and evaluate for a simulated run with torch, for ``--engine torch`` or a GPU.
 
-``TorchEngine`` executes the model's ONNX training step. *Features* are the outputs of the model's frozen layers (the
-file ``prefix``). They are the same in each round, so they are cached.
-
-An *engine* is a runtime that computes features, predictions and training steps. A *learner* uses one to carry out the
-tasks and evaluations of a simulation.
+The features from the model's frozen layers are the same in each round, so they are cached.
 """
 
 from __future__ import annotations
@@ -41,7 +37,6 @@ class TorchLearner(ManyUsersLearner):
     """Most input values in one batch of an evaluation. A GPU needs large ones: about 100 images of 224 x 224."""
 
     def __init__(self, data: RunData, device: str) -> None:
-        # ``data.graph`` is the model's manifest, which offers sets of files. The set ``STEP`` has the training step.
         if STEP not in data.graph.offered:
             raise EngineUnavailableError(
                 f"the artifacts in {data.folder} have no training step, which the engine torch runs",
@@ -49,7 +44,6 @@ class TorchLearner(ManyUsersLearner):
             )
         super().__init__(data)
         self._label = describe(torch.device(device))[:MAX_ENGINE_NAME]
-        # ``arithmetic`` is the base class's stopwatch. The wrapper adds the time of the engine's calls to it.
         self._torch = self.arithmetic.timed_engine(TorchEngine(data.graph, data.paths_of(STEP), torch.device(device)))
 
     @property

@@ -1,8 +1,4 @@
-"""Give simulated users the properties of real devices, from a trace: a file with their speeds and available periods.
-
-``traces_files.py`` reads the file. ``TracedFleet`` is the ``Fleet`` with which a simulation computes its virtual time.
-``at_s`` is such a time, in seconds.
-"""
+"""Give simulated users the speeds and the available periods of the real devices in a trace."""
 
 from __future__ import annotations
 
@@ -106,7 +102,6 @@ class TracedFleet:
         if period is None:
             return at_s
         start, end = period
-        # The simulated clock may round the start of a period down, so ``EARLY_S`` before it counts as available.
         return at_s if start > at_s + EARLY_S else end
 
     def drops_out(self, user: str, round: int) -> bool:

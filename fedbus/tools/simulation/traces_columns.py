@@ -1,6 +1,5 @@
-"""Interpret the name of a column in a file with real devices (``--devices FILE``).
+"""Interpret the name of a column in a trace (``--devices FILE``).
 
-The file is a table of measurements, from which a simulation takes the speed and the availability of its users' devices.
 ``download (Mbit/s)`` is a bandwidth, ``ms_per_example`` a time for training, and ``from_h`` the start of a period in
 which the device is available. The patterns match names from which spaces and most punctuation are removed.
 """

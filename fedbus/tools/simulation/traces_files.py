@@ -1,11 +1,9 @@
-"""Read a trace, the file with real devices of ``--devices FILE``: any table that fedbus reads, or JSON.
+"""Read the trace of ``--devices FILE``: any table that fedbus reads, or JSON.
 
-The name of a column shows which property of a device it has, and in which unit. JSON files, such as the traces of
-FedScale and FLASH, are converted to such a table first.
+The name of a column shows which property of a device it has, and in which unit (``Meaning``). JSON files, such as the
+traces of FedScale and FLASH, are converted to such a table first.
 
-The property "speed" counts examples per second, and "time" is its inverse. "network" is one bandwidth for both
-directions. "from" and "to" limit a period in which a device is available, and its periods recur after "repeat".
-A *gap* is an empty cell. Throughout, ``index`` has the device of each row, and ``count`` is the number of devices.
+Throughout, ``index`` has the device of each row, and ``count`` is the number of devices.
 """
 
 from __future__ import annotations
@@ -145,7 +143,6 @@ class _Columns:
             else:
                 self._found[meaning.property] = _Column(name, meaning.factor)
         numeric = [column.name for kind, column in self._found.items() if kind != "name"]
-        # The notation is how the file writes numbers and dates, such as with a decimal comma.
         self._notation: Notation = find_notation(table, numeric)
 
     def notes(self) -> tuple[str, ...]:
@@ -270,7 +267,6 @@ class _Columns:
     def _dates(self, name: str) -> Content | None:
         """Return a column of dates, or None if most of its cells are something else, or it is empty."""
         dates = read_as("date", self._table.cells(name), self._notation)
-        # ``filled`` counts the cells that were parsed, and ``unreadable`` those that have something else.
         are_dates = dates.filled and dates.filled >= dates.unreadable
         return self._checked(name, dates) if are_dates else None
 

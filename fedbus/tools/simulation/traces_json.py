@@ -67,7 +67,7 @@ def read_json_devices(path: Path) -> Table | None:
     values = content.values() if isinstance(content, Mapping) else content
     if not values or not all(isinstance(value, Mapping) for value in values):
         return None
-    # The first record must have a field that describes a device. `meaning_of` recognises column names, such as a speed.
+    # The first record must have a field that describes a device.
     if not any(name in _DEVICE_FIELDS or meaning_of(name) for name in next(iter(values))):
         return None
     rows = [row for number, (name, record) in enumerate(records, 1) for row in _rows(path, number, name, record)]

@@ -1,12 +1,12 @@
-"""Run the learner of a simulation, which trains users and evaluates models, in worker processes on this machine.
+"""Run the learner of a simulation in worker processes on this machine.
 
 There are two ways to start a worker. A *forked* one shares the memory of the examples and of the open model. But it
 lacks its parent's threads, for which OpenMP, thread pools and CUDA would wait without end. A caller's own training
 function may use any of these, so it runs in *fresh* processes, which get a pickled copy of the learner. The other start
 methods of ``multiprocessing`` do not serve here: they run the user's script again, and find no function of a notebook.
 
-Jobs and results are too large for a pipe, so they pass through *mailboxes*, which are files that both processes have
-open. The pipe only carries signals: an empty message means that the next mailbox is filled, and any other is an error.
+Jobs and results pass through mailboxes. A worker's pipe only carries signals: an empty message means that the next
+mailbox is filled, and any other is an error.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ class _TrainingJob(NamedTuple):
 
     Attributes:
         shared: the round's model and settings, or None if the worker has them from its previous job.
-        states: what these users have kept from earlier rounds, such as personal models.
+        states: the states of these users.
     """
 
     tasks: Sequence[TaskAssigned]
@@ -77,7 +77,7 @@ class _TrainingJob(NamedTuple):
 
 
 class EvaluationJob(NamedTuple):
-    """The job to evaluate the model of a round. ``end`` has the users' states and metrics, for a caller's own code."""
+    """The job to evaluate the model of a round."""
 
     model: bytes
     end: RoundEnd
@@ -209,7 +209,7 @@ class WorkerPool:
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs, at_once: int) -> Iterator[TrainedUpdate]:
         """Begin to train the tasks. Return an iterator that waits for their updates, and yields them in order.
 
-        ``at_once`` is the number of users that the engine, such as onnxruntime or torch, trains in one call.
+        ``at_once`` is the number of users that the engine trains in one call.
         """
         most_users = JOB_BYTES // len(shared.model)
         if shared.summing:

@@ -1,11 +1,7 @@
 """Decide where a simulation trains and evaluates: in this process at first, and in worker processes once that pays.
 
-The *learner* is the object that does the computing. Most learners can be forked, which is cheap. Those that call the
-user's training function or code need fresh processes, which import their packages again. So their workers start only
-after more work. ``worker_pool.py`` has the processes.
-
-The simulation calls ``train`` for each round and ``evaluate`` for each model, and collects the ``scores`` later.
-``Stopwatch.timed(function)`` returns a wrapper that adds the function's CPU time to the stopwatch's ``seconds``.
+Most learners can be forked, which is cheap. Those that call the user's training function or code need fresh processes,
+which import their packages again. So their workers start only after more work. ``worker_pool.py`` has the processes.
 """
 
 from __future__ import annotations
@@ -101,8 +97,6 @@ class Elastic:
 
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
         """Begin to train the tasks. The result yields their updates in the same order, and waits for them."""
-        # ``shared`` has what all tasks of the round have in common. Some learners train several users in one call, and
-        # ``at_once`` returns how many for these settings.
         users_per_call = self._jobs.timed(self._learner.at_once)(shared.spec)
         if self._forks and self._workers and self._workers.new_seconds() < ALONE_S / 2:
             # The workers have had little to do since the last call, so train here again. The round that started them

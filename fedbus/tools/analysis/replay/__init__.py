@@ -2,9 +2,15 @@
 
 The same events must lead to the same decisions and to bit-identical models. A replay runs the same code as the agents,
 but needs only the recording with the run's events and objects, and no broker, browser or labeller. A run with secure
-aggregation needs no secret either: its *helpers* publish the sum of the clients' masks, and the recording has that.
+aggregation needs no secret either: its helpers publish the sum of the clients' masks, and the recording has that.
 
 Each agent has a replay class, whose ``check`` gets every event in order and adds its differences to one ``Replay``.
+Read ``replay_run`` below first, which combines these classes. Then open ``outcome.py``, and ``rounds.py`` for the
+aggregator. The others are in ``dispatching.py``, ``single_events.py`` (the gateway), ``labelling.py``, ``helpers.py``,
+and ``evaluations.py`` and ``pooling.py`` (the evaluator).
+
+A ``check`` that returns an ``EventOrReason`` gives the event that the agent's rules demand in place of the recorded
+one, or the reason why they demand none. If it cannot judge an event, it returns the very payload that it got.
 """
 
 from __future__ import annotations

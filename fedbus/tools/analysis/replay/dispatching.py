@@ -1,7 +1,6 @@
 """Replay the dispatcher, which starts and plans rounds, assigns their tasks, and ends the run.
 
-A replay checks a recorded run. It compares each event of the dispatcher with what the dispatcher's rules decide after
-the earlier events. In each round, the order is: the request (``RoundStarted``), the plan, and a task for each user.
+In each round, the order is: the request (``RoundStarted``), the plan, and a task for each user.
 """
 
 from __future__ import annotations
@@ -42,20 +41,12 @@ class DispatcherReplay:
     def __init__(self, started: RunStarted, objects: Objects) -> None:
         self.state = RunState(started)
         self._objects = objects
-        # A ``DryRun`` executes the real dispatcher's code, but collects its ``events`` instead of publishing them.
         self._driver = DryRun(RecordedStore(objects))
         self._tasks: dict[tuple[int, str], TaskAssigned] = {}
         """The tasks that the dispatcher would have assigned so far, by round and user."""
 
     def check(self, stored: Stored, outcome: Replay) -> EventOrReason:
-        """If the dispatcher published this event, repeat its decision, and add any difference to ``outcome``.
-
-        Call this for every event of the run in order, because it also applies the event to ``state``.
-
-        Returns:
-            The event that the rules give in its place, or the recorded one if the replay cannot tell. If the rules give
-            no such event, the result is None or a reason, which ``outcome.expect`` counts as a difference.
-        """
+        """Apply the next event to ``state``. If the dispatcher published it, first repeat and compare its decision."""
         data = stored.event.data
         expected: EventOrReason = data
         if isinstance(data, RoundFailed) and data.code == "went_back":
@@ -156,8 +147,7 @@ class DispatcherReplay:
     def _end_as_released(self, recorded: RunFinished) -> RunFinished | None:
         """Return the end of a run at sites if an earlier release would have stopped it for the recorded reason.
 
-        The rules for early stopping in those releases took no notice of absent sites (institutions with their own
-        data). ``state.stop.released_reason`` is the reason that those rules give.
+        The rules for early stopping in those releases took no notice of absent sites.
         """
         if recorded.reason != self.state.stop.released_reason:
             return None

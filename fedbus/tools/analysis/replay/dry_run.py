@@ -1,9 +1,4 @@
-"""Carry out the decisions of dispatcher and aggregator without any effect, for replays and ``fedbus verify``.
-
-The logic of rounds only decides, and a *driver* does what it asks for: the driver stores objects and publishes events.
-``DryRun`` overrides the methods that ``Driver`` calls for these effects. It keeps events in a list, and only computes
-the references of new objects. A *fit* is a statistical model that is solved from sums over the rows of tables.
-"""
+"""Carry out the decisions of dispatcher and aggregator without any effect, for replays and ``fedbus verify``."""
 
 from __future__ import annotations
 

@@ -1,10 +1,7 @@
 """Replay the evaluator: compute the scores of each model again, and compare them with the recorded event.
 
 Counts must be equal, but losses and AUCs depend a little on the CPU. So the functions named ``…_to_expect`` return the
-recorded value if the replayed one is close enough, and the comparison itself is exact. The *halves* of the held-out
-examples are the one that selects the best round, and the one that reports its score.
-
-``ModelScores`` is the full result of evaluating one model, and a ``Score`` is the summary of it in an event.
+recorded value if the replayed one is close enough, and the comparison itself is exact.
 """
 
 from __future__ import annotations
@@ -42,9 +39,6 @@ HeldOut = Callable[[bytes], ModelScores]
 class EvaluatorReplay:
     """Repeats the evaluator's evaluations.
 
-    Each evaluation scores two models: the run's *base* model, and the *updated* one of its round. It refers to an
-    object with its *details*, which are the results by class of both.
-
     With ``held_out``, the base model and each updated model are evaluated again. Without it, the scores are computed
     from the recorded details. These have no losses, so the losses come from the events.
     """
@@ -61,8 +55,8 @@ class EvaluatorReplay:
     def check(self, stored: Stored, outcome: Replay) -> EventOrReason:
         """Take the next recorded event. If it is an evaluation, add any differences of its scores to ``outcome``.
 
-        The result is for ``verify.py``, and is the event as it should have been recorded. For an evaluation, that is a
-        copy which names the model that its round has published. Other events are returned unchanged.
+        The result is the event as it should have been recorded. For an evaluation, that is a copy which names the model
+        that its round has published. Other events are returned unchanged.
         """
         data = stored.event.data
         if isinstance(data, ModelPublished):
@@ -74,8 +68,7 @@ class EvaluatorReplay:
             # Only that agent can repeat its predictions, so the scores are checked against their details.
             outcome.own_agents["evaluator"] = data.evaluator or stored.event.source
             self._held_out = None
-        # Scores cannot be repeated if the user's own code has computed them, or if the round's objects are gone. A run
-        # without a last round deletes those before ``outcome.first_round``.
+        # Scores cannot be repeated if the user's own code has computed them, or if the round's objects are gone.
         has_expired = 0 < data.round < outcome.first_round
         is_by_own_code = data.by_code and self._started.config.learning.has_own_scores
         # Another program may round its scores, or leave out their details.
@@ -88,7 +81,6 @@ class EvaluatorReplay:
         outcome.checked["evaluator"] += 1
 
         def compare(what: str, recorded: object, replayed: object) -> None:
-            """Add a difference to the outcome unless both values are equal."""
             outcome.compare(stored.sequence, "evaluator", f"{what} of round {data.round}", recorded, replayed)
 
         if data.details is None or data.base.loss is None or data.updated.loss is None:
@@ -208,7 +200,7 @@ def _agree(new: Score, old: Score) -> bool:
     is_classifier = old.mean_absolute_error is None
     if is_classifier and new_counted != old_counted:
         return False
-    # ``of_class`` is the score of the one class that the run's criterion names. It can be an AUC.
+    # ``of_class`` can be an AUC.
     return _is_close_auc(new.auc, old.auc) and _is_close_auc(new.of_class, old.of_class)
 
 

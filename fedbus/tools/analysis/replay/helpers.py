@@ -1,14 +1,10 @@
 """Check that a protected run has kept to the privacy that it reports. This needs no key and no object.
 
-In such a run, clients mask their updates. *Helpers* are the parties that remove the masks from a round's sum. A client
-encrypts the secret of its mask for each helper, which is called a *seal*. Each helper signs a *statement* of the run's
-*terms*, such as the noise and the fewest users in a sum. In each round, it gives two *answers*: first which seals it
-can open, and then the noisy sum of the masks.
+The *terms* are the run's privacy settings, such as the noise and the fewest users in a sum. In each round, a helper
+gives two replies: first which seals it can open, and then the noisy sum of the masks.
 
-Without the helpers' keys, a replay cannot repeat their answers. It checks their signed statements, and that each sum
+Without the helpers' keys, a replay cannot repeat their replies. It checks their signed statements, and that each sum
 keeps to them. It cannot check that a helper opened the seals or drew its noise honestly.
-
-A round's ``RoundState`` has the accepted updates by user in ``counted``, and the ``helper_replies`` so far.
 """
 
 from __future__ import annotations
@@ -100,8 +96,8 @@ class _HelpersReplay:
         who = "A user"
         has_visitors = contents_of(self._started).places
         if has_visitors:
-            # With visitors of a website, a "user" is only a slot in a round, which any browser can take. The events do
-            # not show how often one browser took part, so this assumes the most that the terms allow.
+            # With visitors, a "user" is only a place. The events do not show how often one browser took part, so this
+            # assumes the most that the terms allow.
             who = "A visitor whose browser keeps to the terms"
             most = min(len(self._summed), terms.max_participations)
         epsilon = terms.epsilon_after(most)

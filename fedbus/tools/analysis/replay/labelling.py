@@ -1,8 +1,4 @@
-"""Replay the labeller: derive each user's labels again, and compare them with the recorded event.
-
-The labeller is the server process that labels the examples of simulated users, with one event for each user. Its
-*provider* is the source of these labels. A replay passes every recorded event to ``check``.
-"""
+"""Replay the labeller: derive each user's labels again, and compare them with the recorded event."""
 
 from __future__ import annotations
 
@@ -25,8 +21,7 @@ class LabellerReplay:
     """Repeats the labelling with the run's config and data.
 
     With the provider ``truth``, the labels are computed again from the true labels in the dataset. A recording lacks
-    the answers of other providers, which are the texts that a vision model or a file gives for each image. It also
-    lacks the true labels of an edge site, which keeps its data behind its own broker. In these cases, the answers are
+    the raw labels of other providers, and the true labels of an edge site. In these cases, the raw labels are
     reconstructed from the recorded event. The replay then checks only how they were matched to the classes.
 
     The labels of an own labeller are taken as they were recorded.
@@ -49,7 +44,7 @@ class LabellerReplay:
         user = self._users.get(data.user)
         what = f"the labels of {data.user}"
         if user is None:
-            # The dataset has no such user. ``differ`` takes the recorded value, and then the replayed one.
+            # The dataset has no such user.
             outcome.differ(stored.sequence, "labeller", what, data, None)
             return
         if data.provider == OWN_LABELLER or stored.event.is_foreign:
@@ -69,9 +64,8 @@ class LabellerReplay:
             outcome.compare(stored.sequence, "labeller", f"{what} ({field})", recorded, replayed)
 
     def _labels(self, data: ImagesLabelled) -> UserLabels:
-        """Derive a user's labels from the true ones if they are at hand, or else from the reconstructed answers."""
+        """Derive a user's labels from the true ones if they are at hand, or else from the reconstructed raw labels."""
         if self._started.config.labelling.provider != "truth" or self._truth is None or data.shard.edge:
-            # ``settle`` matches each answer to a class, and drops the images for which that fails.
             return settle(reconstruct_raw_labels(data, self._dataset.classes), self._matcher)
         if self._labeller is None:
             self._labeller = SimulatedLabeller(

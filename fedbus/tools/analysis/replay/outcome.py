@@ -1,4 +1,4 @@
-"""The result of a replay, which repeats each agent's decisions, and collects every difference from the recording."""
+"""The result of a replay: every difference from the recording."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from fedbus.bus.schemas.payload import Payload
 
 Role = Literal["labeller", "dispatcher", "gateway", "aggregator", "evaluator", "helper"]
 ROLES: tuple[Role, ...] = get_args(Role)
-"""The agents that can be replayed. A helper is a party of secure aggregation."""
+"""The agents that can be replayed."""
 EventOrReason = Payload | MakeModel | str | None
 """The outcome of repeating the decision behind a recorded event:
 

@@ -5,7 +5,7 @@ score follows from its sums, and the evaluator *pools* those of all sites into t
 needs no examples, but cannot show that a sum is true.
 
 For each round, the events come in this order: ``ModelPublished``, one ``UserEvaluated`` from each site, and then the
-evaluator's ``ModelEvaluated`` or ``EvaluationFailed``. Events call a site a ``user``.
+evaluator's ``ModelEvaluated`` or ``EvaluationFailed``.
 """
 
 from __future__ import annotations
@@ -44,13 +44,10 @@ class PoolingReplay:
         self._models = {0: started.base_model.sha256}
         """The digest of each round's model."""
         self._user_evaluations = defaultdict[int, dict[str, UserEvaluated]](dict)
-        """Each site's first evaluation of a model, by round and site. Round 0 is the base model."""
+        """Each site's first evaluation of a model, by round and site."""
 
     async def check(self, stored: Stored, outcome: Replay) -> None:
-        """Replay the next recorded event, if it has scores or reports their lack.
-
-        ``outcome.expect`` records a difference unless the recorded event equals the replayed one.
-        """
+        """Replay the next recorded event, if it has scores or reports their lack."""
         match data := stored.event.data:
             case ModelPublished():
                 self._models.setdefault(data.round, data.model.sha256)
@@ -68,8 +65,7 @@ class PoolingReplay:
 
     def _allowing_older_versions(self, expected: Pooled, recorded: ModelEvaluated | EvaluationFailed) -> Pooled:
         """Return the expected event, adjusted where an older evaluator would have published the recorded one."""
-        # An evaluation has the scores of the ``base`` model and of the round's (``updated``). Older evaluators reported
-        # a failure if the base model had none.
+        # Older evaluators reported a failure if the base model had no scores.
         if isinstance(expected, ModelEvaluated) and isinstance(recorded, EvaluationFailed):
             lacks_base = not expected.base.measures() and recorded.reason.startswith("no scores of the base model")
             return recorded if lacks_base else expected
@@ -92,7 +88,7 @@ class PoolingReplay:
         examples = 0
         if data.user not in config.sites:
             return "nothing: the run has no such user"
-        # ``sums`` refers to a stored object. It is None if the site could not score the model.
+        # ``sums`` is None if the site could not score the model.
         if data.sums is not None:
             try:
                 sums = UserSums.model_validate_json(await self._objects.get(data.sums))
@@ -125,6 +121,5 @@ def _agree(replayed: Score, recorded: Score) -> bool:
     if new.keys() != old.keys():
         return False
     pairs = [(new[measure], old[measure]) for measure in new]
-    # ``of_class`` is set if the run selects its best round by a measure of one class, and is that measure's value.
     pairs.append((replayed.of_class or 0, recorded.of_class or 0))
     return all(math.isclose(first, second, abs_tol=1e-12) for first, second in pairs)

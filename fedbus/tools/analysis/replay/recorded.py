@@ -1,7 +1,4 @@
-"""Look up what a replay needs in a recording, with errors that say what the recording lacks.
-
-A recording has a run's events, and *objects*, such as models and updates, to which the events refer by their SHA-256.
-"""
+"""Look up what a replay needs in a recording, with errors that say what the recording lacks."""
 
 from __future__ import annotations
 

@@ -1,8 +1,4 @@
-"""Offer the objects of a recording, such as models and updates, as an object store for a replay.
-
-``Objects`` maps the SHA-256 of each recorded object to its bytes. The inherited methods that fetch an object by its
-reference call ``read``.
-"""
+"""Offer the objects of a recording as an object store for a replay."""
 
 from __future__ import annotations
 

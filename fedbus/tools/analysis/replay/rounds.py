@@ -2,9 +2,6 @@
 
 A round is planned, and then collects updates. Meanwhile, the aggregator may reject updates and extend the deadline. It
 then closes the round and publishes its model. The round can also fail, before or after it has closed.
-
-A ``RoundAggregation`` is the aggregator's work on one round. Its ``state`` follows from the events that were applied
-with ``fold``. ``decide`` returns the event that is due at a given time, without reading any update.
 """
 
 from __future__ import annotations
@@ -39,7 +36,7 @@ from fedbus.tools.analysis.replay.recorded_store import RecordedStore
 LOST_OBJECT_CODES = ("object_missing", "object_corrupt")
 """Codes of failures caused by missing or damaged objects. The events alone do not explain them."""
 _HELPER_FAILURE_CODES = ("too_few", "helper_missing", "helper_refused")
-"""Codes of failures that follow from the answers of helpers, without any object."""
+"""Codes of failures that follow from the replies of helpers, without any object."""
 
 
 class AggregatorReplay:
@@ -56,25 +53,16 @@ class AggregatorReplay:
         self.run = RunAggregation(started)
         self._has_updates = has_updates
         self._driver = DryRun(RecordedStore(objects))
-        """Runs the real aggregator's code, but collects its ``events`` instead of publishing them."""
         self._events: dict[RoundAggregation, list[Stored]] = {}
         """The events applied to each round so far, from which an earlier state of the round can be rebuilt."""
 
     def check(self, stored: Stored, outcome: Replay) -> EventOrReason:
-        """If the aggregator published this event, repeat its decision, and add any difference to ``outcome``.
-
-        Call this for every event of the run in order, because it also applies the event to ``run``.
-
-        Returns:
-            The event that the rules give in place of the recorded one, or the recorded one if the replay cannot tell.
-            If the rules give no such event, the result is None or a text with the reason.
-        """
+        """Apply the next event to ``run``. If the aggregator published it, first repeat and compare its decision."""
         data = stored.event.data
         expected: EventOrReason = data
         self._driver.time = stored.event.time or stored.time
         if AGGREGATOR in data.PUBLISHERS and isinstance(data, RoundPayload) and not isinstance(data, UpdateRejected):
             expected = self._check_decision(data, stored, outcome)
-        # The deliveries are this event and any earlier ones that had to wait for it, each with the round it counts in.
         for aggregation, event in self.run.deliveries(stored):
             # The aggregator rejects only updates that are in the stream. Other rejections are the gateway's, and
             # concern uploads that never became an event.
@@ -122,7 +110,6 @@ class AggregatorReplay:
                 # Other versions of fedbus word the rest differently.
                 decided = aggregation.decide(self._driver.time)
                 expected = _with_reason(decided, data, lambda failed: failed.reason.partition(";")[0])
-        # This records a difference unless the stored event equals the expected one.
         outcome.expect(stored, "aggregator", what, expected)
         return expected
 
@@ -164,19 +151,15 @@ class AggregatorReplay:
         # A run without a last round deletes its old updates, which are those before ``first_round``.
         if not self._has_updates or data.round < outcome.first_round:
             return data
-        # ``last_event`` aggregates the updates' bytes, and returns the resulting event or the text of an error.
-        # ``without_waiting`` runs this coroutine without an event loop.
         decided = without_waiting(self._driver.last_event(aggregation))
         if isinstance(decided, ModelPublished):
             return f"a model {decided.model.sha256}"
         return _with_reason(decided, data, lambda failed: failed.code)
 
     def _failure_of_helpers(self, aggregation: RoundAggregation) -> str | None:
-        """Return the code of the failure that the helpers' answers explain, if any.
+        """Return the code of the failure that the helpers' replies explain, if any.
 
-        If updates are masked, parties called *helpers* send the sums of their masks, which ``state.helper_replies``
-        collects. A sum can arrive after the deadline, while the aggregator is already failing the round. It does not
-        count.
+        A sum can arrive after the deadline, while the aggregator is already failing the round. It does not count.
         """
         if (replies := aggregation.state.helper_replies) is None:
             return None
@@ -198,8 +181,8 @@ class AggregatorReplay:
         self, data: UpdateRejected, aggregation: RoundAggregation, stored: Stored, outcome: Replay
     ) -> None:
         """Check that the events, or else the bytes of the update, explain a rejection."""
-        # ``attempt`` identifies the update. ``refusals`` follow from the events alone, and ``wanted`` lists the updates
-        # whose bytes the aggregator has yet to read.
+        # ``refusals`` follow from the events alone, and ``wanted`` lists the updates whose bytes the aggregator has yet
+        # to read.
         expected = next((rejection for rejection in aggregation.refusals() if rejection.attempt == data.attempt), None)
         if expected is None and any(attempt_of(update.sequence) == data.attempt for update in aggregation.wanted()):
             if not self._has_updates or data.round < outcome.first_round:
@@ -240,7 +223,6 @@ class AggregatorReplay:
             compare("the model", data.model.sha256, made.model.sha256)
             compare("the server state", state_digest(data), state_digest(made))
             compare("the privacy", data.privacy, made.privacy)
-            # In this message, "answers" are the labelled examples behind a linear head.
             compare("the counts of answers", data.head, made.head)
             compare("the negative variances", data.negative_variances, made.negative_variances)
             if not without_waiting(self._driver.agrees_with(data.fit, made.fit)):
@@ -251,7 +233,7 @@ class AggregatorReplay:
 
 
 def state_digest(data: ModelPublished | RoundPlanned) -> str | None:
-    """Return the SHA-256 of an event's server state, which is what a strategy keeps between rounds, if it has one."""
+    """Return the SHA-256 of an event's server state, if it has one."""
     return None if data.server_state is None else data.server_state.sha256
 
 

@@ -1,8 +1,4 @@
-"""Replay the gateway, which decides on single updates: whether each is valid, and whether it came in time.
-
-The gateway receives the uploads of clients, and publishes an event for each. ``check`` compares such an event with the
-gateway's rules. It also returns the event that the rules give in its place, or the reason why they give none.
-"""
+"""Replay the gateway, which decides on single updates: whether each is valid, and whether it came in time."""
 
 from __future__ import annotations
 
@@ -52,7 +48,7 @@ class GatewayReplay:
         self._runs = Runs()
         """The gateway's own table of runs and tasks, which gets each event after its check."""
         self._is_simulated = False
-        """Simulated updates lack seals, the encrypted mask seeds for the helpers of secure aggregation."""
+        """Simulated updates lack seals."""
         self._has_predictions = True
         """Whether updates must report predictions. A simulation can skip them."""
         self._tasks: dict[TaskKey, tuple[TaskAssigned, Expected | None]] = {}
@@ -72,16 +68,13 @@ class GatewayReplay:
                 self._has_predictions = data.simulated is None or data.simulated.has_predictions
             case UpdateSubmitted():
                 decided = self._decision(data, outcome)
-                # This counts the event as checked, and notes a difference unless it equals ``decided``.
                 outcome.expect(stored, "gateway", f"the update of {data.user} in round {data.round}", decided)
             # A rejection's ``attempt`` names either an upload that the gateway refused, or an update in the event
             # stream that the aggregator refused later. AggregatorReplay checks the second kind.
             case UpdateRejected() if not is_attempt_of_stream(data.attempt) and data.code in _LATE_CODES:
                 outcome.checked["gateway"] += 1
-                # ``why_over`` returns why the task takes no more updates, or None.
                 is_late = self._runs.why_over((data.run, data.round, data.user), stored.sequence) is not None
                 what = f"the rejection of an update of {data.user} in round {data.round}"
-                # The last two arguments are the recorded and the replayed result. They differ if the task was open.
                 outcome.compare(stored.sequence, "gateway", what, data.code, data.code if is_late else "accepted")
         self._runs.fold(stored, self._dataset)
         if isinstance(data, TaskAssigned):
@@ -98,9 +91,8 @@ class GatewayReplay:
         # An update may be missing only in a summary, or in an old round whose objects the run has deleted.
         if update is None and self._has_updates and data.round >= outcome.first_round:
             return "digest: the recording has no such object"
-        # Plain and masked updates have different checks. `rules.public` returns None for a figure that masks hide.
         rules = protection_of(expected.config)
-        # A state is uploaded with the update, for the user's next task. Only a recording with all objects has it.
+        # Only a recording with all objects has the user states.
         state = None if data.state is None else self._objects.get(data.state.sha256)
         try:
             if state is not None:

@@ -1,10 +1,6 @@
-"""Build the report on a run from its view, which is the state that follows from its events.
+"""Build the report on a run from its view.
 
-``content.py`` describes the fields. Those named ``images`` count examples of any kind. The flags in ``view.has`` say
-which figures the server can know in this kind of run, and the other figures become null.
-
-A run's users are simulated, or are *sites* such as hospitals (``real_users``), or are the *visitors* of a website. The
-*base* model is that of round 0, and each evaluation scores it beside the round's ``updated`` model.
+Figures that the server cannot know in this kind of run (``view.has``) become null.
 """
 
 from __future__ import annotations
@@ -83,7 +79,6 @@ def build_report(
     counts = ClientCounts.model_validate(clients) if clients is not None else _client_counts(view)
     wall_s = (view.last_at - view.started_at).total_seconds()
     newest = view.newest_evaluation
-    # This is the accuracy on the users' training examples, by round.
     own_accuracy = view.own_accuracy
     by_class = details if view.has.classes else None
     steps = None if config.learning.has_own_training else config.steps
@@ -145,19 +140,16 @@ def visitors_report(view: RunView) -> VisitorsReport | None:
     if (visitors := view.visitors) is None:
         return None
     choice = visitors.choice
-    # The website uses the *shared* model, that of ``choice.round``. ``held_back`` says by round why a model was not
-    # shared. "worse" means that it scored clearly worse than the best shared one.
+    # ``held_back`` says by round why a model was not shared. "worse" means that it scored clearly worse than the best
+    # shared one.
     is_newest_worse = choice.held_back.get(choice.newest) == "worse"
     return VisitorsReport(
         count=len(visitors.totals),
-        # Visitors label ``examples`` themselves, and ``corrections`` counts those that the model had got wrong.
         new_examples=visitors.examples.total() if view.has.user_figures else None,
         corrections=visitors.corrections.total() if view.has.user_figures and view.has.classes else None,
-        # A pool combines the accuracy that visitors report over neighbouring rounds.
         pools=visitors.pools,
         shared_round=choice.round,
         held_back=choice.newest if is_newest_worse else None,
-        # For a linear head that is solved from sums, this counts the examples in it.
         head=choice.models[choice.round].head,
     )
 
@@ -168,8 +160,7 @@ def _real_user(user: RealUserView, criterion: Criterion, pooled: Score | None) -
     newest_round = max(scores, default=0)
     best = None
     if scores:
-        # For comparison, the site also trains a model on its data alone. Find that model's best round, by a measure
-        # that the run's scores contain.
+        # Find the best round of the model trained alone, by a measure that the run's scores contain.
         typical = pooled if pooled and pooled.measures() else scores[newest_round]
         best = user.best_alone(leading_measure(criterion, typical))
     return RealUserReport(
@@ -194,17 +185,15 @@ def _accepted_tasks(view: RoundView) -> list[TaskView]:
 
 def round_report(run: RunView, view: RoundView, own_accuracy: float | None = None) -> RoundReport:
     """Return the report of one round."""
-    # ``user_figures`` is false with secure aggregation, where updates report neither counts nor times.
     visitors = run.visitors if run.has.user_figures else None
     accepted = view.counted
     cost = run.cost.rounds.get(view.number)
-    # ``rules`` is the round's state machine. It keeps the events that have closed, published or failed the round.
     published = view.rules.published
     failed = view.rules.failed
     figures = _with_means(run, view.number, view.evaluation.updated).figures() if view.evaluation else {}
     rejected = [task for _, task in sorted(view.tasks.items()) if task.state == "rejected"]
     if view.rules.closed:
-        # A site is excused if the round goes on without it. The closing event does not count it as missing.
+        # The closing event does not count an excused site as missing.
         missing = view.rules.closed.missing + view.counts["excused"]
     else:
         # No closing event has counted the missing users, so they are all who have no accepted or rejected update.
@@ -213,9 +202,7 @@ def round_report(run: RunView, view: RoundView, own_accuracy: float | None = Non
         round=view.number,
         own_accuracy=own_accuracy,
         **figures,
-        # These are the users' examples that the model got wrong, which is known only if updates report predictions.
         mismatched_images=view.mismatched_examples if view.has.user_predictions else None,
-        # ``user_counts`` holds for simulated users without secure aggregation.
         trained_images=view.trained_examples if view.has.user_counts else None,
         updates_accepted=accepted,
         updates_missing=missing,
@@ -232,7 +219,6 @@ def round_report(run: RunView, view: RoundView, own_accuracy: float | None = Non
         scored_by=view.evaluation.users if view.evaluation else (),
         new_examples=visitors.examples[view.number] if visitors else None,
         corrections=visitors.corrections[view.number] if visitors and run.has.classes else None,
-        # The operator can make a round start from the model of an earlier one.
         went_back_to=run.visitors.went_back.get(view.number) if run.visitors else None,
     )
 
@@ -242,20 +228,19 @@ def _final(view: RunView, rounds: Sequence[RoundView]) -> FinalModel:
     assert view.started is not None
     digest = view.started.base_model.sha256
     for round_view in rounds:
-        # ``is_kept`` is false for models after the shared one: those not yet evaluated, clearly worse, or undone.
         if round_view.rules.published and view.is_kept(round_view.number):
             digest = round_view.rules.published.model.sha256
     newest = view.newest_evaluation
     if newest is None or newest.model != digest:
         return FinalModel(model_sha256=digest)
-    # Early stopping decides on one half of the held-out examples, so only the other half gives an unbiased score.
+    # With a stop rule, only the report half gives an unbiased score.
     if (result := view.independent_result) is not None:
         return FinalModel(**result.reported.figures(), model_sha256=digest, is_independent=True)
     return FinalModel(**_with_means(view, newest.round, newest.updated).figures(), model_sha256=digest)
 
 
 def _best(view: RunView) -> BestModel | None:
-    """Return the best model. If one half of the held-out examples has chosen it, report its score on the other half."""
+    """Return the best model, with its score on the report half if the held-out examples were divided."""
     best = view.best
     if best is None or view.started is None:
         return None

@@ -1,8 +1,4 @@
-"""Find and describe the classes whose accuracy training has changed most.
-
-A *side* is the classes that have got better, or those that have got worse. ``ClassReport.images`` counts a class's
-held-out examples, whether or not they are images.
-"""
+"""Find and describe the classes whose accuracy training has changed most."""
 
 from __future__ import annotations
 

@@ -1,8 +1,4 @@
-"""Present a run's classes to people: which are the most frequent, and under what names to show them.
-
-Summaries in the terminal and the drawn confusion matrices use this. ``ClassReport.images`` counts a class's held-out
-examples, whether or not they are images.
-"""
+"""Present a run's classes to people: which are the most frequent, and under what names to show them."""
 
 from __future__ import annotations
 

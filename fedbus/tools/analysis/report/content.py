@@ -1,16 +1,6 @@
 """Define the content of report.json, which is also the source of the summaries and tables of a run.
 
-``RunReport``, at the end, is the whole document, and ``build.py`` fills it. Fields with ``images`` in their names count
-examples of any type. *Real users* are sites, which keep their examples and score each model themselves. In a
-*protected* run, the updates are masked, so the server has no figures of single users. *Visitors* train in a browser,
-on a web page. Each round has a fixed number of *places*, which any visitor may take. With *class sums*,
-they send the sums of each class's features instead of trained weights. A *quantity* is the label of a regression.
-
-*Held-out* examples serve only for evaluation, and a user's *own* examples are those that it trains on. *Own code* is
-training code that replaces that of fedbus. A *stop rule* ends a run early, depending on its scores. ``ModelFigures``
-and ``Score`` contain a model's measures, such as accuracy and loss, and ``measures()`` returns those that are known.
-
-A field that is declared with ``optional`` is left out of the JSON while it has its default.
+``RunReport``, at the end, is the whole document. Fields with ``images`` in their names count examples of any type.
 """
 
 from __future__ import annotations
@@ -71,9 +61,7 @@ class VisitorsReport(Frozen):
     count: int = Field(description="browsers that have sent an update")
     new_examples: int | None = Field(description="null in a protected run")
     corrections: int | None = Field(description="new examples that the model got wrong; also null for a quantity")
-    # A pool adds up the visitors' right predictions over several consecutive rounds.
     pools: list[Pool] = Field(description="scores on examples that the model had not seen")
-    # Web pages predict with one of the run's models. The run withholds a newer one from them if it scores much worse.
     shared_round: int = Field(description="the round whose model pages get; 0 is the base model")
     held_back: int | None = Field(default=None, description="the newest round, if it is too much worse for pages")
     head: HeadCounts | None = Field(default=None, description="with class sums, what the model of the pages rests on")
@@ -304,7 +292,6 @@ class RunReport(Frozen):
     @property
     def held_out_by_round(self) -> dict[int, float]:
         """The accuracy or R² of each model on the held-out examples, by round."""
-        # The default criterion is the accuracy, or R² for a quantity.
         return self.values_by_round(Criterion())
 
     def values_by_round(self, criterion: Criterion) -> dict[int, float]:

@@ -1,8 +1,4 @@
-"""Fetch the details of a run's evaluations from the bus, for its report.
-
-The *details* are an object with confusion matrices, to which an evaluation's event only refers. A ``RunView`` is the
-state that follows from a run's events. In a run with the visitors of a website, its pages use the *shared* model.
-"""
+"""Fetch the details of a run's evaluations from the bus, for its report."""
 
 from __future__ import annotations
 

@@ -1,7 +1,6 @@
 """Pack a run into the small recording that report.html embeds.
 
-A recording is a JSON Lines file with a header, the events of one run, and the stored objects to which they refer. One
-of the kind "view" has only the objects that are needed to display the run.
+It has the kind "view": it contains only the objects that are needed to display the run.
 """
 
 from __future__ import annotations

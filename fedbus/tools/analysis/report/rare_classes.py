@@ -72,7 +72,7 @@ def _caption(results: ClassResults, shown: list[int], rare: list[int], measure: 
     fewest = min(shown, key=examples.__getitem__)
     count = examples[fewest]
     if 0 < count < FEW_CLASS_EXAMPLES:
-        # A run selects its best round on one half of the held-out examples, where each example weighs twice as much.
+        # In a half of the held-out examples, each example weighs twice as much.
         on_a_half = ", and about twice that on a half" if count > 1 else ""
         basis = number_of(count, "examples", commas=False)
         sentences.append(

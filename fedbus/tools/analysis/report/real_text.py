@@ -1,12 +1,4 @@
-"""Format the report of a run whose users keep their examples, for the terminal and for notebooks.
-
-Such *real users* are sites (institutions with their own data), or the visitors of a website, whose texts are in
-``visitor_text.py``. Each site scores every model on its own held-out examples, and the server *pools* these scores.
-One table has a row for each round, with the pooled scores. Another has a row for each site.
-
-A ``Measure`` is a kind of score, such as accuracy, and ``report.metric`` is the run's main one. ``measure.of(scores)``
-reads its value or gives None. ``measure.text(value, NONE)`` formats it, with the placeholder ``NONE`` if it is missing.
-"""
+"""Format the report of a run whose users keep their examples, for the terminal and for notebooks."""
 
 from __future__ import annotations
 
@@ -32,7 +24,6 @@ def pooled_table(report: RunReport) -> TextTable:
     """Return the pooled scores of each model, with the numbers of users who have scored and trained it."""
     base = []
     if report.base:
-        # The model before round 1 gets a row as round 0.
         base.append(RoundReport(round=0, **report.base.figures(), scored_by=report.base_scored_by))
     if report.visitors:
         return visitor_rounds([*base, *report.rounds[-MAX_ROUNDS:]], report.metric, report.users)
@@ -41,7 +32,6 @@ def pooled_table(report: RunReport) -> TextTable:
 
 def _site_rounds(report: RunReport, models: Sequence[RoundReport]) -> TextTable:
     """Return a table with a row for each of these models. ``report.users`` is the number of sites."""
-    # ``compared`` is false while only the base model has a score. No model is marked as the best then.
     marks = report.marks
     columns = [("round", [_round_cell(model, marks) for model in models])]
     criterion = Criterion.parse(report.best_by)
@@ -97,8 +87,7 @@ def _updates_cell(model: RoundReport, sites: int) -> str:
 def sites_table(report: RunReport, has: RunContents) -> TextTable:
     """Return a row for each site.
 
-    ``has.interim_models`` is false for a statistical fit, such as a regression. Its rounds are only iterations towards
-    one result, so its table mentions no rounds.
+    The rounds of a fit are only iterations towards one result, so its table mentions no rounds.
     """
     return real_users_table(report) if has.interim_models else fitting_sites_table(report)
 
@@ -107,7 +96,7 @@ def real_users_table(report: RunReport) -> TextTable:
     """Return a row for each site, with its scores of three models.
 
     These are the base model, the newest one that all sites have trained ``together``, and the best one that the site
-    has trained ``alone`` for comparison. ``site.round`` is the newest round that the site has scored.
+    has trained ``alone`` for comparison.
     """
     sites = report.real_users
     measure = report.metric
@@ -163,10 +152,7 @@ def fitting_sites_table(report: RunReport) -> TextTable:
 
 
 def absences(report: RunReport) -> Iterator[str]:
-    """Yield a line for each site that has a problem or no scores, and one for each reason for which it was excused.
-
-    A site is excused if a round goes on without its update.
-    """
+    """Yield a line for each site that has a problem or no scores, and one for each reason for which it was excused."""
     for site in report.real_users:
         if site.problem:
             yield f"{site.user} does not take part: {site.problem}"

@@ -1,8 +1,4 @@
-"""Format a report's table of rounds, for the terminal (``summary_table``) and for notebooks (``model_rows``).
-
-Each row has a model's main measure (accuracy or R²) and its loss. The *base* model is the one before round 1, and
-counts as round 0. ``NONE`` is the text of a cell without a value.
-"""
+"""Format a report's table of rounds, for the terminal (``summary_table``) and for notebooks (``model_rows``)."""
 
 from __future__ import annotations
 
@@ -31,10 +27,9 @@ def summary_table(report: RunReport) -> Table:
     """Return a table with the base model and each round: accuracy, loss, examples, updates and duration."""
     title = f"{report.run}: {report.status}"
     total = f"{duration(report.wall_seconds)} in total"
-    # Sites ("real users") and website visitors keep their examples, so their table pools the scores that they report.
+    # Sites and visitors keep their examples, so their table pools the scores that they report.
     if report.real_users or report.visitors:
         pooled = pooled_table(report)
-        # ">" aligns the cells to the right.
         return ruled_table(pooled.headings, pooled.rows, ">", title=title, title_justify="left", caption=total)
     # The table starts without headings, because each column needs its own layout.
     table = ruled_table((), title=title, title_justify="left", padding=0)
@@ -75,8 +70,6 @@ def model_headings(report: RunReport) -> tuple[str, ...]:
 
 def _metric_columns(report: RunReport) -> MetricColumns:
     """Return the columns of the main measure, such as the accuracy on the users' own and on held-out examples."""
-    # ``kind`` is the task type. ``has_user_figures`` is false if updates are masked. They then report neither the
-    # accuracy on the user's own examples nor the number of trained ones.
     return MetricColumns(report.kind, report.has_user_figures)
 
 
@@ -108,7 +101,6 @@ def model_rows(report: RunReport, time_text: Callable[[float], str], *, with_bac
     The cells follow the order of ``model_headings``. A run with masked updates has its ε so far in place of examples.
     """
     metric = metric_of(report.kind)
-    # This is each model's accuracy on the users' training examples.
     own_accuracy = report.own_by_round
     further = _further(report)
     best_by = Criterion.parse(report.best_by)
@@ -116,12 +108,10 @@ def model_rows(report: RunReport, time_text: Callable[[float], str], *, with_bac
 
     def cell(criterion: Criterion, number: int, model: ModelFigures) -> str:
         """Format one score of the model of round ``number``. Mark it if that score makes the round the best."""
-        # A criterion's ``value`` picks its score from the model's, and its ``metric`` knows how to format that score.
         text = criterion.metric(metric).text(criterion.value(model), NONE)
         return marks.get(number, "") + text if criterion == best_by else text
 
     def scores(number: int, model: ModelFigures) -> list[str]:
-        # A criterion is a measure by which models are compared. The default one is the accuracy or R².
         held_out = cell(Criterion(), number, model)
         cells = list(_metric_columns(report).cells(own_accuracy.get(number), held_out, model.mean_absolute_error))
         if further:

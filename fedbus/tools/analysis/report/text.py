@@ -1,8 +1,5 @@
 """Put the results of a report into the lines that commands print below the table of rounds.
 
-Round 0 is the *base* model, before any training, and ``report.final`` has the scores of the newest one. The *criterion*
-(``report.best_by``) is the measure that selects the best round. ``Criterion()`` is the default one: accuracy or R².
-
 The private functions named ``…_line`` return "" if their line does not apply.
 """
 
@@ -36,7 +33,6 @@ def results_in_words(report: RunReport) -> list[str]:
     if report.status == "completed" and report.reason and not report.privacy:
         lines.append(f"ended: {report.reason}")
     lines += [left_out_line(report), _own_examples_line(report)]
-    # These are lines by their printed labels. There are none unless the visitors of a website have trained.
     of_visitors = visitor_lines(report.visitors)
     if not report.agreement:
         lines.append(result_line(report))
@@ -92,7 +88,6 @@ def _own_examples_line(report: RunReport) -> str:
     # The table of ``agreement`` has these figures for the model that is the run's result.
     if not accuracies or report.agreement:
         return ""
-    # The task type (``kind``) has a metric, whose ``text`` formats a value. Its ``named`` adds the metric's name.
     metric = metric_of(report.kind)
     newest = max(accuracies)
     parts = []
@@ -122,7 +117,6 @@ def means_in_words(report: RunReport) -> str:
     if result is None:
         return ""
     if not traits_of(report.kind).classes:
-        # The table of rounds has columns for at most ``MAX_MEASURES`` measures.
         table_has_all = len(result.score.measures()) <= MAX_MEASURES
         return "" if table_has_all else f"{name_of(result.round)}: {measures_text(result.score)}"
     # Events of earlier versions lack the means, which the report has added to its rounds.
@@ -161,7 +155,6 @@ def privacy_in_words(report: RunReport) -> list[str]:
     if (privacy := report.privacy) is None:
         return []
     ended = [report.reason] if report.status == "completed" and report.reason else []
-    # The helpers are the parties that unmask the sum. ``BLANK_METRICS`` explains why the report has fewer figures.
     figures = f"privacy: {privacy.line}; helpers: {', '.join(privacy.helpers)}"
     return [*ended, figures, " ".join(privacy.notes), BLANK_METRICS]
 
@@ -169,14 +162,13 @@ def privacy_in_words(report: RunReport) -> list[str]:
 def best_in_words(report: RunReport) -> str:
     """Return a text such as "best: round 7, 78.1% on held-out images", or "" without scores.
 
-    A run that can stop early gets its value on the half of the held-out examples that did not decide when to stop.
+    A run that can stop early gets its value on the report half.
     """
     criterion = Criterion.parse(report.best_by)
     best = report.best
     values = report.values_by_round(criterion)
     if not values:
         return _how_to_choose_best(report)
-    # ``compared`` is false while only the base model has a score, which leaves nothing to choose from.
     if best is None or not report.compared or best.round not in values:
         return ""
     # If the run can stop early, ``best`` has the scores on that half, whereas ``values`` covers all held-out examples.
@@ -184,7 +176,6 @@ def best_in_words(report: RunReport) -> str:
     if report.final.is_independent and reported is not None:
         return f"best: {name_of(best.round)}, {_value_text(report, reported)} on {REPORT_HALF}"
     quality = f"{_value_text(report, values[best.round])} on held-out {noun_for_examples(report.kind)}"
-    # Only half of the examples select the best round. ``choice_note`` says so if another is better on all of them.
     line = f"best: {name_of(best.round)}, {quality}{choice_note(best.round, report.merits)}"
     return f"{line}; {_SAME_SITES}" if _has_several_scorers(report) else line
 

@@ -1,8 +1,6 @@
 """Format how well a run's model serves its single users, for ``fedbus users`` and ``fedbus report``.
 
-The tables compare the base model (``before``) with the trained one (``after``) and, on request, with a model that each
-user trained *alone*. *Held-back* examples are a user's own ones that were kept out of training, while *held-out*
-examples are the server's test set. *Hostile* users simulate an attack, and do not count.
+Hostile users do not count.
 """
 
 from __future__ import annotations

@@ -1,9 +1,4 @@
-"""Format what the visitors of a website have contributed to a run, for reports, ``fedbus watch`` and ``run show``.
-
-Visitors confirm or correct the model's predictions, and train on these examples in their browsers. Their counts are
-unverified. A *pool* combines those of neighbouring rounds into one score. The *shared* model is the one that the
-website gets, which need not be the newest: the run holds back a worse one, and the operator can go back.
-"""
+"""Format what visitors have contributed to a run. Their counts are unverified."""
 
 from __future__ import annotations
 
@@ -87,11 +82,7 @@ def download_clause(report: VisitorsReport | None) -> str:
 
 
 def _shared_text(report: VisitorsReport) -> str:
-    """Name the model that visitors get.
-
-    ``report.head`` is set if that model is a linear head, solved from sums over the visitors' labelled examples (their
-    answers). Answers are doubted and left out if they contradict the trusted examples, which the operator has labelled.
-    """
+    """Name the model that visitors get. For a head from class sums, also count its answers."""
     text = f"the model of round {report.shared_round}" if report.shared_round else name_of(0)
     if head := report.head:
         text += f", from {number_of(head.answers, 'answers', commas=False)}"

@@ -1,7 +1,4 @@
-"""Write a report as report.json and report.html. The HTML file is the dashboard with the run's events embedded.
-
-The events come as a *recording*, which is a compressed JSON Lines file from ``embedded_recording.py``.
-"""
+"""Write a report as report.json and report.html. The HTML file is the dashboard with the run's events embedded."""
 
 from __future__ import annotations
 
@@ -24,7 +21,6 @@ _RUNS_MARK = "<!-- runs -->"
 
 def check_report_outputs(out_dir: Path) -> None:
     """Raise OutputTakenError if ``out_dir`` has a report.json or a report.html that fedbus did not write."""
-    # An existing file counts as a report of fedbus if it matches the pattern.
     check_output(out_dir / "report.json", r'\{\s*"run": "[^"]*",\s*"status":')
     check_output(out_dir / "report.html", r".*<title>[^<]*fedbus</title>")
 
@@ -65,7 +61,7 @@ def write_report(
 
 
 def write_site_report(run: str, site: str, recording: bytes, out_dir: Path) -> None:
-    """Write report.html at a site, such as a hospital. Its ``recording`` lacks the events of the other sites."""
+    """Write report.html at a site. Its ``recording`` lacks the events of the other sites."""
     if VIEWER.is_file():
         page = render_html(VIEWER.read_text(encoding="utf-8"), run, [recording], site=site)
         (out_dir / "report.html").write_text(page, encoding="utf-8")

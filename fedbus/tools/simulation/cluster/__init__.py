@@ -1,1 +1,9 @@
-"""Carry out simulations on the workers of a Dask cluster."""
+"""Carry out simulations on the workers of a Dask cluster, which share no files with this machine.
+
+A *job* is a pickled function: a whole run of an experiment, the training of some users, or one evaluation. Its files
+travel ahead of it as *parcels* (``parcels.py``), each in one or more *pieces*. A *slot* is a worker's capacity for one
+job at a time.
+
+Open ``connection.py`` first, which sends the jobs. ``worker.py`` runs them, and ``crew.py`` divides one simulation into
+jobs.
+"""

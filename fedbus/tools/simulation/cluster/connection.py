@@ -1,9 +1,5 @@
 """Send jobs to the workers of a Dask cluster, and send them again if a worker is lost.
 
-A job is a pickled function: a whole run of a sweep, or some users of one round. Its files travel ahead of it as
-*parcels* (``parcels.py``), each in one or more *pieces*. ``worker.py``, imported as ``remote``, runs the job. A *place*
-is a worker's capacity for one job at a time.
-
 This module chooses the worker of each job. Left to itself, Dask would queue jobs where their data are, would give a GPU
 as many as its worker has threads, and would use workers with other software.
 """
@@ -43,7 +39,7 @@ TRIES = 3
 CONNECT_S = 10.0
 """Seconds to reach the scheduler."""
 REPLY_S = 60.0
-"""Seconds for a short answer of the scheduler or of a worker."""
+"""Seconds for a short reply of the scheduler or of a worker."""
 LOOK_S = 0.5
 """Seconds between two checks for new and lost workers."""
 KEPT_PIECES = 6
@@ -159,7 +155,7 @@ class Cluster:
         self._last_pieces = deque[Any](maxlen=KEPT_PIECES)
         """References that keep recent pieces in the cluster, because those of ``_sent`` are weak."""
         self._changed = asyncio.Condition()
-        """Wakes the waiting jobs after each check of the workers, and when a place becomes free."""
+        """Wakes the waiting jobs after each check of the workers, and when a slot becomes free."""
         self._sending = asyncio.Lock()
         self._unfinished: set[Future[Any]] = set()
         self._warnings: set[str] = set()
@@ -220,7 +216,7 @@ class Cluster:
             log.warning("%s", line)
 
     async def _follow(self) -> None:
-        """Keep the list of workers up to date, and wake the jobs that wait for a place."""
+        """Keep the list of workers up to date, and wake the jobs that wait for a slot."""
         while self._failure is None:
             await asyncio.sleep(LOOK_S)
             try:
@@ -267,7 +263,7 @@ class Cluster:
         self._workers[address] = worker
         if difference := self._compare_software(about["software"]):
             return f"worker {worker.name} {difference}"
-        # "has" lists the parcels on the worker's disk. A GPU runs one job at a time, and a CPU one in each thread.
+        # A GPU runs one job at a time, and a CPU one in each thread.
         worker.has_gpu = about["has_gpu"]
         worker.parcels = set(about["has"])
         worker.slots = 1 if worker.has_gpu else threads
@@ -309,7 +305,7 @@ class Cluster:
         return True
 
     def _free_worker(self, needs_gpu: bool) -> _Worker | None:
-        """Return the least busy worker with a free place, or None if the job has to wait."""
+        """Return the least busy worker with a free slot, or None if the job has to wait."""
         if self._failure:
             raise self._failure
         usable = self._usable(needs_gpu)
@@ -325,7 +321,7 @@ class Cluster:
     async def _on_free_worker(
         self, job: bytes, parcels: Parcels, needs_gpu: bool, watch: Callable[[Any], object]
     ) -> tuple[_Worker, bytes | str]:
-        """Wait for a place, and try a job there once. Return the worker, and the result of ``_attempt``."""
+        """Wait for a slot, and try a job there once. Return the worker, and the result of ``_attempt``."""
         async with self._changed:
             worker = await self._changed.wait_for(lambda: self._free_worker(needs_gpu))
             assert worker is not None
@@ -351,7 +347,6 @@ class Cluster:
         left = TRIES
         while left:
             worker, reply = await self._on_free_worker(job, parcels, needs_gpu, watch)
-            # Bytes are the job's pickled result or error. A text explains why the job was lost.
             if isinstance(reply, bytes):
                 result = pickle.loads(reply)
                 if not isinstance(result, FedbusError):

@@ -1,10 +1,6 @@
 """Spread the training and the evaluations of one simulation over a Dask cluster.
 
-Each job trains some users of a round, or evaluates one model. The learner, which holds data and model, travels to each
-worker once, as a file. A *place* is a worker's capacity for one job at a time.
-
-``RoundInputs`` contains what all tasks of a round share, such as its settings (``spec``) and the parameters to start
-from (``base``). ``CpuSeconds`` is a process's CPU time, of which ``jobs`` is the part spent on training and evaluation.
+The learner, which holds data and model, travels to each worker once, as a file.
 """
 
 from __future__ import annotations
@@ -41,13 +37,11 @@ _RESULT_BYTES = 4 * JOB_BYTES
 MODEL_BYTES_S = 4e6
 """A job gets one more second of work for so many bytes of the model, to outweigh sending the model and the result."""
 AHEAD = 4
-"""Jobs for each place whose results may wait in the caller's memory."""
+"""Jobs for each slot whose results may wait in the caller's memory."""
 
 
 class ClusterCrew:
     """Trains and evaluates on a cluster, as the simulation's ``ScoringCrew``.
-
-    The simulation calls ``train`` for each round and ``evaluate`` for each model, and collects the ``scores`` later.
 
     Args:
         opened: a function that creates the learner. It is pickled, and called once on each worker.
@@ -114,7 +108,7 @@ class ClusterCrew:
             yield tasks[per_call * calls.start : per_call * calls.stop]
 
     def evaluate(self, model: bytes, end: RoundEnd) -> None:
-        """Begin to evaluate a model. ``end`` contains the users' states and metrics after its round."""
+        """Begin to evaluate a model."""
         self._evaluations.append(self._submit(methodcaller("scores", model, end)))
 
     def scores(self) -> Scores:
@@ -139,7 +133,7 @@ class ClusterCrew:
 
 
 def _training_job(tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Callable[[SimulatedLearner], object]:
-    """Return the work of training these tasks. It carries only their users' states, such as personal models."""
+    """Return the work of training these tasks. It carries only their users' states."""
     with_their_states = replace(shared, states=shared.states_of(tasks))
     return partial(train_and_sum, tasks=tasks, shared=with_their_states)
 

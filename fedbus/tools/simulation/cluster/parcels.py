@@ -1,4 +1,4 @@
-"""Pack what a job needs on a worker of a cluster, which shares no files with this machine.
+"""Pack what a job needs on a worker of a cluster.
 
 A parcel is a folder of files, such as a dataset or a model. It is named by its digest, so it travels only once to each
 worker, in pieces. Jobs run in the folder that contains the parcels, so the digest is also the parcel's path there.

@@ -1,12 +1,11 @@
 """Carry out jobs on a Dask worker. Each runs in a child process, because Dask cannot stop a thread.
 
-``connection.py`` calls the public functions here through Dask. A *caller* is the id of one such connection. A job is a
-pickled function, and its files arrive before it as *parcels*, which the worker stores under their digests. A worker
+``connection.py`` calls the public functions here through Dask. A *caller* is the id of one such connection. A worker
 imports this module in its event loop, so it imports little.
 
-Worker and child pass the job and its result through a *mailbox*, a shared file, and signal through a pipe. The worker
-sends empty bytes when a job is in the mailbox. The child sends an empty text when the result is there, or another text
-with an error. Any message of the child that is not a text is the job's progress.
+Worker and child pass the job and its result through a ``Mailbox``, and signal through a pipe. The worker sends empty
+bytes when a job is in the mailbox. The child sends an empty text when the result is there, or another text with an
+error. Any message of the child that is not a text is the job's progress.
 """
 
 from __future__ import annotations
