@@ -11,12 +11,10 @@ const settings = readSettings({
   processors: navigator.hardwareConcurrency,
   random: Math.random,
 });
-// Remove the token from the address bar, so that a copied link does not contain it. `settings.address` is the URL's
-// fragment without the token.
+// Remove the token from the address bar, so that a copied link does not contain it.
 if (settings.address !== location.hash) {
   history.replaceState(null, '', settings.address || location.pathname + location.search);
 }
-// Earlier versions of the page left a cache without a size limit on the device.
 void deleteUnboundedCache();
 
 if (settings.headless) {

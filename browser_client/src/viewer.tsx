@@ -15,9 +15,8 @@ import { UserSummary } from './schemas/generated/results';
 import './dashboard/style.css';
 
 const root = document.getElementById('app')!;
-/** The name of the site, such as a hospital, whose own report this file is. Empty for any other file. */
+/** The name of the site whose own report this file is. Empty for any other file. */
 const site = new TextDecoder().decode(embedded('site'));
-/** The dashboard's state, with null for its gateway. It calls the function whenever the page has to be drawn. */
 const model: Model = new Model(null, () => {
   document.title = 'run' in model.route ? `${model.route.run} – fedbus` : 'fedbus';
   const [run] = model.opened.values();
@@ -50,8 +49,7 @@ async function showEmbeddedRuns(): Promise<void> {
     model.add(recorded, names.length === 0 ? reportParts() : {});
     names.push(recorded.playback.run);
   }
-  // `fedbus sweep --dashboard` also serves this page. A sweep simulates a run for each combination of some settings,
-  // and these runs are fetched from its server.
+  // `fedbus sweep --dashboard` also serves this page, and the sweep's runs are then fetched from its server.
   if (hasSweep()) {
     model.sweep = new ServedSweep(() => model.changed());
     model.sweep.begin();

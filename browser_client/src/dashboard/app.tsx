@@ -1,12 +1,4 @@
-/**
- * The frame around every view of the dashboard. view.tsx chooses what it contains.
- *
- * `Model` is the state of the dashboard, and not a trained model. The frame depends on these parts of it:
- * - `link` is the connection to the gateway, fedbus's web server. A report that was opened as a file has none.
- * - `tab` lets this browser tab take part in training. It is null without a gateway.
- * - `sweep` is set if the page shows the folder of a sweep, a series of runs with varied settings.
- * - `comparable` lists the runs that a comparison can include.
- */
+/** The frame around every view of the dashboard. */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { ModelContext, useModel } from './context';
@@ -73,7 +65,6 @@ const Logo = (): JSX.Element => (
 
 /** Return the view whose link in the header is highlighted while `view` is shown. */
 function sectionOf(view: Route['view']): Route['view'] {
-  // The page "Your own examples" belongs to "Take part".
   if (view === 'own') return 'train';
   return ['compare', 'sweep', 'train'].includes(view) ? view : 'runs';
 }
@@ -137,7 +128,6 @@ function showsRunStatus(model: Model): boolean {
   return isLive && view.started_at !== null && view.finished_at === null;
 }
 
-/** A banner for each fault. */
 function FaultBanners(): JSX.Element | null {
   const model = useModel();
   if (showsRunStatus(model)) return null;
@@ -197,7 +187,6 @@ function StatusChip(): JSX.Element {
   const { tab, link, faults } = useModel();
   const participation = tab?.participation ?? null;
   if (participation !== null && participation.state !== 'idle') {
-    // `current` is the training task in progress, or null between tasks.
     const { current } = participation.view;
     const share = current?.stage === 'uploading' ? 1 : (current?.progress?.share ?? 0);
     return (

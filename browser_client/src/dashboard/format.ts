@@ -32,7 +32,6 @@ export const nounFor = (count: number, nouns: string): string => (count === 1 ? 
 /** Format a count with its noun: "1 round", "2 rounds". */
 export const quantity = (count: number, nouns: string): string => `${counted(count)} ${nounFor(count, nouns)}`;
 
-/** Write a name with a capital, to begin a title. */
 export const capital = (name: string): string => name.charAt(0).toUpperCase() + name.slice(1);
 
 /** Write a message of the gateway as a sentence, with a capital and a full stop. */

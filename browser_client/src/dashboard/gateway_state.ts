@@ -1,16 +1,10 @@
-/**
- * Keeps what the dashboard knows about its gateway, fedbus's web server, and refreshes it by polling.
- *
- * The subclass `Model` calls `poll` from its timer whenever `isPollDue`. A `RunLine` or `ClientLine` is the summary of
- * one run or client in a list of the gateway. `listedContents` turns a run's line into flags that say what the run has.
- */
+/** Keeps what the dashboard knows about its gateway, and refreshes it by polling. */
 import { type ClientLine, type GatewayApi, GatewayError, type Me, openRuns, REFUSAL_CODES } from '../gateway/api';
 import { listedContents } from '../runs/contents';
 import { ROLES } from '../schemas/generated/constants';
 import { type Obstacle, type RunLine, ServerStatus, type SiteState } from '../schemas/generated/gateway';
 import { isFault, NO_GATEWAY } from './obstacles';
 
-/** Milliseconds between two polls. */
 const POLL_MS = 3_000;
 
 /** State of the connection to the gateway. `none` means that there is no gateway: the dashboard shows files only. */
@@ -32,7 +26,7 @@ export class GatewayState {
   runList: readonly RunLine[] | null = null;
   /** The connected clients. Only administrators get them. */
   clients: readonly ClientLine[] | null = null;
-  /** The invited sites, which are institutions that train on their own data. Empty while their states are unknown. */
+  /** The invited sites. Empty while their states are unknown. */
   sites: readonly SiteState[] = [];
   /** True if a run may be missing in `runList`. The next poll then requests that list even if it is not wanted. */
   protected isRunListOld = true;
@@ -55,7 +49,7 @@ export class GatewayState {
 
   /**
    * The run that this tab can join as a website's visitor would, with its own examples. That is the run of its token,
-   * or else the only open run. It is null unless that run has `places`, which are tasks that any visitor may take.
+   * or else the only open run. It is null unless that run has places.
    */
   get visitedRun(): string | null {
     const candidates = this.me?.run ? [this.me.run] : openRuns(this.runList ?? []);

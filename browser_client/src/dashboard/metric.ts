@@ -1,12 +1,4 @@
-/**
- * Chooses the metrics in which pages show the scores of a run, and formats their values and changes.
- *
- * A criterion is the name of a measure by which models are compared, such as `f1`, or `recall:fraud` for one class. Its
- * `Metric` names and formats the values. The default criterion is the accuracy, or R² if the model estimates a number
- * (a `quantity`). A `Score` is the result of one evaluation, and its field `accuracy` holds the value in both cases.
- *
- * Mirrors agents/core/views/metric.py.
- */
+/** Chooses the `Metric` that names and formats each criterion of a run. Mirrors agents/core/views/metric.py. */
 import { scoredRounds } from '../runs/best';
 import { NO_CLEAR_CHANGE, type Spread, type Verdict, verdictOn } from '../runs/chance';
 import { type TaskTraits, traitsOf } from '../runs/contents';
@@ -87,18 +79,17 @@ const R2: Metric = {
 };
 
 /**
- * Return the default metric of a task type (`kind`), such as image classification or regression. The result is one of
- * two constant objects, so `sharedText` can compare metrics by identity.
+ * Return the default metric of a task type. The result is one of two constant objects, so `sharedText` can compare
+ * metrics by identity.
  */
 export const metricOf = (kind: string): Metric => (traitsOf(kind).quantity ? R2 : ACCURACY);
 
 /** Return the metric of a criterion, with a name such as "mean F1" or "recall of fraud". */
 export function metricBy(criterion: string, kind: string): Metric {
-  // A named mean, such as `min:rmse`, is a custom metric that the users' own training code returns.
   if (isNamed(criterion)) {
     const isMore = isMoreBetter(criterion);
     const isLessBetter = isMore === null ? null : !isMore;
-    // A named mean has no unit, like the loss. `classOf` returns the text after the colon, here the mean's name.
+    // A named mean has no unit, like the loss.
     return { ...metricOfMeasure(MEASURES.loss), name: classOf(criterion), isLessBetter, spread: null, text: namedMean };
   }
   if (keyOf(criterion) === DEFAULT_CRITERION) return metricOf(kind);
@@ -160,12 +151,12 @@ export function judgedChange(metric: Metric, before: number, after: number, exam
  */
 export function furtherCriterion({ best_by, has }: RunView, score: Score | undefined): string | null {
   if (needsClasses(best_by)) return best_by;
-  // A language model has no `named_classes`. Its classes are tokens, most of which are rare anyway.
+  // The classes of a language model are tokens, most of which are rare anyway.
   if (score === undefined || score.recall === null || score.accuracy === null || !has.named_classes) return null;
   return score.accuracy - score.recall >= HIDDEN_GAP ? 'recall' : null;
 }
 
-/** Return the criterion of a fitted statistical model: AUC if logistic, R² if linear, concordance for survival. */
+/** Return the criterion of a fit: AUC if logistic, R² if linear, concordance for survival. */
 export function fitCriterion({ classes, quantity }: TaskTraits): string {
   if (classes) return 'auc';
   return quantity ? DEFAULT_CRITERION : `max:${CONCORDANCE}`;
@@ -184,10 +175,7 @@ export function reportedCriteria(view: RunView): readonly [string, ...string[]] 
   return view.has.classes || view.has.quantity ? [DEFAULT_CRITERION] : ['loss'];
 }
 
-/**
- * Return any score of a single site (`real_users`), an institution that evaluates the model on its own data. It shows
- * which criteria to expect before the scores of all sites are combined.
- */
+/** Return any score of a single site. It shows which criteria to expect before the scores of all sites are combined. */
 function firstScoreOfSites(view: RunView): Score | null {
   const evaluations = [...view.real_users.values()].flatMap((site) => [...site.evaluations.values()]);
   return evaluations.find(({ score }) => score)?.score ?? null;
@@ -196,8 +184,7 @@ function firstScoreOfSites(view: RunView): Score | null {
 /** Return the criteria for which one of the runs has a curve, except the loss. */
 export function criteriaOf(views: readonly RunView[]): readonly string[] {
   const candidates = new Set([...MEASURE_KEYS, ...views.map(({ best_by }) => best_by)]);
-  // The score of the base model, from which a run starts, shows which criteria the run measures. `valueIn` needs
-  // `best_by`, because a score has a value for a single class only if that criterion names the class.
+  // The score of the base model shows which criteria the run measures.
   const isMeasured = (criterion: string): boolean =>
     views.some(({ base, best_by }) => criterion === best_by || valueIn(base, criterion, best_by) !== null);
   // `reportedCriteria` covers accuracy, loss and named means. It omits criteria for classifiers, such as F1.
@@ -211,7 +198,6 @@ export function scoreText(score: Score): string {
   const { accuracy, mean_absolute_error } = score;
   const [main = 'loss'] = criteriaIn(score);
   // Without an accuracy, show the score's first measure: the loss or a custom metric. No task type changes their names.
-  // The last argument of `valueIn` matters only for the criterion of a single class, which `main` never is.
   if (accuracy === null) return `${metricBy(main, DEFAULT_KIND).name} ${threeDecimals(valueIn(score, main, main))}`;
   // Only a regression has a mean absolute error, and its `accuracy` holds R².
   return mean_absolute_error === null ? ACCURACY.text(accuracy) : `${R2.name} ${R2.text(accuracy)}`;
@@ -228,6 +214,5 @@ export function sharedName(kinds: readonly string[]): string {
 export const sharedText = (kinds: readonly string[]): Metric['text'] =>
   new Set(kinds.map(metricOf)).size > 1 ? threeDecimals : metricOf(kinds[0] ?? DEFAULT_KIND).text;
 
-/** Format a mean absolute error. */
 export const errorText = (error: number | null | undefined): string =>
   error === null || error === undefined ? NONE : toSignificant(error);

@@ -1,14 +1,10 @@
 /**
- * The state of the dashboard, which all components render: the current view and the runs that are open.
- *
- * `Model` is a model in the sense of model and view, and has nothing to do with a trained one. It decides when the page
- * is drawn. Its base class keeps what the gateway, the server of the dashboard, has reported. A report is the same
- * dashboard in a single file, without a gateway.
+ * The state of the dashboard, which all components render. It also decides when the page is drawn.
  *
  * The events of a run reach the screen in these steps:
- * 1. A component calls `run`, which creates the run's `Playback`, and a feed: the connection that delivers its events.
- * 2. The feed adds them to the playback's `entries`. A run from a recording (a file of events) needs no feed.
- * 3. `#process` lets the playback apply them to its `view`, the state of the run.
+ * 1. A component calls `run`, which creates the run's `Playback` and its feed.
+ * 2. The feed adds the events to the playback's `entries`. A run from a recording needs no feed.
+ * 3. `#process` lets the playback apply them to its `view`.
  * 4. `changed` schedules a drawing.
  */
 import type { FunctionComponent } from 'preact';
@@ -70,7 +66,7 @@ export interface OpenRun extends ReportParts {
   readonly object: (ref: Ref) => Promise<Uint8Array<ArrayBuffer> | null>;
 }
 
-/** Return true if neither the gateway nor an opened file has this run. `isUnknown` is the gateway's "no such run". */
+/** Return true if neither the gateway nor an opened file has this run. */
 export const isMissing = ({ playback, feed }: OpenRun): boolean =>
   playback.entries.length === 0 && (feed === null || feed.isUnknown);
 
@@ -101,14 +97,13 @@ export class Model extends GatewayState {
   /** Examples that the person at this device has added to train on. */
   readonly own = new OwnData(
     () => this.drawNow(),
-    // This callback withdraws the examples from the tab's training.
     () => this.tab?.participation?.trainOn(null),
   );
   /** Data that the person uploads for a run. */
   readonly dataUpload: DataUpload;
   /** Handles files dropped on the dashboard. If null, they are opened as recordings. */
   onDroppedFiles: ((files: readonly File[], transfer: DataTransfer) => void) | null = null;
-  /** The sweep (a series of runs with varied settings) whose folder serves this page, or null. */
+  /** The sweep whose folder serves this page, or null. */
   sweep: ServedSweep | null = null;
   /** The run whose replay controls are open. They stay open when the replay reaches the last event. */
   replayed: Playback | null = null;
@@ -238,7 +233,6 @@ export class Model extends GatewayState {
     return response;
   }
 
-  /** Schedule a drawing after a change. */
   changed = (): void => {
     if (this.#isDrawPending || !this.#isVisible) return;
     this.#isDrawPending = true;
@@ -267,7 +261,6 @@ export class Model extends GatewayState {
     const shown = this.opened.get(runOf(this.route) ?? '');
     // A missing run may start later and then appears in the list.
     const isAwaited = shown !== undefined && isMissing(shown);
-    // Sites are institutions that train on their own data. Events call them real users.
     const hasSites = shown !== undefined && shown.playback.view.real_users.size > 0;
     return {
       runs: isAwaited || !SINGLE_RUN_VIEWS.includes(view),
@@ -290,7 +283,6 @@ export class Model extends GatewayState {
     const feeds = runs.flatMap((run) => run.feed ?? []);
     const needing = runs.filter((run) => this.#needsFeed(run));
     const wanted = needing.flatMap((run) => run.feed ?? []);
-    // Only a few feeds may be open at once, so further ones take turns.
     const chosen = feedsInTurn(wanted, performance.now());
     for (const feed of feeds) if (!chosen.includes(feed)) feed.close();
     for (const feed of chosen) feed.open();
@@ -300,10 +292,8 @@ export class Model extends GatewayState {
     const { route } = this;
     // The page for own examples chooses its run itself, so any opened run may be on screen there.
     const isShown = route.view === 'own' || runsOf(route).includes(playback.run);
-    // `isRead` means that all existing events are processed. Wait for that, because the last evaluation can follow the
-    // end of a cancelled run.
+    // Wait until all existing events are read, because the last evaluation can follow the end of a cancelled run.
     const ended = playback.isLive && playback.isRead && playback.view.finished_at !== null;
-    // `refused` means that the gateway has rejected this tab's token.
     if (ended || !isShown || !this.#isVisible || this.link.state === 'refused') return false;
     // If the gateway did not have the run, request it again only once it is listed.
     return !feed?.isUnknown || this.#lists(playback.run);
@@ -320,7 +310,6 @@ export class Model extends GatewayState {
     const slice = (): void => {
       let hasMore = false;
       for (const { playback } of this.opened.values()) {
-        // `work` applies events for up to so many milliseconds, and returns whether some are left.
         if (playback.work(SLICE_MS)) hasMore = true;
       }
       this.changed();

@@ -1,9 +1,6 @@
 /** URLs of the views. Each view has one, after the #, so that links, reload and the back button work. */
 
-/**
- * The forms for a new run: `try` for simulated users, `visitors` for the visitors of a website, and `sites` for
- * institutions with their own data. `settings` is `try` with all settings unfolded.
- */
+/** The forms for a new run. `try` is that for simulated users, and `settings` is `try` with all settings unfolded. */
 const WAYS = ['try', 'settings', 'visitors', 'sites'] as const;
 type Way = (typeof WAYS)[number];
 
@@ -32,7 +29,7 @@ export type Route =
   | { readonly view: 'events'; readonly run: string; readonly filter: string; readonly sequence: number | null }
   | { readonly view: 'settings'; readonly run: string }
   | { readonly view: 'compare'; readonly runs: readonly string[] }
-  /** The results of a sweep, a series of runs with varied settings, if the dashboard is served from its folder. */
+  /** The results of a sweep, if the dashboard is served from its folder. */
   | { readonly view: 'sweep' }
   | NewRunRoute
   | { readonly view: 'train' }
@@ -51,7 +48,6 @@ export function parseRoute(hash: string): Route {
   return routeOf(parts, parameters) ?? { view: 'unknown', address: hash };
 }
 
-/** Return the route for the parts of a path, or null if no view has this path. */
 function routeOf([section, ...below]: readonly string[], parameters: URLSearchParams): Route | null {
   switch (section) {
     case undefined:

@@ -1,10 +1,4 @@
-/**
- * Loads the data of a run that are not part of its `RunView`, the state that is derived from its events. Most are
- * stored objects, to which events refer by their digest.
- *
- * The hooks use `useLoaded`, which loads again whenever its first argument changes, and loads nothing if that is null.
- * `run.object` resolves to null if the run comes from a recording that lacks the object.
- */
+/** Hooks that load the data of a run that are not part of its `RunView`. Most are stored objects. */
 import { keptRounds } from '../runs/best';
 import { type ClassResults, parseDetails } from '../runs/details';
 import { chosenModel } from '../runs/result';
@@ -52,7 +46,6 @@ export function useTableOrigin(name: string | null): Loadable<TableOrigin> {
   const model = useModel();
   return useLoaded(name, async () => {
     const run = model.run(name!);
-    // Only a run at the gateway has a feed of events. `model` is the dashboard's state, and `api` calls its gateway.
     if (run.feed !== null) {
       const [scaling, schema] = await Promise.all([
         model.api!.get(`runs/${name}/standardisation`, optional(Scaling)),
@@ -69,7 +62,6 @@ export function useTableOrigin(name: string | null): Loadable<TableOrigin> {
   });
 }
 
-/** Load the manifest, which describes the run's model and lists the files for training it. */
 export function useManifest(run: OpenRun): Loadable<Manifest> {
   const ref = runStartOf(run)?.artifacts ?? null;
   return useLoaded(ref?.sha256 ?? null, async () => {

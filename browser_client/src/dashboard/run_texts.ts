@@ -1,15 +1,10 @@
-/**
- * Puts the parts of a run into words for people: its rounds, models, users, examples and training settings.
- *
- * The base model is the one from which the run starts. Visitors are people on a website who train the model with their
- * own examples. wording.ts has the phrases that each kind of run replaces with its own.
- */
+/** Puts the parts of a run into words for people: its rounds, models, users, examples and training settings. */
 import { traitsOf } from '../runs/contents';
 import type { RunView } from '../runs/run_view';
 import type { Pool } from '../runs/visitors';
 import { quantity, toSignificant } from './format';
 
-/** Name a round in the middle of a sentence. Round 0 is the base model. */
+/** Name a round in the middle of a sentence. */
 export const roundName = (round: number): string => (round === 0 ? 'the base model' : `round ${round}`);
 
 export const modelName = (round: number): string => (round === 0 ? roundName(0) : `the model of round ${round}`);
@@ -18,19 +13,15 @@ export const roundRange = ({ first, last }: Pick<Pool, 'first' | 'last'>): strin
   first === last ? `round ${last}` : `rounds ${first} to ${last}`;
 
 /**
- * Describe what an accuracy that a website's visitors have reported rests on: "60 new examples in rounds 3 to 4". A
- * pool adds up the reports of consecutive rounds. Masked updates hide their numbers of examples (`has.user_figures` is
- * false), so the pool then counts updates.
+ * Describe what an accuracy that a website's visitors have reported rests on: "60 new examples in rounds 3 to 4".
+ * Masked updates hide their numbers of examples (`has.user_figures` is false), so the pool then counts updates.
  */
 export function poolText({ has }: RunView, pool: Pool): string {
   const masked = `the examples of ${quantity(pool.count, 'masked updates')}`;
   return `${has.user_figures ? quantity(pool.count, 'new examples') : masked} in ${roundRange(pool)}`;
 }
 
-/**
- * Return a user's name for display. In a run with visitors, a round has numbered tasks that anybody may take. Events
- * name those in place of users, and "place-2-r16" is shown as "Update 2".
- */
+/** Return a user's name for display. The place "place-2-r16" is shown as "Update 2". */
 export const userName = (user: string): string => user.replace(/^place-(\d+)-r\d+$/, 'Update $1');
 
 /** Put the name in a model's manifest into words. Its last word says which layers train: "fashion-vit lora:8". */
@@ -56,10 +47,7 @@ const STRATEGY_TEXTS = new Map([
   ['class-sums', 'Class sums'],
 ]);
 
-/**
- * Name a strategy, which is the method that combines updates. Most keep the name of their setting. With class sums, the
- * server solves the last layer from the sums of each class's features.
- */
+/** Name a strategy. Most keep the name of their setting. */
 export const strategyText = (strategy: string): string => STRATEGY_TEXTS.get(strategy) ?? strategy;
 
 /** Return the noun for the examples of a task type. */

@@ -1,6 +1,6 @@
 /**
- * Talks to the server of `fedbus sweep --dashboard`. A sweep simulates a run for each combination of some settings. Its
- * server has no gateway, and offers only the files in the sweep's folder.
+ * Talks to the server of `fedbus sweep --dashboard`, which has no gateway and offers only the files in the sweep's
+ * folder.
  */
 import { sleep } from '../objects/requests';
 import { readRecording, type RecordedRun } from '../runs/recording_file';
@@ -61,7 +61,7 @@ export class ServedSweep {
     }
   }
 
-  /** Wait for the answer that the server gives when it ends. It contains the last state. */
+  /** Wait for the response that the server gives when it ends. It contains the last state. */
   async #awaitEnd(): Promise<void> {
     let failures = 0;
     while (failures < FAILURES_AT_END) {

@@ -11,12 +11,9 @@ import { Model, type LazyTab, titleOf } from './model';
 
 /** This tab as a training client. The dashboard's pages call the `load…` methods when they first need that code. */
 class Tab implements LazyTab {
-  /** The client that trains. Null until `load` has finished. */
   participation: Participation | null = null;
   readonly name: string;
-  /** Whether the page is cross-origin isolated, which training in several threads requires. */
   readonly isolated: boolean;
-  /** The privacy protection that the person demands of runs. */
   readonly demands = pageDemands();
   #loading: Promise<Participation> | null = null;
 
@@ -41,7 +38,6 @@ class Tab implements LazyTab {
     return this.#loading;
   }
 
-  /** Load the page for the person's own examples. With `isVisit`, load the one for a run that learns from visitors. */
   loadOwnPage(isVisit: boolean): Promise<FunctionComponent> {
     const loading = isVisit
       ? within(CHUNK_MS, import('./pages/visit')).then((module) => module.VisitPage)
@@ -70,7 +66,6 @@ export function start(settings: Settings): void {
     document.title = tabTitle(model);
     render(<App model={model} />, root);
   };
-  // `Model` is the state of the dashboard. It calls `draw` after changes, and polls the gateway from `begin` on.
   const model: Model = new Model(api, draw, (onChange) => new Tab(settings, onChange));
   model.tab!.demands.subscribe(model.drawNow);
   model.begin();

@@ -1,9 +1,4 @@
-/**
- * Shows a model's input vectors as the table rows that they were made from, with numbers, dates and words.
- *
- * This undoes two steps. The schema has turned each column into one or more values (its width), and the scaling has
- * standardised each value with a mean and a standard deviation.
- */
+/** Shows a model's input vectors as the table rows that they were made from, by undoing scaling and encoding. */
 import type { Scaling, TableSchema } from '../schemas/generated/tables';
 import { type Column, widthOf } from '../tables/encode';
 import { MS_PER_DAY, timeOf } from '../tables/dates';

@@ -1,13 +1,4 @@
-/**
- * Names the state in which pages show a user's task in a round. It is finer than the state that the events give the
- * task.
- *
- * A user owns examples, and a client is the program that trains on them. In a run for a website's visitors, the tasks
- * are instead "places" that any visitor may fill.
- *
- * A task's own `state` goes from `assigned` through `working` to `submitted`, and its `code` is that of its latest
- * rejection. A working client reports its `progress`: the user, the `phase`, and the examples trained so far.
- */
+/** Names the state in which pages show a user's task in a round. It is finer than `TaskState`. */
 import { expectedExamples } from '../runs/processed_examples';
 import { isCounted, isReplaced, type RoundView, type TaskView } from '../runs/round_view';
 import type { RunView } from '../runs/run_view';
@@ -112,9 +103,9 @@ export function stateOf(task: TaskView, round?: RoundView, phase?: string): User
   // A place also counts as free if a visitor began it, but sent no update before the round ended.
   const isUntaken = state === 'assigned' || (state === 'working' && round?.ended);
   if (round?.has.places && isUntaken) return 'free';
-  // A dropped round has failed while its run goes on, so even its valid updates are in no model.
+  // Even the valid updates of a dropped round are in no model.
   if (round?.isDropped && isCounted(task)) return 'dropped';
-  // Events record a site that the round no longer waits for as a rejection with this code.
+  // Events record an excuse as a rejection with this code.
   if (code === EXCUSED) return 'excused';
   if (state === 'working') return phase === 'predict' ? 'predicting' : 'training';
   return state === 'submitted' ? 'uploaded' : state;

@@ -25,8 +25,6 @@ import { hrefOf, type Route } from './route';
 const MANY_EVENTS = 1_000;
 
 export function View({ route }: { route: Route }): JSX.Element {
-  // `visitedRun` is the run that this tab can join as a visitor, with the person's own examples. It is the run of the
-  // tab's token, or the only open one. It is null unless that run learns from visitors.
   const { visitedRun, tab, runList, link } = useModel();
   switch (route.view) {
     case 'runs':
@@ -47,11 +45,9 @@ export function View({ route }: { route: Route }): JSX.Element {
       return <OwnView isVisit />;
     }
     case 'own': {
-      // This is the page for examples from this device. `first` is the run that the URL preselects.
       const run = route.first ?? visitedRun;
       if (run !== null && run === visitedRun) return <OwnView isVisit />;
-      // Any other run with visitors can be joined only through its own link, which `TrainPage` explains. Such a run has
-      // `places`, which are tasks that any visitor may take.
+      // Any other run with visitors can be joined only through its own link, which `TrainPage` explains.
       const takesVisitors = runList?.some((line) => line.run === run && listedContents(line).places);
       return takesVisitors ? <TrainPage /> : <OwnView isVisit={false} />;
     }
@@ -70,7 +66,6 @@ export function View({ route }: { route: Route }): JSX.Element {
 /** Load and show the page for the person's own examples. With `isVisit`, it is the one that a run's visitors see. */
 function OwnView({ isVisit }: { isVisit: boolean }): JSX.Element {
   const { tab } = useModel();
-  // The first argument is the key of what is loaded. Without a gateway, `tab` is null and nothing loads.
   const { value, problem } = useLoaded(tab && String(isVisit), async () => ({ Page: await tab!.loadOwnPage(isVisit) }));
   if (value !== null) return <value.Page />;
   let text = 'Loading …';
@@ -114,14 +109,12 @@ function whyMissing(run: OpenRun, name: string): string {
 function PageOfRun({ route, run }: { route: Extract<Route, { run: string }>; run: OpenRun }): JSX.Element {
   switch (route.view) {
     case 'run':
-      // A run that fits a regression model shows a statistical report in place of the usual page.
       return run.playback.view.has.coefficients ? <FitPage run={run} /> : <RunPage run={run} />;
     case 'round':
       return <RoundPage run={run} number={route.round} />;
     case 'user':
       return <UserPage run={run} round={route.round} user={route.user} />;
     case 'audit':
-      // This page shows what an attacker can recover from the user's update.
       return <AuditPage run={run} round={route.round} user={route.user} />;
     case 'events':
       return <EventsPage run={run} filter={route.filter} sequence={route.sequence} />;

@@ -1,9 +1,4 @@
-/**
- * The words that differ between kinds of runs. Pages take them from `wordingOf`.
- *
- * The defaults describe simulated users, whose examples are on the server. Three kinds of runs replace some of them:
- * those at sites (institutions that keep their data), those with the visitors of a website, and fits of a regression.
- */
+/** The words that differ between kinds of runs. The defaults describe simulated users. */
 import type { ListedContents } from '../runs/contents';
 import type { DataOf } from '../runs/entry';
 import { processedLabel } from '../runs/processed_examples';
@@ -66,7 +61,7 @@ const OF_SITES: Wording = {
   trainedModel: () => 'together',
 };
 
-/** With visitors, the run's number of `users` is that of the places in each round: tasks that any visitor may take. */
+/** With visitors, the run's number of `users` is that of the places in each round. */
 const OF_VISITORS: Wording = {
   ...OF_USERS,
   worker: 'a visitor',
@@ -81,7 +76,7 @@ const OF_VISITORS: Wording = {
   exported: () => 'model that pages get',
 };
 
-/** A fit solves a regression model from sums over rows. Simulated users or sites can send these. */
+/** These apply to a fit with simulated users as well as to one at sites. */
 const OF_FITS: Partial<Wording> = {
   examples: 'rows',
   scoredAtHint: 'Sites in the pooled score',

@@ -46,7 +46,6 @@ export class GatewayApi {
   /** Describe the token: its role, and the run to which it is limited, if any. */
   me = (): Promise<Me> => this.#request('me', Me);
   runs = (): Promise<readonly RunLine[]> => this.#request('runs', list(RunLine));
-  /** List the invited sites, which are institutions that train on their own data. */
   sites = (): Promise<readonly SiteState[]> => this.#request('sites', list(SiteState));
   clients = (): Promise<readonly ClientLine[]> => this.#request('clients', list(clientLine));
 

@@ -1,16 +1,11 @@
 /**
  * The state machine of a browser client, between a `Connection` to the gateway and a `Trainer` in a worker.
  *
- * The client sends `ready`, and the gateway assigns a task under a lease: a token that holds the task for this client
- * until it ends or is revoked. A task goes from `queued` through `training` to `uploading`. After a lost connection,
- * the gateway's `welcome` lists the leases that still hold. Events end in `#proceed`, which takes the next step.
+ * The client sends `ready`, and the gateway assigns a task under a lease. A task goes from `queued` through `training`
+ * to `uploading`. After a lost connection, the gateway's `welcome` lists the leases that still hold. Events end in
+ * `#proceed`, which takes the next step.
  *
- * A task of a protected run has `terms`, such as the noise, and its update is masked. "Own" examples are those that the
- * person at this browser has added. The client reports less about tasks of either kind.
- *
- * The trainer downloads a task's data on the command `prepare`, and trains it on `run`. It reports `started` and
- * `progress`, and ends with `done`, `failed`, `dropped` (after the command `drop`), or `refused` if the run protects
- * updates less than the person's privacy policy demands.
+ * The client reports less about masked tasks, and about tasks on own examples.
  */
 import type { Terms } from '../privacy/policy';
 import { ERROR_CODES, MAX_REASON, NO_FAULT } from '../schemas/generated/constants';
@@ -66,7 +61,7 @@ export interface ClientView {
   connection: ConnectionState;
   /** True while the client takes tasks: from `start` until it pauses, ends or fails. */
   running: boolean;
-  /** The name of the runtime that computes, such as onnxruntime on the GPU. Empty until the trainer has chosen one. */
+  /** Empty until the trainer has chosen an engine. */
   engine: string;
   /** Why this engine was chosen. */
   engineReason: string;
@@ -184,10 +179,7 @@ export class Client {
     this.onChange();
   }
 
-  /**
-   * Hold at most so many tasks from now on. With 0, also abandon those that the client has. The client of a website's
-   * visitor uses 1 while it has examples to train on, and otherwise 0.
-   */
+  /** Hold at most so many tasks from now on. With 0, also abandon those that the client has. */
   limitTasks(count: number): void {
     if (count === this.#maxTasks) return;
     this.#maxTasks = count;
@@ -254,15 +246,12 @@ export class Client {
   #onMessage(message: Exclude<ServerMessage, Welcome>): void {
     switch (message.type) {
       case 'assignment':
-        // The gateway answers `ready` with a task.
         this.#onAssignment(message);
         break;
       case 'upload.offset':
-        // The gateway has received so many bytes of an update, and the upload continues from there.
         this.#findUpload(message.upload)?.offset(message.offset, this.#connection);
         break;
       case 'upload.accepted':
-        // The update is complete and valid, which ends its task.
         this.#lastAccepted = this.#tasks.get(message.lease) ?? this.#lastAccepted;
         if (this.#tasks.delete(message.lease)) this.view.done += 1;
         // An accepted update shows that the last problem is solved.
@@ -272,7 +261,6 @@ export class Client {
         this.#onRejected(message);
         break;
       case 'task.revoked':
-        // The gateway has taken the task back, so further work on it would be wasted.
         this.#drop(message.lease);
         break;
       case 'error':
@@ -338,19 +326,15 @@ export class Client {
         this.#fail(event.reason);
         break;
       case 'guessed':
-        // These are predictions that the page has requested outside of any task.
         this.view.guesses = event;
         break;
       case 'no.guess':
-        // The predictions that the page has requested outside of any task have failed.
         this.view.problem = event.reason;
         break;
       case 'own.unused':
-        // The run may no longer use the person's examples, for example because its privacy terms have changed.
         this.view.ownProblem = event.reason;
         break;
       case 'policy':
-        // The trainer confirms that it now follows a new privacy policy.
         this.#reconsider();
         break;
       case 'download':
@@ -410,7 +394,6 @@ export class Client {
     this.#proceed();
   }
 
-  /** Start to upload an update. Only a masked one has `seals`, the encrypted seeds of its masks. */
   #upload(task: ActiveTask, { bytes, sha256, metrics, seals }: Done): void {
     task.stage = 'uploading';
     this.#uploadCount += 1;

@@ -1,8 +1,8 @@
 /**
  * The WebSocket connection to the gateway: handshake, heartbeats, and reconnection after a failure.
  *
- * The client opens with `hello`, and the gateway replies with `welcome`. A lease is a client's claim on one task. It
- * can outlast a connection, so that training goes on across a reconnect.
+ * The client opens with `hello`, and the gateway replies with `welcome`. A lease can outlast a connection, so that
+ * training goes on across a reconnect.
  */
 import { CheckError, parseJson } from '../schemas/checks';
 import { PROTOCOL_VERSION, REPLACED, SILENT_HEARTBEATS } from '../schemas/generated/constants';
@@ -15,7 +15,7 @@ const HANDSHAKE_TIMEOUT_MS = 10_000;
 const FIRST_DELAY_MS = 500;
 /** Limit of this doubling, in milliseconds, so that clients return soon after a long outage of the gateway. */
 const MAX_DELAY_MS = 30_000;
-/** HTTP status of the gateway's answer to a plain HTTP request for its WebSocket path. */
+/** HTTP status of the gateway's response to a plain HTTP request for its WebSocket path. */
 const UPGRADE_REQUIRED = 426;
 const NO_UPGRADES =
   'the gateway answers, but no WebSocket opens. Probably the proxy does not forward WebSocket upgrades, or changes ' +
@@ -34,7 +34,6 @@ export interface ConnectionOptions {
   readonly url: string;
   readonly token: string;
   readonly client: string;
-  /** Return the name of the runtime with which the client trains, such as a version of onnxruntime-web. */
   readonly engine: () => string;
   /** GFLOP/s, or null if unknown. */
   readonly speed: () => number | null;
@@ -42,7 +41,7 @@ export interface ConnectionOptions {
   readonly resume: () => readonly string[];
   /** The fields of `hello` that the gateway knows, if it may be older than this client. It rejects others. */
   readonly helloFields?: readonly string[];
-  /** True for the visitor of a website. It gets only tasks to which it brings its own examples. */
+  /** True for a visitor, who gets only places. */
   readonly isVisitor?: boolean;
   readonly onWelcome: (welcome: Welcome) => void;
   /** Also receives the problems that the connection finds itself, as messages of the type `error`. */
@@ -57,8 +56,8 @@ export interface ConnectionOptions {
 
 /**
  * Reconnects by itself until `stop` is called. It sets no timers, because browsers throttle those of hidden pages.
- * Instead, its owner must call `tick`, which handles all timeouts, a few times a second. A web worker gives the rhythm,
- * because its timers are not throttled.
+ * Instead, its creator must call `tick`, which handles all timeouts, a few times a second. A web worker gives the
+ * rhythm, because its timers are not throttled.
  *
  * `start` leads from `closed` to `connecting`, and the gateway's `welcome` from there to `open`. A failure or timeout
  * in either state leads to `waiting`, and after a growing delay back to `connecting`.
@@ -163,8 +162,7 @@ export class Connection implements UploadChannel {
       engine: options.engine(),
       resume: options.resume(),
       speed: options.speed(),
-      // The client can apply methods such as FedProx, mask its updates, and send sums of features by class. Earlier
-      // clients lack these three abilities, and get no tasks that need them.
+      // Earlier clients lack methods, protection and class sums, and get no tasks that need them.
       methods: true,
       protection: true,
       class_sums: true,

@@ -29,13 +29,11 @@ export class Upload {
   #acknowledged = 0;
 
   constructor(
-    /** The id of this client's claim on a task. It tells the gateway which task the update belongs to. */
     readonly lease: string,
     /** Identifies this upload in the header of each chunk. */
     readonly number: number,
     private readonly bytes: Uint8Array<ArrayBuffer>,
     private readonly sha256: string,
-    /** The metrics, and with secure aggregation the seals: the encrypted seeds of the update's masks. */
     private readonly attached: Pick<WholeUpdate, 'metrics' | 'seals'>,
     private readonly now = (): number => performance.now(),
   ) {}

@@ -1,7 +1,4 @@
-/**
- * The components with which a pupil tries a model on a photo. In a lesson, a school class trains that model on its
- * phones to tell a few things apart, so `things` are the names of the model's classes.
- */
+/** The components with which a pupil tries a model on a photo. */
 import type { JSX } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
 import type { Guess } from '../training/logits';
@@ -67,7 +64,7 @@ interface BarsProps {
   readonly guesses: readonly Guess[] | null;
 }
 
-/** A photo with the model's answer, and its probability for each thing. */
+/** A photo with the model's prediction, and its probability for each thing. */
 export function Bars({ photo, things, guesses }: BarsProps): JSX.Element {
   const best = guesses?.[0]?.index;
   return (

@@ -1,9 +1,8 @@
 /**
- * Follows the state of a lesson, in which the phones of a school class train a model with the teacher's laptop. It uses
- * long polling, which needs no connection that a locked phone could lose.
+ * Follows the state of a lesson by long polling, which needs no connection that a locked phone could lose.
  *
- * A view is the part of that state that one page shows, and its tag changes with it. The server answers when the tag
- * differs from the one in the request, or after `POLL_S` seconds.
+ * A view's tag changes with the view. The server answers when the tag differs from the one in the request, or after
+ * `POLL_S` seconds.
  */
 import { GatewayError, readResponse } from '../gateway/responses';
 import { REFUSAL_CODES } from '../gateway/api';
@@ -11,7 +10,7 @@ import { authorizedFetch, sleep } from '../objects/requests';
 import type { Check } from '../schemas/checks';
 import { POLL_S } from '../schemas/generated/lesson';
 
-/** Milliseconds until a request fails. Downloads of thirty phones can delay an answer by some seconds. */
+/** Milliseconds until a request fails. Downloads of thirty phones can delay a response by some seconds. */
 const TIMEOUT_MS = 1000 * (POLL_S + 8);
 const RETRY_MS = 500;
 
@@ -39,7 +38,7 @@ export async function follow<View extends { readonly tag: string }>(
       if (!(error instanceof GatewayError)) throw error;
       handlers.onError(error);
       if (REFUSAL_CODES.includes(error.code)) return;
-      // No view has the empty tag, so the next answer comes at once and reaches `onView` even if nothing has changed.
+      // No view has the empty tag, so the next response comes at once and reaches `onView` even if nothing has changed.
       tag = '';
       await sleep(RETRY_MS);
     }

@@ -1,7 +1,4 @@
-/**
- * Keeps objects in the browser's Cache Storage, within limits that all tabs share. An object is an immutable file, such
- * as a model or a user's examples, which is identified by its digest. `ObjectStore` looks here before it downloads one.
- */
+/** Keeps objects in the browser's Cache Storage, within limits that all tabs share. */
 import type { Ref } from '../schemas/generated/protocol';
 
 const CACHE_NAME = 'fedbus-objects-2';

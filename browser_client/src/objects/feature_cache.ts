@@ -1,10 +1,9 @@
 /**
- * Keeps features on the device: the outputs of a model's frozen layers for examples. Training does not change these
- * layers, so later rounds reuse the outputs instead of computing them again. The caller gives each array a name that
- * identifies the layers and the example.
+ * Keeps the outputs of a model's frozen layers on the device, so that later rounds reuse them. The caller gives each
+ * array a name that identifies the layers and the example.
  *
- * IndexedDB shares the features with all tabs of the origin and keeps them when a tab closes. Unlike Cache Storage, it
- * also exists on pages without HTTPS.
+ * IndexedDB shares these features with all tabs of the origin and keeps them when a tab closes. Unlike Cache Storage,
+ * it also exists on pages without HTTPS.
  */
 import { byteLimit } from './cache';
 import { completion, resultOf } from './database';

@@ -4,7 +4,7 @@
  */
 import { isStall } from './stalls';
 
-/** Return a `fetch` that sends the token, which gives access to the gateway. An empty token is not sent. */
+/** Return a `fetch` that sends the token. An empty token is not sent. */
 export function authorizedFetch(token: string): typeof fetch {
   if (token === '') return (...args) => fetch(...args);
   return (input, init) => {

@@ -1,8 +1,4 @@
-/**
- * Downloads objects by digest: resumes after a lost connection, verifies the bytes, and caches them for all tabs.
- *
- * An object is an immutable file, such as a model or a user's examples. Its `Ref` consists of its SHA-256 and size.
- */
+/** Downloads objects by digest: resumes after a lost connection, verifies the bytes, and caches them for all tabs. */
 import type { Ref } from '../schemas/generated/protocol';
 import type { ObjectCache } from './cache';
 import { sha256Hex } from './digest';

@@ -1,8 +1,4 @@
-/**
- * Calls the methods of the `LocalModel` in a worker, for `Model` and `Client`. Calls run one at a time, so messages
- * need no ids: the worker answers each call with any number of events, and then with a result or an error. It can also
- * send a new description of the model (`about`), or report that the Content Security Policy has `blocked` a file.
- */
+/** Calls the methods of the `LocalModel` in a worker. Calls run one at a time, so messages need no ids. */
 import type { About } from './api';
 import { watchPolicy } from './content_policy';
 import { makeWorker, workerMissing } from './env';

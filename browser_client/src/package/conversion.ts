@@ -9,11 +9,10 @@ import type { ConvertRequest } from './worker/local_model';
 import type { Labelled, RunSource } from './worker/messages';
 
 /**
- * Convert examples with a method of the worker's `LocalModel`. `convert` returns them as one file of tensors, and
- * `convertEach` returns one for each example, so that the browser can keep and delete them singly. Throws FedbusError.
+ * Convert examples with a method of the worker's `LocalModel`. The run must have `artifacts`. Throws FedbusError.
  *
  * If the page has loaded the run's model, its worker does the work, because a new one can take seconds to open a
- * tokenizer. Otherwise a worker is started for this one call. The run must have `artifacts`, the manifest of its model.
+ * tokenizer. Otherwise a worker is started for this one call.
  */
 export async function convertForRun<M extends 'convert' | 'convertEach'>(
   method: M,
@@ -38,7 +37,6 @@ export async function convertForRun<M extends 'convert' | 'convertEach'>(
     }
   }
   const source = await gateway.sourceOf(run, artifacts!);
-  // The worker loads from these URLs: the gateway, and the package's files that the page's bundler has renamed.
   const calls = new WorkerCalls([source.url, ...Object.values(renamed!)]);
   return convertIn(calls, source).finally(() => calls.close());
 }

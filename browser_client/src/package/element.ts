@@ -1,7 +1,6 @@
 /**
  * Defines `<fedbus-client>`, which a website embeds. It takes part in a federated run, or, with the attribute `model`,
- * lets the visitor train a model that stays in their browser. This file follows the element's settings, and
- * element/opening.ts draws the view. "Words" are texts with which the website's owner replaces the English ones.
+ * lets the visitor train a model that stays in their browser. element/opening.ts draws the view.
  */
 import type { ClientState, Words } from './client';
 import { addStyle, h } from './element/dom';
@@ -96,7 +95,7 @@ export class FedbusClientElement extends Base {
     const language = this.closest<HTMLElement>('[lang]')?.lang || document.documentElement.lang || 'en';
     const wording = wordingOf(words, language);
     const box = h('div', 'box', { lang: wording.language, tabIndex: -1 });
-    // The built-in English runs from left to right. The owner's words inherit the direction of the page.
+    // The built-in English runs from left to right. The page's own words inherit its direction.
     if (words.length === 0) box.dir = 'ltr';
     this.#root.replaceChildren(box);
     const attribute = (name: string): string | undefined => this.getAttribute(name)?.trim() || undefined;

@@ -1,9 +1,6 @@
 /**
- * Reads a gateway's HTTP paths for `Client` and `Model.shared`. These requests contain the token, but nothing about the
- * visitor or their device, so they need no consent.
- *
- * A "run with visitors" learns from examples that the people on a website have labelled. A run "at sites" is trained
- * only by invited institutions. Each response is validated by a `Check`.
+ * Reads a gateway's HTTP paths. These requests contain the token, but nothing about the visitor or their device, so
+ * they need no consent.
  */
 import { gatewayBase } from '../gateway/address';
 import { type GatewayError, isOpen, Me, readResponse } from '../gateway/responses';
@@ -25,8 +22,8 @@ export interface Survey {
   /** The gateway's version, the protocols that it speaks, and whether it accepts this page's origin. */
   readonly info: ClientInfo;
   /**
-   * The unfinished runs that the page can train. Runs at sites are left out, because only the invited institutions
-   * train them. A run that learns from visitors' examples is included only if no other run is open.
+   * The unfinished runs that the page can train. Runs at sites are left out, because only the invited sites train them.
+   * A run with visitors is included only if no other run is open.
    */
   readonly open: readonly RunLine[];
   /** The run that the token means: the only unfinished one, or else the only one at all. Otherwise undefined. */
@@ -54,7 +51,7 @@ export class Gateway {
     return new Gateway(gatewayBase(url.href, url), token?.trim() ?? '');
   }
 
-  /** Return the model that the run gives to web pages now. */
+  /** Return the run's shared model. */
   model(run: string): Promise<SharedModel> {
     return this.#get(`runs/${run}/model`, SharedModel);
   }
@@ -93,7 +90,6 @@ export class Gateway {
       const hint = `Create a token for it: \`fedbus token create --role train --run NAME --origin ${origin}\`.`;
       throw new FedbusError('origin_refused', `the gateway does not accept pages of ${origin}`, hint);
     }
-    // `me` describes the token. Its `run` is null unless the token is limited to one.
     const { role, run } = await this.#get('me', Me);
     if (role === 'watch') throw new FedbusError('role', 'this token may watch, but not train');
     const isForOneRun = run !== null;

@@ -1,7 +1,4 @@
-/**
- * The public class `Model`, which predicts and trains in this page. It only passes calls to worker/local_model.ts. A
- * model comes from files, or is "shared": the newest model of a run at a gateway.
- */
+/** The public class `Model`, which predicts and trains in this page. It only passes calls to worker/local_model.ts. */
 import type { SharedModel } from '../schemas/generated/gateway';
 import { reachableUrl } from './address';
 import type {
@@ -46,15 +43,12 @@ export class Model {
   static async shared(address: string | URL, { token, ...options }: SharedOptions = {}): Promise<Model> {
     const settings = engineSettings(options.device);
     const gateway = Gateway.at(address, token);
-    // The survey lists the runs that the token can access.
     const { run } = onlyRun(await gateway.survey());
-    // `shared` describes the current version of the weights. `source` says where the run's model files are.
     const shared = await gateway.model(run);
     const source = await gateway.sourceOf(run, shared.artifacts);
     const model = await Model.#open(settings, { ...source, shared }, options);
-    // A `Client` is the package's class for training with a website's visitor. It can borrow this worker to encode the
-    // visitor's examples, which saves starting another. With the option `classes`, the worker would number the labels
-    // differently from the run, so it is not offered.
+    // A `Client` can borrow this worker to encode the visitor's examples, which saves starting another. With the option
+    // `classes`, the worker would number the labels differently from the run, so it is not offered.
     if (!('classes' in options)) readyWorkers.set(model.#calls, source);
     // A `Client` may open these files before the visitor's consent, because that needs no large download any more.
     downloadedArtifacts.add(shared.artifacts.sha256);
@@ -66,7 +60,6 @@ export class Model {
   static async #open(settings: ReturnType<typeof engineSettings>, sent: Source, options: LoadOptions): Promise<Model> {
     const { classes } = options;
     const modelUrls = typeof sent === 'string' ? [sent] : [];
-    // If the page's Content-Security-Policy blocks one of these URLs, all calls fail with an explanation.
     const calls = new WorkerCalls([...Object.values(settings.renamed!), ...modelUrls]);
     try {
       // Copy the array, because it may be a framework's proxy, which cannot be posted to a worker. Any other value is
@@ -93,7 +86,7 @@ export class Model {
 
   /** Return the most probable classes of each example, the best first. */
   async predict(examples: Examples, options: PredictOptions = {}): Promise<Prediction[][]> {
-    // `sendable` converts the examples for posting. `call` takes the promise, so that calls keep their order.
+    // `call` takes the promise, so that calls keep their order.
     const request = sendable(examples).then((sent) => ({ examples: sent, top: options.top }));
     return this.#calls.call('predict', request, options);
   }
@@ -101,7 +94,6 @@ export class Model {
   /** Train on these examples, and return the result of each epoch. Each call begins with a new optimizer. */
   async fit(examples: Examples, labels: Labels, options: FitOptions = {}): Promise<EpochResult[]> {
     const { validation, epochs, batchSize, learningRate, shuffle, seed } = options;
-    // `validation` is either a pair of examples and labels, or the share of the examples to hold out.
     const heldOut = Array.isArray(validation)
       ? labelled(validation[0], validation[1])
       : (validation as number | undefined);

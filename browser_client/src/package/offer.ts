@@ -1,9 +1,4 @@
-/**
- * Works out what the visitor of a page has to agree to before it trains for a gateway's open runs.
- *
- * In a protected run, updates are masked, and parties called helpers unmask only their sum. They sign its `Terms`,
- * such as its noise and the fewest users in a sum. The terms of an unprotected run are null.
- */
+/** Works out what the visitor of a page has to agree to before it trains for a gateway's open runs. */
 import { type Offer as TermsStatus, offerOf as termsStatusOf, readStatement } from '../privacy/offer';
 import { NO_DEMANDS, type Policy, type Terms, whyRefused, whyTooWeak } from '../privacy/policy';
 import { explain } from '../privacy/wording';
@@ -66,8 +61,7 @@ export async function agreementFor(
   const terms = statuses.map((status, index) => termsOrThrow(status, open[index]!, index === ownIndex));
   const policy = policyFor(terms);
 
-  // `explain` returns lists of sentences about one run. Its last argument names the visitor's examples, and is null if
-  // the run gets none. A sentence that applies to several runs appears once in the offer.
+  // A sentence that applies to several runs appears once in the offer.
   const wordings = statuses.map((status, index) => explain(status, policy, index === ownIndex ? own!.noun : null));
   if (open.length === 0) wordings.push(explain({ state: 'no run' }, policy, null));
   const sentences = (part: 'summary' | 'sent' | 'unprotected'): string[] => {
@@ -93,8 +87,7 @@ export async function agreementFor(
 /** Return a sentence about the downloads. Throws FedbusError if the package has no engine for the only run. */
 async function describeDownloads(gateway: ModelHost, open: readonly RunLine[]): Promise<string> {
   const sizes = open.map(async ({ artifacts, run }) => {
-    // `artifacts` refers to the model's manifest, which lists the files by role, and the roles that each engine needs.
-    // The package's engines need the set `STEP`, which old artifacts lack, and the trained weights (`trainable`).
+    // The package's engines need the set `STEP`, which old artifacts lack, and the trained weights.
     if (artifacts === null) return 0;
     const { files, engines } = await gateway.files(artifacts);
     if (engines[STEP] === undefined && open.length === 1) {
@@ -120,8 +113,6 @@ function termsOrThrow(status: TermsStatus, line: RunLine, getsOwnExamples: boole
   // Even without demands, a page without HTTPS refuses a protected run, because its code may have been changed.
   let reason =
     status.state === 'invalid' ? status.reason : whyRefused(terms, { ...NO_DEMANDS, isSecure: isSecureContext });
-  // The visitor's own examples also need a minimum of users and of noise. Class sums (the features of the examples,
-  // added up for each class) need no noise, because it would drown a round's few examples.
   if (getsOwnExamples && terms) reason ??= whyTooWeak(terms, sendsClassSums);
   if (reason === null) return terms;
   throw new FedbusError(

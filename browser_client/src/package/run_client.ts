@@ -3,8 +3,7 @@
  *
  * A session lasts from `start` to `stop`. It asks the gateway for the runs that the token may see (a `Survey`), and
  * then loads one of two classes, which does the work:
- * - `Visitor`, if the run `has_visitors`. Such a run has no training examples on the server. It learns from answers,
- *   the examples that people at a website have labelled. The page gives them to `add`, which asks for consent.
+ * - `Visitor`, if the run `has_visitors`. The page gives answers to `add`, which asks for consent.
  * - `Visit`, in any other run. It trains the gateway's tasks, and also the "own" examples that the page gives to `use`.
  *   Here `#begin` asks for consent.
  *
@@ -178,7 +177,6 @@ export class Client {
     const gateway = this.#gateway();
     const [openRun, secondRun] = (await gateway.survey()).open;
     if (secondRun !== undefined) throw new FedbusError('token', 'own examples need a token for one run');
-    // `artifacts` refers to the manifest of the run's model, which determines how examples are converted.
     if (!openRun?.artifacts) throw new FedbusError('no_run', 'own examples need an open run');
     if (openRun.has_visitors) throw new FedbusError('options', `the run ${openRun.run} has visitors`, 'Call `add`.');
     const converted = await convertForRun('convert', sent, gateway, openRun);
@@ -248,23 +246,20 @@ export class Client {
     await inSession(sleep(0));
     const gateway = this.#gateway();
     const block = (message: string): void => this.#fail(new FedbusError('content_policy', message));
-    // Fail with an explanation if the page's Content Security Policy blocks the gateway, or one of the package's files,
-    // whose URLs are in `renamed`.
+    // Fail with an explanation if the page's Content Security Policy blocks the gateway, or one of the package's files.
     watchPolicy(document, [gateway.url, ...Object.values(settings.renamed!)], block, signal);
     for (;;) {
       // 1. Find out which kind of run the token opens.
       await inSession(this.#conversions);
       const own = this.#own;
       const survey = await inSession(gateway.survey());
-      // `only` is the run that the token means, unless there are several. `open` lists all that the page can train.
       if (survey.only?.has_visitors) {
         const visitor = await inSession(this.#visitorOf(survey));
         return visitor.start(signal);
       }
       if (survey.isOver) return this.#end('finished');
 
-      // 2. Work out the agreement from the run's privacy terms. If updates are masked, it is null until the helpers,
-      // the parties that unmask the sums, have signed these terms.
+      // 2. Work out the agreement. In a protected run, it is null until the helpers have signed the terms.
       const agreement = await inSession(gateway.agreement(survey.open, own));
       if (agreement === null) {
         this.#set({ phase: 'waiting' });

@@ -6,22 +6,16 @@ import { Ref, SignedStatement } from '../schemas/generated/protocol';
 export const RunLine = record({
   run: text(),
   status: text(),
-  // If a run masks its updates, separate parties called helpers unmask their sum. This maps each helper's name to its
-  // signed statement of the run's privacy settings (the terms), or to null until it has signed.
+  // This maps each helper's name to its signed statement, or to null until it has signed.
   helpers: optional(named(optional(SignedStatement))),
-  // This refers to the manifest of the run's model.
   artifacts: optional(Ref),
   is_at_sites: optional(flag),
   has_visitors: optional(flag),
-  // This is true if an update is the sum of its examples' features for each class, instead of a change of the weights.
   has_class_sums: optional(flag),
   started_at: withDefault(text(), ''),
 });
 export type RunLine = Checked<typeof RunLine>;
 
-/**
- * The part of a model's manifest that gives the size of the download. `files` has each file under its role, and
- * `engines` lists the roles that each training runtime needs.
- */
+/** The part of a model's manifest that gives the size of the download. */
 export const ManifestFiles = record({ files: named(optional(Ref)), engines: withDefault(named(list(text())), {}) });
 export type ManifestFiles = Checked<typeof ManifestFiles>;

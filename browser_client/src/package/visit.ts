@@ -80,7 +80,6 @@ export class Visit extends TabClient {
       onChange: () => {
         if (this.#hasEnded) return;
         this.#noteOwnRound();
-        // The inherited `view` is the client's live state, and `done` counts its accepted updates.
         onState({ ...this.#describe(), updates: earlierUpdates + this.view.done });
       },
     });
@@ -103,7 +102,6 @@ export class Visit extends TabClient {
     this.follow(policy);
     if (!agreed || !own) return this.trainOn(null);
     const used = usedRounds.get(this.#gateway + agreed.run) ?? [];
-    // `isPublic` warns the trainer that strangers share the token, and could download what the run stores for a user.
     this.trainOn({ ...own, ...agreed, isPublic: true, usedRounds: used });
   }
 
@@ -112,7 +110,6 @@ export class Visit extends TabClient {
     super.end();
   }
 
-  /** Pass a message on to the listener. `TabClient` calls this hook before it handles a message of the gateway. */
   protected override inspect(message: GatewayMessage): GatewayMessage {
     this.#onMessage?.(message);
     return message;
@@ -131,8 +128,7 @@ export class Visit extends TabClient {
   /** Return the URL of a needed file that its server does not have. The workers would retry it for minutes. */
   async #missingFile({ engine, renamed = {} }: Settings): Promise<string | undefined> {
     await sleep(SLOW_START_MS);
-    // `renamed` maps the names of the package's files to their URLs. onnxruntime (`ort…`) comes in two builds, for the
-    // GPU and for the CPU, and only the files of one are checked.
+    // onnxruntime (`ort…`) comes in two builds, for the GPU and for the CPU, and only the files of one are checked.
     for (const [name, url] of Object.entries(renamed)) {
       // `speedReason` is the display text of the engine's speed. It is empty until the engine has loaded its files.
       const hasEngineStarted = this.view.speedReason !== '';
@@ -163,10 +159,7 @@ export class Visit extends TabClient {
     }
   }
 
-  /**
-   * Return the public state. `share` is the completed fraction of the task in training (`current`). Between two tasks,
-   * the state describes the last one (`shown`) as complete.
-   */
+  /** Return the public state. Between two tasks, it describes the last one as complete. */
   #describe(): VisitState {
     const { view, state } = this;
     const { task = null, progress = null, contents } = view.current ?? view.shown ?? {};
@@ -182,7 +175,6 @@ export class Visit extends TabClient {
 
   /** Turn the text of the view's problem into a code, a message and a hint. Return null if there is no problem. */
   #problem(): Problem | null {
-    // `problem` is the latest error, and `ownProblem` says why the person's examples are not used.
     const { problem, ownProblem } = this.view;
     if (problem === '' && ownProblem === '') return null;
     const text = problem || `examples_unused: your examples are not used, because ${ownProblem}`;

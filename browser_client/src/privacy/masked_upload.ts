@@ -1,9 +1,7 @@
 /**
- * Makes the upload for one task of a protected run, in which the server may learn only the sum of several updates.
+ * Makes the upload for one task of a protected run.
  *
- * The client adds one random mask for each helper, a party that later removes its masks from the sum. A seal is the
- * seed of a mask, encrypted for its helper. Accuracy and loss are masked too, as the "report", and the public metrics
- * are blank.
+ * Accuracy and loss are masked with the update, as the "report", and the public metrics are blank.
  */
 import { Aes128Gcm, CipherSuite, HkdfSha256, HpkeError } from '@hpke/core';
 import { DhkemX25519HkdfSha256 } from '@hpke/dhkem-x25519';

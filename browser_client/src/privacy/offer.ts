@@ -1,6 +1,5 @@
 /**
- * Reads the privacy terms of a run, such as its noise and the fewest users in a sum. In a protected run, clients mask
- * their updates, and parties called helpers hold the keys of the masks. Each helper signs a statement of the terms.
+ * Reads the terms of a run from the statements of its helpers.
  *
  * The caller passes `read` to choose whether signatures are verified, because that needs much more code
  * (statements.ts).
@@ -12,7 +11,7 @@ import { type Helper, RefusalError, type Terms } from './policy';
 
 /**
  * The terms on which a client can join a run, or why there are none. `awaiting` names the helpers that have not signed
- * yet. `terms` is null for a plain run, whose updates are not masked.
+ * yet. `terms` is null for a plain run.
  */
 export type Offer =
   | { readonly state: 'no run' }
@@ -38,7 +37,7 @@ export function termsOf(run: string, signed: readonly SignedStatement[], read: R
   const helpers: Helper[] = [];
   let agreed: Omit<Terms, 'helpers'> | null = null;
   for (const statement of signed) {
-    // Statements may differ only in the helper's name, and in the key with which clients encrypt mask seeds for it.
+    // Statements may differ only in the helper's name, and in its key for seals.
     const { helper: name, seal_key: sealKey, ...promised } = read(statement);
     if (promised.run !== run) throw new RefusalError(`the statement of the helper ${name} is for another run`);
     if (helpers.some((helper) => helper.name === name)) throw new RefusalError(`the helper ${name} is named twice`);

@@ -1,8 +1,8 @@
 /**
  * Limits how often a person's own examples count in a run with differential privacy, so that its ε holds for them.
  *
- * The run's terms allow each user `max_participations` rounds. The helpers, who unmask the sums, enforce that by user
- * name. But a device trains on the same examples in tasks of many users, so it has to count its rounds itself.
+ * The run's terms allow each user `max_participations` rounds. The helpers enforce that by user name. But a device
+ * trains on the same examples in tasks of many users, so it has to count its rounds itself.
  *
  * The rounds are stored in IndexedDB, whose transactions take turns across tabs. With localStorage, two tabs could both
  * read an old value and exceed the limit.

@@ -1,10 +1,8 @@
 /**
  * Decides whether a client takes part in a run, by comparing the run's `Terms` with the client's `Policy`.
  *
- * In a protected run, a client adds one random mask to its update for each helper, a party beside the run's server. It
- * sends each helper the seed of its mask in encrypted form, as a seal. Only all helpers together can unmask a sum. Each
- * signs the terms under which it does so, so the client need not trust the gateway. A plain run has no masks and no
- * terms.
+ * Only all helpers together can unmask a sum, and each signs the terms under which it does so. The client therefore
+ * need not trust the gateway.
  */
 import { DEFAULT_MIN_USERS, DEFAULT_NOISE, OWN_HELPER } from '../schemas/generated/constants';
 import type { Statement } from '../schemas/generated/protocol';
@@ -87,8 +85,8 @@ export const withChangedKeys = (terms: Terms, known: Keys): readonly Helper[] =>
  * Return why a protected run is too weak for a person's own examples, or null. Runs below the default noise and number
  * of users are meant for simulations.
  *
- * No noise is required if the client sends class sums, the sums of its examples' features for each class. Noise would
- * drown the few examples of a round, and each example enters only one sum.
+ * No noise is required if the client sends class sums. Noise would drown the few examples of a round, and each example
+ * enters only one sum.
  */
 export function whyTooWeak(terms: Terms, sendsClassSums = false): string | null {
   const minNoise = sendsClassSums ? 0 : DEFAULT_NOISE;

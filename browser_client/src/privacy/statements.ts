@@ -1,9 +1,7 @@
 /**
  * Verifies the terms of a protected run before a client trains for it, as agents/core/privacy/client_rules.py does.
  *
- * In a protected run, updates are masked. Each helper, a party that holds keys of the masks, has signed a statement of
- * the terms under which it unmasks a sum, such as the noise and the fewest users. The server only relays these
- * statements, and the client does not trust it.
+ * The server only relays the helpers' statements, and the client does not trust it.
  */
 import { ed25519 } from '@noble/curves/ed25519.js';
 import { fromBase64Url } from '../schemas/bytes';

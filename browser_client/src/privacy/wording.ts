@@ -1,10 +1,6 @@
 /**
  * Explains a run's protection to the person at the device. Every sentence must hold for the given terms, so change one
  * only together with the threat model in docs/privacy.md.
- *
- * A protected run uses secure aggregation: clients mask their updates, and parties called helpers unmask only sums. Its
- * terms are what the helpers have signed, and are null for a plain run. The operator runs the server and the helper
- * `OWN_HELPER`, so only outside helpers protect against the operator. The policy is what the person demands of a run.
  */
 import { DEFAULT_DELTA, LARGEST_USEFUL_EPSILON, OWN_HELPER } from '../schemas/generated/constants';
 import { epsilonOf } from './epsilon';
@@ -33,8 +29,7 @@ const TRIED_NOISE = 0.15;
 const NAMES = new Intl.ListFormat('en-GB');
 
 /**
- * Explain what taking part would mean. The `offer` has one of four states: there is `no run`, the run is `awaiting` the
- * signatures of helpers, their statements are `invalid`, or it is `open` and its terms are known.
+ * Explain what taking part would mean.
  *
  * `own` names the person's own examples, such as `images`. It is null if the tab trains on the server's examples.
  */
@@ -89,7 +84,6 @@ function plainRun(own: string | null): Wording {
   };
 }
 
-/** Explain a run with masks. `pins` are the helpers' public keys that the person's link demands. */
 function protectedRun(terms: Terms, { pins }: Policy, own: string | null): Wording {
   const source = own === null ? 'This run shows the method. Its examples are on the server.' : ownExamples(own);
   const hasOutsider = outsideHelpers(terms).length > 0;
@@ -161,7 +155,6 @@ function promises(terms: Terms, own: string | null): readonly string[] {
 
 /** Return the sentences about differential privacy. `updates` is the word that they use for the person's updates. */
 export function aboutNoise(terms: Terms, own: string | null, updates = 'updates'): string {
-  // `noise` is the noise multiplier, and `max_participations` the most rounds in which one user may count.
   const { noise, max_participations } = terms;
   if (noise === 0) {
     return 'This run adds no noise. Examples can be rebuilt from a sum, and your update from the difference of two sums.';

@@ -1,8 +1,8 @@
 /**
- * Says what a model has learned from a labeller, which is another model that labels the users' photos.
+ * Says what a model has learned from a labeller.
  *
- * The result of such a run is its best trained model, which is compared with the base model on groups of photos.
- * The run's page and its download are about this model. Mirrors agents/core/views/agreement.py.
+ * The result of a run with a labeller is its best trained model, which is compared with the base model on groups of
+ * photos. The run's page and its download are about this model. Mirrors agents/core/views/agreement.py.
  */
 import type { ScoredRound } from './best';
 import type { DataOf } from './entry';

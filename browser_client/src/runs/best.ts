@@ -1,16 +1,13 @@
 /**
  * Decides which of a run's evaluated models is the best, and which score counts as its result.
  *
- * The held-out examples have two halves. The selection half chooses the round, and the report half measures it without
- * the bias of that choice. Small and old runs have no halves. `best_by` is the run's criterion: the name of the measure
- * by which it compares models, such as `accuracy` or `loss`.
- * Mirrors agents/core/views/best.py.
+ * Small and old runs have no halves. Mirrors agents/core/views/best.py.
  */
 import type { Halves, Score } from '../schemas/generated/events';
 import { merit } from './criterion';
 import type { RunView } from './run_view';
 
-/** An evaluated model. Round 0 is the base model. */
+/** An evaluated model. */
 export interface ScoredRound {
   readonly round: number;
   /** The score on all held-out examples. */
@@ -33,9 +30,9 @@ export const keptRounds = (view: RunView): ScoredRound[] =>
   scoredRounds(view).filter(({ round }) => round <= (view.visitors?.shared_round ?? round));
 
 /**
- * Return true if the models of two rounds were measured on the same examples. If institutions (sites) evaluate on their
- * own data, one of them can miss a round. `pooled` therefore lists the sites whose scores make up each round's score.
- * It is empty if the server evaluates, and then all rounds are comparable.
+ * Return true if the models of two rounds were measured on the same examples. A site can miss a round. `pooled`
+ * therefore lists the sites whose scores make up each round's score. It is empty if the server evaluates, and then all
+ * rounds are comparable.
  */
 export const areComparable = ({ pooled }: RunView, a: number, b: number): boolean =>
   pooled.get(a)?.join() === pooled.get(b)?.join();
@@ -48,11 +45,11 @@ export function bestRound(view: RunView): ScoredRound | null {
   const scored = scoredRounds(view);
   const newest = scored.at(-1);
   if (newest === undefined) return null;
-  // A regression that is solved iteratively has no `interim_models`. Only its last round is a result.
+  // Only the last round of a fit is a result.
   if (!view.has.interim_models) return newest;
 
-  // `merit` is higher for a better score, and -Infinity if the score lacks the criterion. Without held-out examples on
-  // the server, scores can come from the users' own code, which need not report it. Such rounds do not compete.
+  // Without held-out examples on the server, scores can come from the users' own code, which need not report the
+  // criterion. Such rounds do not compete.
   let candidates = scored
     .filter(({ round }) => areComparable(view, round, newest.round))
     .filter(({ score }) => view.has.held_out || merit(score, view.best_by) > -Infinity);

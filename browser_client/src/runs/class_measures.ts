@@ -51,7 +51,7 @@ export function meansOf(classes: readonly Measures[]): Measures {
   return Object.fromEntries(means) as Measures;
 }
 
-/** A model that always answers with the most frequent class. */
+/** A model that always predicts the most frequent class. */
 export interface Guess {
   readonly name: string;
   readonly classes: readonly MeasuredClass[];
@@ -80,7 +80,7 @@ export function rareClasses(classes: readonly MeasuredClass[]): MeasuredClass[] 
 
 /**
  * Return the classes that a summary begins with. If the run selects its best model by one class, as with the `best_by`
- * of `recall:fraud`, that class is first. The rarest ones follow. `kind` is the run's task type.
+ * of `recall:fraud`, that class is first. The rarest ones follow.
  */
 export function leadingClasses(
   classes: readonly MeasuredClass[],

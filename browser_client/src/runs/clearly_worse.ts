@@ -2,8 +2,8 @@
  * Decides whether a model is worse than another one by more than chance explains.
  *
  * A model is clearly worse if it is outside the one-sided 95% confidence interval of the other one's score, which is
- * `STANDARD_ERRORS` wide. `ModelChoice` then withholds it from the web pages that embed the run's model. A merit is a
- * criterion's value, negated if less is better. Mirrors agents/core/rounds/clearly_worse.py.
+ * `STANDARD_ERRORS` wide. `ModelChoice` then withholds it from the web pages that embed the run's model. Mirrors
+ * agents/core/rounds/clearly_worse.py.
  */
 import { STANDARD_ERRORS } from '../schemas/generated/results';
 import { isMoreBetter } from './criterion';

@@ -1,11 +1,5 @@
 /**
  * Describes a run by flags, such as whether it has held-out examples, so that pages need not know the kinds of runs.
- *
- * A run learns from simulated users whose examples are on the server, from sites (institutions that keep their data),
- * or from the visitors of a website. Its model is trained in gradient steps or solved from sums, as in a fit of a
- * regression model. This module turns those kinds into the capabilities that pages ask for as `view.has`. Words that
- * differ by kind are in dashboard/wording.ts.
- *
  * Mirrors agents/core/views/contents.py.
  */
 import { DEFAULT_KIND } from '../schemas/generated/constants';
@@ -39,19 +33,20 @@ export const BEFORE_START = {
   user_figures: true,
   /** The server gets only the sum of each round, with or without noise. */
   masks: false,
-  /** The names of the helpers: with secure aggregation, the parties that must unmask each round's sum. */
+  /** The names of a protected run's helpers. */
   helpers: [] as readonly string[],
   /** Evaluations measure the backdoor of an attack. */
   backdoor: false,
   /**
-   * A round's tasks are places that any visitor may take. `task.user` then names the place, and `task.client` the
-   * visitor. Unfilled places are normal, and the run can go on after a failed round.
+   * A round's tasks are places. `task.user` then names the place, and `task.client` the visitor. Unfilled places are
+   * normal, and the run can go on after a failed round.
    */
   places: false,
   /** Rounds take a foreseeable time, so durations, deadlines and the time left mean something. */
   pace: true,
   /**
-   * Websites use the run's model while it goes on. The run can withhold a worse model, and its owner can undo rounds.
+   * Websites use the run's model while it goes on. The run can withhold a worse model, and the operator can undo
+   * rounds.
    */
   shared_model: false,
   /**
@@ -84,12 +79,10 @@ export function contentsOf({
     true_classes,
     predictions: simulated?.has_predictions ?? true,
     backdoor: config.attack?.kind === 'backdoor',
-    // This strategy solves the last layer from the sums of each class's features.
     training_steps: config.strategy !== 'class-sums',
   };
   if (config.sites.length > 0) Object.assign(has, AT_SITES);
   if (config.visitors) Object.assign(has, WITH_VISITORS, { held_out: config.visitors.has_held_out });
-  // `fit` names the type of a regression model, and `protection` has the settings of secure aggregation.
   if (config.fit !== null) Object.assign(has, OF_FITS);
   if (config.protection) Object.assign(has, { user_figures: false, masks: true, helpers: config.protection.helpers });
   has.labeller = has.labels && config.labelling.provider !== 'truth';

@@ -52,10 +52,9 @@ function trafficOf(
   plan: DataOf<'fedbus.round.planned'>,
   updates: number,
 ): Omit<Cost, 'seconds'> {
-  // The central baseline has all examples in one place.
+  // The central baseline has all examples on one machine.
   if (started.partition === 'central') return { bytes_up: 0, bytes_down: 0 };
   const { strategy, training, protection } = started.config;
-  // A user's state is its control variate, its personal parameters, or its personal model in Ditto.
   const keepsState = strategy === 'scaffold' || training.personal.length > 0 || training.ditto > 0;
   // There is nothing to download until an earlier round, or the run that this one was forked from, has produced it.
   const downloadsControl = strategy === 'scaffold' && plan.server_state !== null;

@@ -1,8 +1,5 @@
 /**
- * Reads the criteria by which models are compared. A run's setting `best_by` is such a criterion.
- *
- * A criterion is a measure (`accuracy`, `f1`), a measure of one class (`recall:fraud`), or a named mean (`min:rmse`). A
- * named mean is a metric that the users' own training code returns. Mirrors agents/core/schemas/criterion.py.
+ * Reads the criteria by which models are compared. Mirrors agents/core/schemas/criterion.py.
  *
  * A `Score` has a field for each built-in measure, and keeps the named means in `metrics`. The prefix of a named mean
  * says whether less (`min:`) or more (`max:`) is better.

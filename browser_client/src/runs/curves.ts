@@ -11,9 +11,6 @@ export type XAxis = 'round' | 'time';
 /**
  * Return a point for the base model and each evaluated model. The base model is at 0. By time, a model is at the moment
  * of its publication, so that the curve does not depend on the speed of the evaluator.
- *
- * The base model is the one from which the run started. `criterion` names the measure to plot, such as `accuracy` or
- * `recall:fraud`. Scores contain a measure of a single class only if it selects the run's best round (`best_by`).
  */
 export function modelCurve(view: RunView, axis: XAxis, criterion: string): [number, number][] {
   return curveOf(view, axis, (round) =>
@@ -27,7 +24,7 @@ export function ownCurve(view: RunView, axis: XAxis): [number, number][] {
   return curveOf(view, axis, (round) => accuracy.get(round) ?? null);
 }
 
-/** Return the [x, value] points of all rounds that have both. Round 0 is the base model. */
+/** Return the [x, value] points of all rounds that have both. */
 function curveOf(view: RunView, axis: XAxis, valueOf: (round: number) => number | null): [number, number][] {
   const rounds = [...view.rounds.values()].sort((a, b) => a.round - b.round);
   // If round 1 had to wait for the examples to be labelled, the clock starts after that.

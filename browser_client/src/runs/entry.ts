@@ -9,7 +9,6 @@ import {
   UpdateSubmitted,
 } from '../schemas/generated/events';
 
-// A `Check` is a function that validates a JSON value and returns it. `shape` has the checks of a record's fields.
 const { run, round, user } = UpdateSubmitted.shape;
 const { predictions, losses: _, ...otherMetrics } = ReportedMetrics.shape;
 /** Check a list of predictions, and keep only its length. */
@@ -49,7 +48,6 @@ export type KnownEvent = { [T in EventType]: { readonly type: T; readonly data: 
 export type RoundEvent = Extract<KnownEvent, { data: { round: number } }>;
 
 export interface Entry {
-  /** Its position in the broker's stream of events. */
   readonly sequence: number;
   /** When the broker stored it, ISO 8601. Events from the live feed have the time of their creation instead. */
   readonly time: string;

@@ -1,14 +1,12 @@
 /**
- * Decides which model a run with visitors gives to the web pages that embed it. Such a run learns from the people who
- * use these pages.
+ * Decides which model a run with visitors gives to the web pages that embed it.
  *
- * Pages get the newest model, unless the server has test examples (`has_held_out`). Then a new model is withheld
+ * Pages get the newest model, unless the server has held-out examples (`has_held_out`). Then a new model is withheld
  * (`held_back`) until it is evaluated, and permanently if it is clearly worse than the best one that pages have had.
  * Training continues from the newest model, so that a run can recover. To "share" a model is to give it to the pages.
  *
- * The operator overrules the scores by going back to any model, or by taking out the answers (labelled examples) of
- * some rounds or visitors. Later models are then compared with the operator's choice. Mirrors
- * agents/core/rounds/model_choice.py.
+ * The operator overrules the scores by going back to any model, or by taking out the answers of some rounds or
+ * visitors. Later models are then compared with the operator's choice. Mirrors agents/core/rounds/model_choice.py.
  */
 import type { HeadCounts, Removal } from '../schemas/generated/events';
 import { decidingCriterion, lowestMerit } from './clearly_worse';
@@ -19,14 +17,14 @@ interface RoundModel {
   /** The round whose model it continues. */
   readonly parent: number;
   /**
-   * Null for a model that is trained in gradient steps. Otherwise the last layer (the head) is solved from the sums of
-   * each class's features over all rounds. The server can then take a round out of the model by subtracting that
-   * round's sums, but only for rounds from `head.first_removable` on.
+   * Null for a model that is trained in gradient steps. Otherwise the head is solved from the class sums of all rounds.
+   * The server can then take a round out of the model by subtracting that round's sums, but only for rounds from
+   * `head.first_removable` on.
    */
   readonly head: HeadCounts | null;
 }
 
-/** The models of one run. Each is named by its round, and the base model counts as round 0. */
+/** The models of one run. Each is named by its round. */
 export class ModelChoice {
   /** The round whose model pages get. */
   round = 0;
@@ -46,7 +44,7 @@ export class ModelChoice {
   readonly #madeIn = new Map<string, number>();
   /** The rounds that the operator has requested with a model to start from. */
   readonly #requested = new Set<number>();
-  /** The score of each evaluated model, as a number that is higher for a better one. */
+  /** The `merit` of each evaluated model. */
   readonly #merits = new Map<number, number>();
   /** The latest round with a plan, and the latest one that has ended. */
   #planned = 0;
@@ -154,8 +152,6 @@ export class ModelChoice {
    * Note a model's score. If the model was held back, share it unless it is clearly worse or a later choice was made.
    */
   #foldScore(evaluated: DataOf<'fedbus.model.evaluated'>): void {
-    // An evaluation has the scores of the run's base model and of the round's. The criterion says which of their
-    // measures is compared, and `merit` turns that into a number that is higher for a better model.
     const { round, base, updated, images: testExamples } = evaluated;
     const criterion = decidingCriterion(evaluated);
     const ofBase = merit(base, criterion);
@@ -166,7 +162,6 @@ export class ModelChoice {
     if (!wasHeldBack) return;
     // The operator can choose a model without a score. The base model always has one.
     const best = this.#merits.get(this.#best) ?? ofBase;
-    // A model is clearly worse if it is below the 95% confidence interval of the best one's score.
     if (ofRound < lowestMerit(best, criterion, testExamples)) {
       this.held_back.set(round, 'worse');
     } else if (round > this.#decided) {

@@ -22,9 +22,7 @@ export function timeLeft(view: RunView, now: number): TimeLeft {
   const planned = [...view.rounds.values()].filter(({ planned_at }) => planned_at !== null);
   const rounds = planned.sort((a, b) => b.round - a.round);
   const [newest] = rounds;
-  // A run has no pace if its rounds wait for the visitors of a website.
   if (view.finished_at !== null || !view.has.pace || newest === undefined) return { round: null, run: null };
-  // `roundSeconds` is null until a round has its model.
   const finished = rounds.filter((round) => roundSeconds(round) !== null);
   // A client has `progress` only if it has worked since the last round ended.
   const clients = [...view.clients.values()].filter(({ progress }) => progress !== null).length;
@@ -62,7 +60,6 @@ function roundLeft(round: RoundView, now: number, clients: number): number | nul
   if (missing <= 0) return 0;
   const paused = pausedSeconds(round);
   if (paused === null) return null;
-  // The tasks were assigned at `planned_at`, and the latest update that counts arrived at `counted_at`.
   const elapsed = (now - Date.parse(round.planned_at!)) / 1_000 - paused;
   const sinceLastUpdate = (now - Date.parse(round.counted_at)) / 1_000;
   // Divide the time until the latest update among the updates so far. Clients work in parallel, so when the first is

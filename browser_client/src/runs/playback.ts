@@ -5,8 +5,7 @@
  * a reconnect. `work` then parses the events and applies them to the view, in slices that keep the dashboard
  * responsive.
  *
- * A position counts the events of this run. A sequence is an event's number in the broker's stream, which all runs
- * share.
+ * A position counts the events of this run, unlike a sequence, which counts those of all runs.
  */
 import { CheckError } from '../schemas/checks';
 import { type DataOf, type Entry, type EventType, idsOf, readEntry } from './entry';
@@ -222,7 +221,6 @@ export class Playback {
     }
   }
 
-  /** Apply an entry to the view. Its `event` is null if the dashboard does not use its type. */
   #fold({ event, sequence, time }: Entry): void {
     this.version += 1;
     if (event !== null) foldEvent(this.#view, event, sequence, time);

@@ -1,12 +1,6 @@
 /**
- * Works out what a protected run does and does not promise.
- *
- * In such a run, clients mask their updates, and helpers, which are separate services, unmask only their sum. Each
- * helper signs a statement of the run's terms, such as its noise and its planned ε of differential privacy. Mirrors
- * agents/core/views/privacy.py, but takes noise and planned ε from these statements instead of computing them.
- *
- * A run without protection is called plain. `OWN_HELPER` is the helper that the server's operator runs, so only the
- * other, outside helpers protect users from the operator.
+ * Works out what a protected run does and does not promise. Mirrors agents/core/views/privacy.py, but takes noise and
+ * planned ε from the helpers' statements instead of computing them.
  */
 import { epsilonOf } from '../privacy/epsilon';
 import { LARGEST_USEFUL_EPSILON, OWN_HELPER } from '../schemas/generated/constants';
@@ -66,8 +60,8 @@ export function privacyNotes(view: RunView): readonly string[] {
   // Then say what the noise promises: nothing if ε is too large, and nothing against an operator who can unmask.
   if (terms === null) return notes;
   if (terms.epsilon === null) return [...notes, NOTES.no_noise];
-  // ε normally compares a user's update with an empty one. If any visitor of a website may take a task (`has.places`),
-  // it compares the update with another visitor's. Those two can be twice the clip norm apart.
+  // ε normally compares a user's update with an empty one. In a run with places, it compares the update with another
+  // visitor's. Those two can be twice the clip norm apart.
   const sensitivity = view.has.places ? 2 : 1;
   if (epsilonOf(terms, sensitivity) > LARGEST_USEFUL_EPSILON) notes.push(NOTES.weak);
   else if (hasRealClients && outside.length === 0) notes.push(NOTES.own_epsilon);

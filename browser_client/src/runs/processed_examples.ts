@@ -1,7 +1,6 @@
 /**
- * Works out from a run's settings which examples its training processes, with all epochs and augmented copies.
- * `flatten` returns each setting as a string under its dotted name. `start` is null until the run's first event is
- * read.
+ * Works out from a run's settings which examples its training processes, with all epochs and augmented copies. `start`
+ * is null until the run's first event is read.
  */
 import type { Progress } from '../schemas/generated/events';
 import { flatten, isForImages, type RunStart } from './settings_table';

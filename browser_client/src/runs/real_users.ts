@@ -1,6 +1,5 @@
 /**
- * The state of each site in a run. A site is an institution, such as a hospital, that trains on data which it keeps.
- * Events call it a real user, as opposed to a simulated user, whose examples are on the server.
+ * The state of each site in a run.
  *
  * A site answers the start of a run with `user.joined`. In each round, it sends an update, and then scores the new
  * model on its held-out examples. It can also score a model that it has trained alone.
@@ -41,7 +40,6 @@ export function owedBy(view: RunView, { user, evaluations }: RealUser): 'update'
   // A round takes updates until it ends, except from `excluded` sites, whose update it has rejected for good.
   const acceptsUpdate = round?.ended_at === null && !round.excluded.has(user);
   const task = acceptsUpdate ? round.tasks.get(user) : undefined;
-  // A task is counted once it has an update that goes into the round's model.
   if (task !== undefined && !isCounted(task)) return 'update';
   return evaluations.has(roundsDone(view)) ? null : 'scores';
 }

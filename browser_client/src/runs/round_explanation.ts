@@ -14,7 +14,6 @@ const ACTIVITIES: Readonly<Record<Stage, string>> = {
   waiting: 'waiting for clients to connect, load and upload',
   training: 'predicting and training',
   updates: 'waiting for updates',
-  // With secure aggregation, helpers are the parties that unmask the sum of the updates.
   helpers: 'waiting for the helpers',
   aggregation: 'aggregating the updates',
   evaluation: 'evaluating the new model',
@@ -55,13 +54,11 @@ export function explainRound(round: RoundView, others: readonly RoundView[]): re
   }
   const last = lastCountedTask(round);
   if (last !== null && !round.has.labels) {
-    // The server has `labels` only for simulated users, whose tasks wait for any free client. Here, institutions or a
-    // website's visitors train their own examples, so the sentences about clients below do not apply. Visitors take
-    // numbered tasks (`places`), so only the client's name tells who has sent the update.
+    // Only the tasks of simulated users wait for any free client, so the sentences about clients below do not apply to
+    // sites and visitors. For a place, only the client's name tells who has sent the update.
     const sender = round.has.places ? last.client : last.user;
     return [...sentences, `The last update came from ${sender}.`];
   }
-  // Without `user_figures`, updates are masked and report no times.
   if (last !== null) sentences.push(...aboutLastUpdate(last, round.has.user_figures));
   const clients = clientCount(round);
   const usualClients = median(others.map(clientCount).filter((count) => count > 0));

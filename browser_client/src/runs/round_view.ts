@@ -2,12 +2,9 @@
  * Derives the state of one round from its events.
  *
  * A round assigns a task to each selected user, collects their updates until it closes, and then gets a model and a
- * score. In a protected run, updates are masked, and parties called helpers unmask their sum. Each helper first checks
- * the seals, which contain the encrypted seeds of the masks, and then sends the sum of its masks.
+ * score. In a protected run, each helper first checks the seals, and then sends the sum of its masks.
  *
  * In an asynchronous run, a round does not wait for slow tasks, whose "late" updates count in a later round.
- *
- * `foldEvent` in run_view.ts passes each event to `foldRound`.
  *
  * Mirrors agents/core/views/round.py, and agents/core/rounds/state.py for the rules on which updates count.
  */
@@ -103,13 +100,12 @@ export interface RoundView {
   /** The digest of the round's new model, and below its score. */
   model: string | null;
   score: Score | null;
-  /** The scores on the half of the held-out examples that selects the best round, and on the other half, if known. */
   halves: Halves | null;
   /** The event with these scores. */
   evaluation: DataOf<'fedbus.model.evaluated'> | null;
   /** By user, in the order of assignment. */
   readonly tasks: Map<string, TaskView>;
-  /** The position of each user's update in the broker's stream of events. */
+  /** The sequence of each user's update. */
   readonly sequences: Map<string, number>;
   /** Users whose updates no longer count in this round, because one was rejected for good. */
   readonly excluded: Set<string>;
@@ -117,7 +113,6 @@ export interface RoundView {
   readonly leavesLate: boolean;
   /** The users that the run simulates as attackers. */
   readonly hostile: ReadonlySet<string>;
-  /** The flags of the run's kind, such as whether its tasks are places, and the names of its helpers. */
   readonly has: RunContents;
   /** Each user's share of `compared_examples`, so that it can be subtracted if the update stops counting. */
   readonly compared: Map<string, number>;
@@ -196,10 +191,7 @@ export function awaitedHelpers(view: RoundView): readonly string[] {
   return phaseOf(view) === 'closed' ? view.has.helpers.filter((name) => !replied.has(name)) : [];
 }
 
-/**
- * Return the number of updates that count so far. In a run for a website's visitors, the tasks are "places" that any
- * client may fill, and `user` names the place. A client that has filled several places counts once.
- */
+/** Return the number of updates that count so far. A client that has filled several places counts once. */
 export function countedUpdates({ counts, has, tasks }: RoundView): number {
   if (!has.places) return counts.submitted + counts.accepted;
   const clients = [...tasks.values()].filter(isCounted).map(({ client }) => client);
@@ -238,7 +230,6 @@ export function rejectedTasks(view: RoundView): readonly TaskView[] {
 export function foldRound(view: RoundView, event: RoundEvent, sequence: number, time: string): void {
   switch (event.type) {
     case 'fedbus.round.started':
-      // The round is requested. It accepts updates only after its plan, which fixes the base model and the quorum.
       view.started_at ??= time;
       break;
     case 'fedbus.round.planned': {
@@ -269,7 +260,6 @@ export function foldRound(view: RoundView, event: RoundEvent, sequence: number, 
       if (isOpen(view) && event.data.extension === view.extended_at.length + 1) view.extended_at.push(time);
       break;
     case 'fedbus.round.closed':
-      // The round stops collecting, and the event says which of its updates go into the model.
       if (isOpen(view)) applyClosed(view, event.data, time);
       break;
     case 'fedbus.seals.checked':

@@ -2,8 +2,8 @@
  * Decides which round of an asynchronous run receives an event.
  *
  * An event names its "own" round, which is that of its task. But a slow update counts in the round that is open when it
- * arrives. A sequence is an event's position in the stream, and `round.closed` names that of the round's last update
- * (`through`). So the events alone decide, and every reader gets the same result. Mirrors agents/core/rounds/router.py.
+ * arrives. `round.closed` names the sequence of the round's last update (`through`). So the events alone decide, and
+ * every reader gets the same result. Mirrors agents/core/rounds/router.py.
  */
 import type { DataOf, RoundEvent } from './entry';
 
@@ -55,7 +55,6 @@ export class RoundRouter {
     const toOwnRound = { ...stored, round: event.data.round };
     switch (event.type) {
       case 'fedbus.round.planned':
-        // The round opens, and also receives the updates that came too late for the previous one.
         return [toOwnRound, ...this.#plan(event.data)];
       case 'fedbus.task.assigned':
         // From now on, exactly one update is expected for this round and user.
@@ -72,7 +71,6 @@ export class RoundRouter {
       case 'fedbus.update.rejected':
         return this.#reject(event.data, stored);
       case 'fedbus.round.closed':
-        // The round keeps the updates up to `through`, and leaves later ones to the next round.
         this.#end(event.data.round, event.data.through);
         return [toOwnRound];
       case 'fedbus.round.failed':

@@ -1,13 +1,11 @@
 /**
  * Derives the state of a run from its events and from the live progress of its clients.
  *
- * `Playback` applies each event with `foldEvent`, and pages read the resulting `RunView`. A user owns a part of the
- * data, and a client is the tab or process that trains for it. Mirrors agents/core/views/run.py, whose field names it
- * keeps. Both must produce the views in tests/vectors/run_views.json.
+ * `Playback` applies each event with `foldEvent`, and pages read the resulting `RunView`. Mirrors
+ * agents/core/views/run.py, whose field names it keeps. Both must produce the views in tests/vectors/run_views.json.
  *
  * A round is first requested (`started_at`), and then planned (`planned_at`), which assigns its tasks. Its `model` is
- * null until the new one is published. Users are simulated from the server's dataset, or they are sites: institutions
- * that keep their data. The module also answers simple questions about a view, such as how many rounds are done.
+ * null until the new one is published.
  */
 import { DEFAULT_KIND } from '../schemas/generated/constants';
 import { type Halves, Progress, RUN_STATUSES, type Score, type Simulated } from '../schemas/generated/events';
@@ -23,7 +21,7 @@ import { VisitorsView } from './visitors';
 
 export interface RunClient {
   readonly client: string;
-  /** The runtime with which it trains, such as a version of onnxruntime-web. Empty until its first update. */
+  /** Empty until its first update. */
   engine: string;
   updates: number;
   /** Examples trained on in all updates, and the seconds that this took. */
@@ -41,16 +39,11 @@ export interface RunView {
   reason: string;
   /** The task type. */
   kind: string;
-  /**
-   * Flags that follow from the run's settings. This module reads `classes` (the model is a classifier), `labels` (the
-   * server labels the users' examples), `budget` (rounds spend a privacy budget), `places` (any visitor of a website
-   * may take a task) and `interim_models` (false for a regression, which runs until it converges).
-   */
   has: RunContents;
   users: number;
   /** The number of rounds in the run's settings, however many of them have been planned so far. */
   rounds_planned: number;
-  /** The criterion that selects the best round: the name of a measure, such as `accuracy`, `loss` or `f1`. */
+  /** The criterion that selects the best round. */
   best_by: string;
   /** Whether that criterion can complete the run before its last round. */
   has_stop_rule: boolean;
@@ -64,25 +57,21 @@ export interface RunView {
   started_at: string | null;
   last_at: string | null;
   finished_at: string | null;
-  /** The score of the base model, from which round 1 starts. */
+  /** The score of the base model. */
   base: Score | null;
-  /**
-   * The base model's scores on the half of the held-out examples that selects the best round, and on the other half.
-   */
   base_halves: Halves | null;
   /** The users whose examples are labelled. */
   readonly labelled: Set<string>;
-  /** The sites, by name. Unlike simulated users, they keep their examples. */
+  /** The sites, by name. */
   readonly real_users: Map<string, RealUser>;
   /** By round, the sites whose scores are pooled in its evaluation. */
   readonly pooled: Map<number, readonly string[]>;
   readonly clients: Map<string, RunClient>;
   readonly rounds: Map<number, RoundView>;
-  /** The bytes and seconds that the rounds have cost. */
   readonly cost: RunCost;
   /** Only in asynchronous runs: assigns updates to rounds. */
   router: RoundRouter | null;
-  /** In a run with masked updates, the parties that unmask their sum (helpers) and the terms of privacy. Else null. */
+  /** Null in a plain run. */
   protection: Protection | null;
   /** What the visitors of a website have reported, and which model they get. Null in a run without places. */
   visitors: VisitorsView | null;
@@ -181,14 +170,12 @@ function openStatus({ status, has, labelled, users, rounds }: RunView): RunView[
   return rounds.size > 0 ? 'running' : 'waiting';
 }
 
-/** Apply an expected event to the part of the view that it concerns. */
 function apply(view: RunView, event: KnownEvent, sequence: number, time: string): void {
   switch (event.type) {
     case 'fedbus.run.started':
       applyStart(view, event.data, time);
       break;
     case 'fedbus.helper.joined':
-      // One of the parties that unmask sums has signed the run's privacy settings.
       joinHelper(view.protection, event.data);
       break;
     case 'fedbus.run.finished':
@@ -215,7 +202,6 @@ function apply(view: RunView, event: KnownEvent, sequence: number, time: string)
       view.real_users.get(event.data.user)!.withdrawn = true;
       break;
     case 'fedbus.user.evaluated':
-      // One site has scored a model on its own examples. The score of the whole run comes in `model.evaluated`.
       view.real_users.get(event.data.user)?.evaluations.set(event.data.round, event.data);
       break;
     case 'fedbus.model.evaluated':
@@ -231,7 +217,6 @@ function apply(view: RunView, event: KnownEvent, sequence: number, time: string)
       if (event.data.round > 0) foldRound(roundOf(view, event.data.round), event, sequence, time);
       break;
     default:
-      // All other events concern one round: its plan, its tasks and updates, its end, and its model.
       applyToRound(view, event, sequence, time);
   }
 }
@@ -308,7 +293,6 @@ function deliver(view: RunView, { round: number, event, sequence, time }: Delive
   // Stop unless the round has recorded this very event as the user's update.
   if (round.sequences.get(user) !== sequence) return;
   const task = round.tasks.get(user)!;
-  // `staleness` is the number of rounds by which the update is late.
   if (task.staleness > 0) task.assigned_at = view.rounds.get(assignedIn)?.tasks.get(user)?.assigned_at ?? null;
 }
 

@@ -45,21 +45,19 @@ export const keyOf = (path: string): string => keys.get(path) ?? path;
 
 /** Return what a setting with this value means, or an empty text for a row that users cannot set. */
 export function meaningOf(name: string, value: string, settings: Flat = new Map()): string {
-  // Only a run at sites, which are institutions with their own data, has the setting `sites`. Its deadline does not end
-  // a round, but limits how long a site may stay away before the round goes on without it.
+  // In a run at sites, the deadline does not end a round, but limits how long a site may stay away before it is
+  // excused.
   if (name === 'quorum.deadline_s' && settings.has('sites'))
     return 'Seconds of absence after which a round with its quorum excuses a site.';
   if (name === 'strategy' && value === 'scaffold') {
     return 'SCAFFOLD: clients correct their steps by how far they drift apart.';
   }
-  // Only a run that learns from a website's visitors has `places`, the tasks of a round that any visitor may take.
   if (settings.has('visitors.places') && FOR_VISITORS.has(name)) return FOR_VISITORS.get(name)!;
   return helpTexts.get(name) ?? '';
 }
 
 /** The parts of a `run.started` event that determine how the run proceeds. */
 export interface RunStart {
-  /** Warnings from the checks of the data. */
   readonly findings?: readonly string[];
   readonly config: unknown;
   /** How the dataset is divided among the users. */
@@ -73,20 +71,19 @@ export interface RunStart {
 
 /** Sites bring their own labelled data, and a round waits for them without a grace period or extensions. */
 const NOT_AT_SITES = /^(images_per_user|partition|labelling\..*|quorum\.(grace_s|extensions))$/;
-/** In a run with a `code_digest`, users train with their own code, which replaces the built-in training loop. */
+/** Own code replaces the built-in training loop. */
 const NOT_IN_CODE = /^training\.(epochs|select|batch_size|augmentation.*)$/;
 /** Visitors bring their own labelled examples and come at any time, so there is no list of users and no deadline. */
 const NOT_WITH_VISITORS = /^(users|fraction|data|partition|labelling\..*|quorum\.(deadline_s|extensions))$/;
 /**
- * A `fit` solves a regression from sums, so it averages no updates and chooses no best round. Unlike the patterns
- * above, this set has only the first parts of dotted names.
+ * A fit averages no updates and chooses no best round. Unlike the patterns above, this set has only the first parts of
+ * dotted names.
  */
 const NOT_IN_FITS = new Set<string>([...OF_AVERAGING, 'max_update_norm', 'best_by', 'base model']);
 
 /** Digits of a SHA-256 that are shown: enough to distinguish two objects. */
 const DIGEST_DIGITS = 12;
 
-/** Shorten a SHA-256 for display. */
 export function shortDigest(sha256: string): string {
   return sha256.slice(0, DIGEST_DIGITS);
 }
@@ -106,8 +103,8 @@ export function settingsOf(start: RunStart | null): Flat {
   all.set('artifacts', shortDigest(start.artifacts.sha256));
   all.set('base model', shortDigest(start.base_model.sha256));
   if (all.has('protection.enabled')) {
-    // This is secure aggregation. The server cannot inspect a masked update, so clients always clip their updates and
-    // all have the same weight, whatever these settings say.
+    // The server cannot inspect a masked update, so clients always clip their updates and all have the same weight,
+    // whatever these settings say.
     all.set('training.encoding', 'masked').set('over_norm', 'clip').set('equal_weights', 'true');
     if (all.get('max_update_norm') === 'none') all.set('max_update_norm', String(DEFAULT_CLIP_NORM));
   }
@@ -120,7 +117,7 @@ function hasEffect(name: string, settings: Flat): boolean {
   if (settings.has('sites') && NOT_AT_SITES.test(name)) return false;
   if (settings.has('visitors.places') && NOT_WITH_VISITORS.test(name)) return false;
   if (settings.has('fit') && NOT_IN_FITS.has(name.split('.')[0]!)) return false;
-  // With class sums, clients only add up the features of their examples, and take no training steps.
+  // With class sums, clients take no training steps.
   if (settings.get('strategy') === 'class-sums' && name.startsWith('training.')) return false;
   if (settings.has('code_digest') && NOT_IN_CODE.test(name)) return false;
   if (!isForImages(settings) && name.startsWith('training.augmentation')) return false;

@@ -1,8 +1,4 @@
-/**
- * Collects the doubts about the data of each site, such as a hospital. A doubt is the code of a warning, such as "few
- * rows", that a site sends when it joins a run (`user.joined`). Pages show the doubts above a run's figures. The code
- * calls a site a "real user", as opposed to a simulated one.
- */
+/** Collects the doubts that each site sends about its data when it joins a run, as codes such as `few_rows`. */
 import { DOUBTS, type UserEvaluated, type UserJoined } from '../schemas/generated/events';
 
 export interface RealUser {
@@ -17,21 +13,17 @@ export interface RealUser {
   readonly doubts: Set<string>;
   /** Set if the site has left the run. */
   withdrawn?: true;
-  /** The site's scores by round. Round 0 is the base model. */
+  /** The site's scores by round. */
   readonly evaluations: Map<number, UserEvaluated>;
 }
 
 const WITHDRAWN = 'it was withdrawn; its updates and scores are deleted, but whatever they added to the models remains';
 
-/** Return the record of a site that has not joined yet. */
 export function newRealUser(user: string): RealUser {
   return { user, joined: null, announced: null, doubts: new Set(), evaluations: new Map() };
 }
 
-/**
- * Record a site's `user.joined`. A site can join again, as after repairing its data. Its earlier doubts then stay,
- * because earlier rounds have used the old data. Mirrors agents/core/views/real_user.py.
- */
+/** Record a site's `user.joined`. Mirrors agents/core/views/real_user.py. */
 export function joinUser(user: RealUser, data: UserJoined): void {
   user.joined = data;
   // A site that reports a problem does not take part, so its data affect no result.

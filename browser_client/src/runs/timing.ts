@@ -2,8 +2,7 @@
  * Measures how long a round, its stages and its tasks took, from the times of their events.
  *
  * A round is requested (`started_at`), may wait for labels (`labelled_at`), and assigns its tasks (`planned_at`). It
- * takes updates until it closes or fails (`ended_at`). Its new model is then published and evaluated. If updates are
- * masked, further parties, the helpers, must first unmask their sum.
+ * takes updates until it closes or fails (`ended_at`). Its new model is then published and evaluated.
  */
 import type { RoundView, TaskView } from './round_view';
 import { median } from './statistics';

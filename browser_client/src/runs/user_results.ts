@@ -3,10 +3,8 @@
  * these accuracies. There are two methods:
  * - `held-back`: the run has excluded some of each user's own examples from training (the setting `held_back`). Clients
  *   still predict them in each task, which measures the model that the task starts from.
- * - `classes`: otherwise the accuracy is estimated. The server's test set gives an accuracy for each class, and these
+ * - `classes`: otherwise the accuracy is estimated. The held-out examples give an accuracy for each class, and these
  *   are averaged over the user's labels.
- *
- * An `Entry` is one event. Its `event` is parsed without the long lists, which `fullData` parses on demand.
  *
  * Users have personal models if some layers stay their own (`training.personal`), or with the method Ditto.
  *
@@ -121,7 +119,7 @@ function dataOf<T extends EventType>(entries: readonly Entry[], type: T): DataOf
   return entries.flatMap(({ event }) => (event?.type === type ? [event.data as DataOf<T>] : []));
 }
 
-/** Estimate each user's accuracy from the server's test set. Classes without an accuracy there are skipped. */
+/** Estimate each user's accuracy from the held-out examples. Classes without an accuracy there are skipped. */
 function byClass(labelled: Labelled, { base, updated }: ClassResults, round: number): UserResults | null {
   const sums = [...labelled.labels].map(([user, labels]): Sums => {
     let measured = 0;

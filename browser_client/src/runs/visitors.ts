@@ -1,11 +1,10 @@
 /**
  * Counts what the visitors of a run report.
  *
- * A visitor is a browser on a website that embeds the run's model. Its user judges the model's predictions, and
- * corrects the wrong ones. Nobody can verify the reported numbers.
+ * A visitor judges the model's predictions, and corrects the wrong ones. Nobody can verify the reported numbers.
  *
- * With secure aggregation, updates are masked and contain no such numbers, so `has.user_figures` is false. Each model
- * then comes with a noisy mean accuracy instead. Mirrors agents/core/views/visitors.py.
+ * Masked updates contain no such numbers, so `has.user_figures` is false. Each model then comes with a noisy mean
+ * accuracy instead. Mirrors agents/core/views/visitors.py.
  */
 import { MOST_POOLS, POOLED_EXAMPLES } from '../schemas/generated/results';
 import type { RunContents } from './contents';
@@ -37,12 +36,11 @@ export class VisitorsView {
     this.#cap = started.config.images_per_user;
   }
 
-  /** The round whose model pages get. The base model counts as round 0. */
+  /** The round whose model pages get. */
   get shared_round(): number {
     return this.choice.round;
   }
 
-  /** For each round that starts from a model of the operator's choice, the round of that model. */
   get went_back(): ReadonlyMap<number, number> {
     return this.choice.went_back;
   }

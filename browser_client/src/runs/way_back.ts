@@ -1,11 +1,10 @@
 /**
- * Finds the earlier models of a run with visitors to which its owner can go back without harm.
+ * Finds the earlier models of a run with visitors to which the operator can go back without harm.
  *
- * The owner can take the answers of a round or of a visitor out of the model, for example after an attack. A later
+ * The operator can take the answers of a round or of a visitor out of the model, for example after an attack. A later
  * round then makes a model without them. Going back to a model from before that removal would bring those answers back.
  *
- * An answer is an example that a website's visitor has labelled. Models are named by their round, and form a tree: each
- * continues its `parent`, and round 0 is the root. `taken_out` maps each round that made a removal to what it removed.
+ * Models are named by their round, and form a tree: each continues its `parent`, and round 0 is the root.
  */
 import type { Removal } from '../schemas/generated/events';
 import { isCounted } from './round_view';
@@ -45,8 +44,8 @@ export function modelsWithRemovedAnswers(view: RunView): Set<number> {
     const parts = [...(unwantedIn.get(parent) ?? []), ...removedFrom(view, round)];
     unwantedIn.set(round, removal ? parts.filter((part) => !takesOut(removal, part)) : parts);
   }
-  // If the newest model contains a removed part, the owner has already restored it by going back, so it is no obstacle.
-  // The set compares by identity, which works because models inherit the same objects.
+  // If the newest model contains a removed part, the operator has already restored it by going back, so it is no
+  // obstacle. The set compares by identity, which works because models inherit the same objects.
   const restored = new Set(unwantedIn.get(newest));
   const bringsBack = (round: number): boolean => unwantedIn.get(round)!.some((part) => !restored.has(part));
   return new Set([...models.keys()].filter(bringsBack));

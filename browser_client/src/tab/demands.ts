@@ -1,9 +1,7 @@
 /**
  * Stores what the person at this device demands of runs, for all tabs of the dashboard. privacy/policy.ts applies it.
  *
- * The demands concern helpers, the parties that hold the keys of a protected run's masks. A pin is a helper, with its
- * public key, that every run must have. A known key was seen in an earlier run, and must not change unless the person
- * agrees.
+ * A helper's known key was seen in an earlier run, and must not change unless the person agrees.
  */
 import { type Keys, NO_DEMANDS, outsideHelpers, type Policy, type Terms } from '../privacy/policy';
 

@@ -1,9 +1,8 @@
 /**
- * Matches the predictions ("guesses") of the training worker with the examples that a person has added to the
- * dashboard.
+ * Matches the guesses of the training worker with the examples that a person has added to the dashboard.
  *
- * The worker answers some time after a request, and the person may have changed the examples by then. A shard is the
- * array with the encoded examples, and each change makes a new one. So predictions are stored by the shard's identity.
+ * The worker answers some time after a request, and the person may have changed the examples by then. Each change makes
+ * a new shard, so predictions are stored by the shard's identity.
  */
 import type { TrainerEvent } from '../training/trainer';
 
@@ -14,7 +13,7 @@ export class OwnGuesses {
   #lastId = 0;
   /** The request for each shard. It is forgotten with the shard. */
   readonly #requests = new WeakMap<Uint8Array, GuessRequest>();
-  /** The requests that wait for an answer, by their id. */
+  /** The requests that wait for a reply, by their id. */
   readonly #waiting = new Map<number, GuessRequest>();
 
   /** Register a request for predictions of a shard by a model of this run, and return the id to send with it. */
@@ -28,7 +27,7 @@ export class OwnGuesses {
     return this.#lastId;
   }
 
-  /** Store the worker's answer with its request. Null, and an answer that was already stored, are ignored. */
+  /** Store the worker's reply with its request. Null, and a reply that was already stored, are ignored. */
   receive(reply: Guessed | null): void {
     const request = reply && this.#waiting.get(reply.id);
     if (!request) return;

@@ -13,7 +13,6 @@ import { type GatewayMessage, TabClient } from './tab_client';
 
 export class Participation extends TabClient {
   readonly #page = new PageVersion();
-  /** Matches the worker's predictions for the person's own examples to their requests. */
   readonly #guesses = new OwnGuesses();
   #wasStuck = false;
 
@@ -30,18 +29,14 @@ export class Participation extends TabClient {
         document.body.dataset.state = this.state;
         onChange();
       },
-      // Store the public keys of the helpers that unmask this run's sums, so that a changed key is noticed in a later
-      // run.
+      // Store the helpers' public keys, so that a changed key is noticed in a later run.
       onTerms: (terms) => demands.remember(terms),
     });
     this.follow(demands.policy);
     demands.subscribe(() => this.follow(demands.policy));
   }
 
-  /**
-   * Reload the page if the gateway rejects its protocol version, because the gateway serves a matching page.
-   * `TabClient` calls this hook with each message of the gateway, and handles the returned one instead.
-   */
+  /** Reload the page if the gateway rejects its protocol version, because the gateway serves a matching page. */
   protected override inspect(message: GatewayMessage): GatewayMessage {
     if (message.type !== 'error' || message.code !== 'version') return message;
     // If the page cannot reload by itself, `reload` returns advice for the person.

@@ -1,9 +1,6 @@
 /**
  * Assembles a browser client from its parts: the trainer in a worker, the connection, the state machine between them,
- * and a timer. The dashboard and fedbus-client both train through it.
- *
- * An ordinary client trains on examples from the server. A "visitor" trains only on those of the person at the device.
- * Each round offers visitors a number of tasks without examples, which are called places.
+ * and a timer.
  */
 import { socketUrl } from '../gateway/address';
 import { Client, type ClientView, type MayUpload, type OpenConnection } from '../gateway/client';
@@ -33,9 +30,8 @@ export interface TabOptions
    */
   readonly makeWorker: (name: 'trainer' | 'ticker') => WorkerLike;
   readonly onChange: () => void;
-  /** Called when a task of a run with masked updates begins, with the verified privacy settings of that run. */
+  /** Called when a task of a protected run begins, with its verified terms. */
   readonly onTerms?: (terms: Terms) => void;
-  /** Called before each upload. A callback that returns false must also end the client or give up the task. */
   readonly mayUpload?: MayUpload | undefined;
 }
 
@@ -48,7 +44,6 @@ const SCREEN_ON_MS = 600_000;
 export class TabClient {
   readonly screen: ScreenLock;
   protected readonly trainer: TunedTrainer;
-  /** The state machine, which passes the gateway's tasks to the trainer and uploads their updates. */
   readonly #client: Client;
   readonly #ticker: RestartingWorker;
   readonly #keepsScreenOn: boolean;
@@ -60,7 +55,6 @@ export class TabClient {
   constructor({ keepsScreenOn, makeWorker, onChange, onTerms, mayUpload, ...settings }: TabOptions) {
     const { gateway, threads } = settings;
     this.#keepsScreenOn = keepsScreenOn;
-    // `threads` lists the thread counts to try. The trainer begins with the first, and keeps the fastest.
     this.trainer = new TunedTrainer(() => new WorkerTrainer(() => makeWorker('trainer')), threads);
     const connect: OpenConnection = (handlers) =>
       new Connection({
@@ -84,7 +78,6 @@ export class TabClient {
     this.trainer.post({ type: 'settings', settings: { ...settings, objectsFolder, threads: threads[0]! } });
   }
 
-  /** The client's state. `current` is the task in training, and `stuck` means that an error has stopped the client. */
   get view(): ClientView {
     return this.#client.view;
   }
@@ -154,7 +147,6 @@ export class TabClient {
     return message;
   }
 
-  /** Announce that the page is closing, so that the gateway reassigns its tasks at once. */
   readonly #leave = (): void => this.#client.leave();
 
   /** Check the client's timeouts, and keep the screen on during a task and for `SCREEN_ON_MS` after it. */

@@ -56,7 +56,6 @@ export function readCsv(name: string, bytes: Uint8Array, schema: TableSchema): C
   for (let line = headerIndex + 1; line < lines.length; line++) {
     if (lines[line]!.every((cell) => cell === '')) continue;
     const row = columns.map((column, index) => plainCell(column, cellsByColumn[index]![line]!, notation));
-    // A column is required if the schema has no replacement for its missing values.
     const missingAt = columns.findIndex((column, index) => row[index] === '' && isRequired(column));
     if (missingAt >= 0) {
       problems.push(

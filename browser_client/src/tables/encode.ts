@@ -1,7 +1,7 @@
 /**
  * Converts the cells of a table's row into the vector that a model takes, as data/tables/encode.py does. A category
- * becomes one-hot values, with a last one for unknown words. A "gap" is a missing value. It becomes all zeros in a
- * category, and the number `column.gap` in other columns. A `Notation` says how a table writes decimals and dates.
+ * becomes one-hot values, with a last one for unknown words. A gap becomes all zeros in a category, and the number
+ * `column.gap` in other columns.
  */
 import { GAPS, NO, NO_VALUE, type Scaling, type TableSchema, YES } from '../schemas/generated/tables';
 import type { Rows } from '../training/shards';

@@ -16,7 +16,6 @@ export const encodeBytes: Encoder = (text, length) => [...new TextEncoder().enco
  */
 export async function encoderOf(json: string, addsSpecialTokens = true): Promise<Encoder> {
   const { Tokenizer } = await within(CHUNK_MS, import('@huggingface/tokenizers'));
-  // `repaired` adapts the description, so that the JavaScript library gives the same ids as Python's.
   const tokenizer = new Tokenizer(JSON.parse(repaired(json)) as object, {});
   return (text, length) => {
     const all = tokenizer.encode(text, { add_special_tokens: addsSpecialTokens }).ids;

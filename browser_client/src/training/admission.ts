@@ -1,12 +1,7 @@
 /**
- * Holds each task to what the person at this browser has agreed to. `TaskRunner` asks here before it trains.
+ * Holds each task to what the person at this browser has agreed to.
  *
- * A run's terms state its privacy protection, such as the noise, and are null for a plain run without masks. They must
- * meet the policy, which is the least that the person demands. Examples that the person has added ("own" examples) are
- * used only under exactly the terms that the person agreed to.
- *
- * A task without a `shard` of examples from the server is a "place" for a website's visitor, which only own examples
- * can fill. In any other task, own examples would replace those of a simulated user.
+ * A run's terms must meet the policy. Own examples are used only under exactly the terms that the person agreed to.
  */
 import { claimRound } from '../privacy/own_rounds';
 import {
@@ -93,13 +88,12 @@ export class Admission {
   /** Decide whether a task may use own examples. Granting that also records the round, where rounds are limited. */
   async #permission(own: OwnExamples, task: Task, spec: TaskSpec, terms: Terms | null): Promise<Permission> {
     if (!isSameTerms(own.terms, terms)) return refused('the run has other terms than those that you agreed to');
-    // Instead of training, a run can ask for the sums of each class's features, which needs its own consent.
+    // Class sums need their own consent.
     const asksForSums = spec.sums > 0;
     if (asksForSums !== (own.sendsClassSums ?? false)) {
       return refused(`the run asks for ${asksForSums ? 'class sums' : 'training'}, and you have not agreed to that`);
     }
-    // With SCAFFOLD's control variates, personal layers or Ditto, the server stores state for each user. If the token
-    // is public, strangers could download that state.
+    // The server stores user states. If the token is public, strangers could download them.
     const keepsUserState = spec.has_control || spec.personal.length > 0 || spec.ditto > 0;
     if (own.isPublic && keepsUserState) {
       return refused("they would shape a user's personal model or correction, which other visitors can download");
@@ -114,8 +108,6 @@ export class Admission {
     // The run's ε holds for a limited number of rounds, which `claim` counts on the disk for all tabs of this browser.
     const claim = await this.claim(task.round, terms).catch(() => null);
     if (claim === null) return refused('this browser cannot store how often they were used');
-    // `spent` means that all allowed rounds are used. The other denial, `too_close`, means that this update could end
-    // up in the same sum as an earlier one of this browser, so a later round may still be granted.
     if (claim === 'spent') return refused("this device has taken part as often as the run's terms allow");
     return claim === 'granted' ? GRANTED : NOT_IN_THIS_ROUND;
   }

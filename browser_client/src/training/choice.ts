@@ -1,8 +1,5 @@
 /**
  * Chooses the training engine: the requested one, or else the preferred one that can train the model in this browser.
- *
- * An engine is a runtime that computes training steps, such as onnxruntime on the GPU. Its `EngineMaker` describes it
- * without loading it. A model's artifacts contain several sets of files, and each engine can open one of these sets.
  */
 import { EngineError, type EngineMaker, moduleName } from './engine';
 

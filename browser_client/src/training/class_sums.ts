@@ -1,10 +1,5 @@
 /**
- * Does a task of a run with class sums. Instead of training, the client adds up the features of its examples for each
- * class, and the server solves for a linear head from all sums. agents/core/heads has the method, and docs/protocol.md
- * the order of the values.
- *
- * An example's features are the output of the model's frozen layers, which is the input of the head. A shard is the
- * examples of one user. The fields with `images` count examples of any type.
+ * Does a task of a run with class sums. agents/core/heads has the method, and docs/protocol.md the order of the values.
  */
 import { CheckError } from '../schemas/checks';
 import type { Engine } from './engine';
@@ -131,8 +126,8 @@ export async function sumClasses(
  */
 function emptySums({ task, spec }: TaskInputs, classes: number, width: number): ClassSums {
   const sums = new ClassSums(spec.sums, classes, width);
-  // A task without a shard on the server is for a website's visitor, who brings a few private examples. From the Gram
-  // matrix of so few, the server could recover single examples, even if it sees only the sum of a round's updates.
+  // A task without a shard is a place, to which a visitor brings a few private examples. From the Gram matrix of so
+  // few, the server could recover single examples, even if it sees only the sum of a round's updates.
   if (sums.hasGram && task.shard === null) throw new CheckError('spec: a visitor sends no Gram matrix');
   return sums;
 }

@@ -1,8 +1,6 @@
 /**
- * The contract of a training engine, the program that computes predictions and training steps. Each module in
- * `engines/` fulfils it. The functions at the end implement the conventions that all engines share: how they are named,
- * report failures, check their inputs, and stay within memory. The manifest describes a model, and lists its files by
- * role.
+ * The contract of a training engine. Each module in `engines/` fulfils it. The functions at the end implement the
+ * conventions that all engines share: how they are named, report failures, check their inputs, and stay within memory.
  */
 import type { Manifest } from '../schemas/generated/manifest';
 import { sizeOf } from './manifest';
@@ -19,7 +17,10 @@ export interface Speed {
   readonly cpuSpeed: number | null;
 }
 
-/** One trainable copy of the model. Each call must end before the next one begins. */
+/**
+ * One trainable copy of the model. Each call must end before the next one begins. For each task, the caller uses
+ * `begin`, computes the examples' `features`, predicts and trains on those, and reads the `parameters`.
+ */
 export interface Engine {
   /**
    * Set the trainable parameters and reset the optimizer. `learningRate` applies to all steps until the next `begin`.

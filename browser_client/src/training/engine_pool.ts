@@ -1,10 +1,6 @@
 /**
- * Keeps a working engine open for the model that a worker trains. An engine is a program that computes the steps, such
- * as onnxruntime on the GPU. If one fails, the next in the order of preference takes over.
- *
- * An `EngineMaker` describes an engine and opens it. A model's manifest offers named sets of files, and `maker.opens`
- * names the set that the engine needs. The imported `choose` returns the requested or else the best usable engine for
- * such sets, with the reason for that choice.
+ * Keeps a working engine open for the model that a worker trains. If one fails, the next in the order of preference
+ * takes over.
  */
 import type { FeatureCache } from '../objects/feature_cache';
 import type { ObjectStore } from '../objects/store';
@@ -103,9 +99,7 @@ export class EnginePool {
       if (typeof result === 'string') break;
       await this.#reportEngine(choice);
       const { speed, cpuSpeed } = result;
-      // `cpuSpeed` is measured only for comparison with an engine on the GPU.
       const runsOnCpu = cpuSpeed === null;
-      // `threaded` asks the page to try other thread counts, which only helps on the CPU.
       return this.emit({ type: 'measured', speed, threaded: isFirst && runsOnCpu, reason: formatSpeed(speed) });
     }
     this.emit({ type: 'measured', speed: null, threaded: false, reason: 'not measured' });
@@ -147,7 +141,6 @@ export class EnginePool {
     for (;;) {
       const choice = await this.choose(job);
       const files = [...filesOf(manifest, choice.maker.opens)];
-      // Keep these files from being evicted from the browser's cache.
       this.objects.need(
         'engine',
         files.map(([, ref]) => ref),

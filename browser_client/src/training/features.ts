@@ -1,10 +1,6 @@
 /**
- * Provides features, the inputs of a model's trained layers, during one task. The task first predicts all examples of
- * its shard (one user's data) with `compute`, and the training steps reuse those features. "Generated" examples are
- * augmented copies.
- *
- * The values of several examples lie one after the other in a flat array. `part(values, count, index)` returns those of
- * one example, and `joined` concatenates arrays. `shard.inputs(start, end)` converts a range into the model's inputs.
+ * Provides the features during one task. The task first predicts all examples of its shard with `compute`, and the
+ * training steps reuse those features.
  */
 import { joined, part } from './batch_values';
 import type { Engine } from './engine';
@@ -50,8 +46,6 @@ export class Features {
     const { layers, shard } = this;
     const count = indices.length;
     if (layers) {
-      // `layers.features` finds cached results by the examples' content, for which it must convert and hash them.
-      // `ofShard` is a faster cache in front of it, which goes by their indices.
       const compute = () => layers.features(this.#inputs(indices), count);
       const features = await layers.ofShard(shard, indices.join(), compute);
       this.#keep(features, indices);
@@ -90,8 +84,7 @@ export class Features {
     const compute = (): Promise<Float32Array<ArrayBuffer>> => this.#ofGenerated(batch);
     const { layers, shard } = this;
     const first = indices[0]!;
-    // A batch has a `recipe` if its copies are the same in every round. It describes how they follow from the first
-    // example. Only such copies can be cached.
+    // Only copies with a `recipe` are the same in every round, and can be cached.
     if (layers === null || recipe === undefined) return joined([originals, await compute()]);
     // Look them up by the example's index in the shard, then by its content, and compute them only if both fail.
     const find = () => layers.ofGenerated(shard.inputs(first, first + 1), recipe, compute);

@@ -1,6 +1,6 @@
 /**
  * Runs a model's frozen layers only once for each example, across tasks and rounds. Their outputs, the features, are
- * cached under a name that consists of digests of the layers and of the example. A shard is the examples of one user.
+ * cached under a name that consists of digests of the layers and of the example.
  */
 import { type FeatureCache, MemoryFeatures } from '../objects/feature_cache';
 import { sha256Hex } from '../objects/digest';
@@ -11,8 +11,8 @@ import type { Engine } from './engine';
 import type { Shard } from './kind';
 
 /**
- * A manifest lists files by role. These patterns match the roles of the graph with the frozen layers (the model's
- * "prefix"), and of the file that may have its weights, in their variants for different engines.
+ * These patterns match the roles of the prefix's graph, and of the file that may have its weights, in their variants
+ * for different engines.
  */
 const GRAPH = /^(half_|vit_)?prefix(_model)?$/;
 const WEIGHTS = /^(half_)?weights$/;

@@ -1,6 +1,6 @@
 /**
- * The interface of a task type. It defines what a user's examples are, how to read the model's outputs, and what a
- * training step is. Each module in `kinds/` is one task type, as each in agents/core/learning/task_types is in Python.
+ * The interface of a task type. Each module in `kinds/` is one task type, as each in agents/core/learning/task_types is
+ * in Python.
  */
 import type { Manifest } from '../schemas/generated/manifest';
 import type { Task, TaskSpec } from '../schemas/generated/protocol';
@@ -50,7 +50,6 @@ export type Exhibit =
   | { readonly type: 'windows' | 'texts'; readonly texts: readonly string[] }
   | { readonly type: 'texts'; readonly tokens: readonly (readonly number[])[] };
 
-/** The examples of one user. */
 export interface Shard {
   /** Identifies the examples and the model, as a key for caching. Examples added in this browser have no id. */
   readonly id?: string;

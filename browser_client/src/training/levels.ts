@@ -1,6 +1,4 @@
-/**
- * Turns a quantity into a label. A model that estimates a quantity has some of its values, the levels, as its classes.
- */
+/** Turns a quantity into a label. The classes of a regression are its levels. */
 
 /** Return the index of the level that is nearest to a quantity. */
 export function nearest(levels: readonly number[], quantity: number): number {

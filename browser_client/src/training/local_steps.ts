@@ -23,9 +23,9 @@ export function correctsSteps(spec: TaskSpec): boolean {
 }
 
 /**
- * Trains with corrected steps. The engine, which runs the model, takes a plain step of SGD. This class derives the
- * gradient from that step, adds the further terms, and loads the result into the engine before the next step. The
- * engine's optimizer must have no state, because loading parameters resets it.
+ * Trains with corrected steps. The engine takes a plain step of SGD. This class derives the gradient from that step,
+ * adds the further terms, and loads the result into the engine before the next step. The engine's optimizer must have
+ * no state, because loading parameters resets it.
  */
 export class CorrectedSteps {
   /** The parameters before the next step. */
@@ -53,7 +53,6 @@ export class CorrectedSteps {
   async trainStep(features: Float32Array<ArrayBuffer>, targets: readonly number[]): Promise<number> {
     const loss = await this.engine.trainStep(features, targets);
     this.correct(await this.engine.parameters());
-    // `begin` loads the corrected parameters into the engine.
     await this.engine.begin(this.parameters, this.spec.learning_rate);
     return loss;
   }

@@ -1,8 +1,4 @@
-/**
- * Reads the manifest, the JSON file that describes a model which `fedbus artifacts build` has prepared for training. It
- * lists each file under a role, such as `step` or `weights`, and the set of roles that each kind of engine opens.
- * An engine is a runtime that computes training steps, such as onnxruntime on the CPU or on the GPU.
- */
+/** Reads the manifest of a model's artifacts. */
 import { CheckError, parseJson } from '../schemas/checks';
 import { ORT_TRAINING } from '../schemas/generated/constants';
 import { type ImageSpec, Manifest, type Resizing } from '../schemas/generated/manifest';
@@ -20,7 +16,6 @@ export const sidesOf = (size: ImageSpec['image_size']): readonly [height: number
 
 /** Return the shape of one example as the model takes it. */
 export function inputShape(model: Manifest['model']): readonly number[] {
-  // Only a model for vectors has `values`, and only one for texts has `tokens`. Each is the length of an example.
   if ('values' in model) return [model.values];
   return 'tokens' in model ? [model.tokens] : [model.channels, ...sidesOf(model.image_size)];
 }
@@ -43,7 +38,6 @@ export function resizingOf({ base }: Manifest): Resizing {
  */
 export function offered({ engines, files, prefix }: Manifest): Readonly<Record<string, readonly string[]>> {
   if (Object.keys(engines).length > 0) return engines;
-  // A model with a `prefix` is split into frozen first layers, and the trained rest, which is the suffix.
   const model =
     prefix === null
       ? ['training_model', 'eval_model', 'checkpoint']

@@ -1,7 +1,4 @@
-/**
- * Plans the memory for training a model, from the sizes in its manifest. So a browser can reject a model that is too
- * large before downloading it. The manifest's fields `…_per_image` are bytes for one example of any type.
- */
+/** Plans the memory for training a model from its manifest, so that too large a model is never downloaded. */
 import type { Manifest } from '../schemas/generated/manifest';
 import type { Ref } from '../schemas/generated/protocol';
 

@@ -1,7 +1,4 @@
-/**
- * Loads a build of onnxruntime-web with its WebAssembly binary. The modules in `engines/` use it to provide engines,
- * the interchangeable runtimes that compute training steps.
- */
+/** Loads a build of onnxruntime-web with its WebAssembly binary. */
 import { withRetries } from '../objects/requests';
 import { isStall, receive, scriptLoaded } from '../objects/stalls';
 import type { Manifest } from '../schemas/generated/manifest';
@@ -101,9 +98,6 @@ export type Opener<Ort> = (ort: Ort, manifest: Manifest, files: EngineFiles, opt
 /**
  * Return the methods of an engine that runs on the CPU. `runtime` loads the JavaScript of onnxruntime-web, and `binary`
  * names its large WebAssembly file, which is loaded only to measure or to open a model.
- *
- * While it chooses an engine, the worker calls `whyNot` for an obstacle in this browser, and `measure` for the speed.
- * It reports the `label` to the server, and calls `open` for each model.
  */
 export function onCpu<Ort extends Runtime & { readonly env: OrtEnv }>(
   runtime: (options: EngineOptions) => Promise<Ort>,
@@ -123,7 +117,6 @@ export function onCpu<Ort extends Runtime & { readonly env: OrtEnv }>(
     },
     async measure(options) {
       const ort = await load(options);
-      // `cpuSpeed` is only for comparing a GPU engine with the CPU.
       return { speed: await measureGflops(ort, 'wasm'), cpuSpeed: null };
     },
     open: async (manifest, files, options) => open(await load(options), manifest, files, options),

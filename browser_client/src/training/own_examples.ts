@@ -2,9 +2,8 @@
  * Describes the examples that the person at this browser has added, with what an update's metrics may report about
  * them. The examples never leave the browser; the update trained on them does.
  *
- * A task normally comes with a shard, the file with a simulated user's examples. Own examples replace those of one such
- * user in each round, and the update has that user's weight. A task without a shard is a "place" for a website's
- * visitor, which only own examples can fill.
+ * Own examples fill a place, or replace those of one simulated user in each round. In the second case, the update has
+ * that user's weight.
  */
 import type { Terms } from '../privacy/policy';
 import type { Task, UpdateMetrics } from '../schemas/generated/protocol';
@@ -25,7 +24,7 @@ export interface OwnExamples {
    * user, so runs with such stored state must not use the examples.
    */
   readonly isPublic?: boolean;
-  /** True if the person has agreed to send the sums of each class's features. The examples are then not trained on. */
+  /** True if the person has agreed to send class sums. The examples are then not trained on. */
   readonly sendsClassSums?: boolean;
   /** The rounds that used the examples before this worker started. The worker does not use them there again. */
   readonly usedRounds?: readonly number[];

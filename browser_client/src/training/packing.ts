@@ -1,7 +1,4 @@
-/**
- * Turns the result of a task into what leaves the device. In a plain run that is the encoded update. In a protected run
- * it is masked, and comes with seals: the seeds of the masks, encrypted for the helpers who later unmask the sum.
- */
+/** Turns the result of a task into what leaves the device: the encoded update, or the masked one with its seals. */
 import { CHUNK_MS, within } from '../objects/stalls';
 import type { Terms } from '../privacy/policy';
 import type { Task, TaskProtection, TaskSpec, UpdateMetrics } from '../schemas/generated/protocol';
@@ -16,11 +13,11 @@ interface Upload {
 }
 
 export interface Packing {
-  /** The privacy settings that the helpers have signed, such as the noise. Null in a plain run. */
+  /** Null in a plain run. */
   readonly terms: Terms | null;
   /**
-   * Return the upload. A result has `sums` over its examples if the model is solved from those, and otherwise a `delta`
-   * of the weights. `isOwn` is true for examples of the person at this browser, whose predictions and losses stay here.
+   * Return the upload. `isOwn` is true for examples of the person at this browser, whose predictions and losses stay
+   * here.
    */
   pack(result: TaskResult, isOwn: boolean): Promise<Upload>;
 }

@@ -1,7 +1,4 @@
-/**
- * Downloads the data that all tasks of a round share, for `TaskRunner`. A task refers to its round's spec, which
- * contains the settings, and refers in turn to the model's manifest and to the round's parameters, the "base".
- */
+/** Downloads the data that all tasks of a round share: its spec, the model's manifest, and the base parameters. */
 import type { ObjectStore } from '../objects/store';
 import { parseJson } from '../schemas/checks';
 import type { Manifest } from '../schemas/generated/manifest';
@@ -14,14 +11,12 @@ import { personalRanges, type Range, readVector } from './user_state';
 export interface RoundInputs {
   readonly spec: TaskSpec;
   readonly manifest: Manifest;
-  /** The model and the batch size, by which the pool chooses an engine, the runtime that computes the steps. */
   readonly job: Job;
-  /** Decodes examples and reads predictions for this type of model, such as an image classifier. */
   readonly taskType: TaskType;
   readonly base: Float32Array;
   /** The server's control variate for SCAFFOLD. It is null if it is all zeros, or if the run has none. */
   readonly control: Float32Array | null;
-  /** The positions of the personal parameters, which each user keeps instead of having them averaged. */
+  /** The positions of the personal parameters. */
   readonly personal: readonly Range[];
 }
 
@@ -68,10 +63,8 @@ export class Rounds {
     // Reject a model that cannot be trained here before downloading it.
     await this.engines.choose(job);
 
-    // Protect these objects from eviction from the browser's cache, until the next round replaces them.
     const needed = [spec.artifacts, spec.base_model, spec.control].filter((object) => object !== null);
     objects.need('round', needed);
-    // Given the run's name, the cache evicts that run's previous model when it stores this one.
     const bytes = sameBase ?? (await objects.get(spec.base_model, spec.run));
     const base = new Float32Array(bytes.buffer, bytes.byteOffset, bytes.byteLength / Float32Array.BYTES_PER_ELEMENT);
     let control = null;

@@ -1,11 +1,6 @@
 /**
- * Queues the work of the training worker: the tasks that the server (the gateway) assigns, and the predictions
- * ("guesses") that the page requests in between. They share one engine, a runtime such as onnxruntime on the GPU. So
- * they run one after another, and each is reported in `TrainerEvent`s.
- *
- * A task is one user's work in one round, and its lease is the id under which the gateway has assigned it. It refers to
- * files with the round's settings (`spec`) and with the user's examples (`shard`). "Own" examples are those of the
- * person at this browser, which take the place of a shard if `Admission` allows it.
+ * Queues the work of the training worker: the tasks that the gateway assigns, and the guesses that the page requests in
+ * between. They share one engine, so they run one after another.
  */
 import { type FeatureCache, MemoryFeatures } from '../objects/feature_cache';
 import { sha256Hex } from '../objects/digest';
@@ -32,10 +27,7 @@ import { readVector } from './user_state';
 
 type GuessCommand = Extract<TrainerCommand, { readonly type: 'guess' }>;
 
-/**
- * Most bytes of shards in the memory of a headless tab, which trains without showing anything to a person. 2,000 photos
- * of 224 × 224 pixels have 301 MB.
- */
+/** Most bytes of shards in the memory of a headless tab. 2,000 photos of 224 × 224 pixels have 301 MB. */
 const KEPT_SHARD_BYTES = 320 * 2 ** 20;
 /** Fewest milliseconds between two reports of a headless tab's progress. One costs about as much as a short step. */
 const HEADLESS_PROGRESS_MS = 200;
@@ -76,7 +68,6 @@ export class TaskRunner {
    */
   async prepare(task: Task): Promise<void> {
     const missing = this.#notInMemory(task);
-    // `need` protects the files from eviction from the cache, until the next call with the same label.
     this.objects.need('next task', [task.spec, ...missing]);
     await Promise.allSettled([this.#rounds.get(task.spec), ...missing.map((ref) => this.objects.get(ref))]);
   }
@@ -128,23 +119,17 @@ export class TaskRunner {
     // 1. Load the round, and check that the tab may train for it.
     this.objects.need('task', [task.spec, ...this.#notInMemory(task)]);
     const round = await this.#rounds.get(task.spec);
-    // All tasks of the round share these: `base` has the parameters to start from, `control` is SCAFFOLD's variate, and
-    // `personal` has the positions of the parameters that users keep to themselves.
     const { spec, manifest, taskType, base, control, personal } = round;
-    // `terms` are the run's verified privacy settings, such as the noise, or null if updates are not masked. `pack`
-    // later encodes or masks the update accordingly.
     const { terms, pack } = await this.#admission.admit(task, spec);
 
     // 2. Choose the examples. The user's shard is loaded even if own examples replace it. Otherwise a gateway could
-    // withhold the shard, and conclude from a finished task that this person has own examples.
-    // The task of a website's visitor has no shard, and so needs own examples.
+    //    withhold the shard, and conclude from a finished task that this person has own examples.
     const usersShard = task.shard && (await this.#shardBytes(task.run, task.shard));
     this.#current!.isMasked = terms !== null;
     const own = await this.#admission.ownFor(task, spec, terms);
-    // The id is the key under which the shard's features are cached. `ownFor` has thrown if there are no examples.
+    // `ownFor` has thrown if there are no examples.
     const id = `${spec.artifacts.sha256} ${task.shard?.sha256}`;
     const shard = own === null ? { ...taskType.decode(usersShard!), id } : this.#shardOf(own, round);
-    // Some methods store a vector for each user between rounds, such as a control variate or a personal model.
     const state =
       task.state === null ? null : readVector(await this.objects.get(task.state), base.length, "the user's state");
     const trainedTask = own === null ? task : { ...task, labels: own.labels };
@@ -152,7 +137,6 @@ export class TaskRunner {
     this.emit({
       type: 'started',
       lease,
-      // These are the examples for display. A headless tab gets an empty list instead.
       exhibit: this.isHeadless ? { type: 'texts', texts: [] } : shard.exhibit,
       tokenizer: manifest.files[TOKENIZER] ?? null,
       classes: manifest.model.classes,
@@ -162,7 +146,7 @@ export class TaskRunner {
       terms,
     });
 
-    // 3. Train. The pool opens the round's model (`job`) in an engine. If that fails, the next engine starts over.
+    // 3. Train. If an engine fails, the next one starts over.
     const featureCache = own === null ? this.usersFeatures : this.#ownFeatures;
     const result = await this.engines.use(round.job, featureCache, (engine, layers) => {
       engineReadyAt = performance.now();
@@ -178,7 +162,6 @@ export class TaskRunner {
       const isOver = (): boolean => performance.now() - started >= 1000 * (spec.time_limit_s ?? Infinity);
       const atOnce = forwardBatch(manifest);
       const inputs = { task: trainedTask, spec, shard, base, state, control, personal, layers, atOnce };
-      // Some runs solve their last layer from the sum of the features of each class, and take no gradient steps.
       if (spec.sums > 0) return sumClasses(inputs, taskType, engine, onProgress);
       return runTask(inputs, taskType, engine, onProgress, isOver);
     });
@@ -186,7 +169,6 @@ export class TaskRunner {
     // 4. Pack the update. Only a classroom lesson sets `scale`, to show what a cheating client can do.
     const scale = own?.scale;
     if (scale !== undefined) result.delta.set(result.delta.map((value) => scale * value));
-    // `withVerdicts` adds a visitor's running totals of predicted and of misclassified examples.
     const counted = own ? withVerdicts(result.metrics, own, hasQuantity(manifest)) : result.metrics;
     const metrics = { ...counted, fetch_s: (engineReadyAt - started) / 1000 };
     const upload = await pack({ ...result, metrics }, /* isOwn */ own !== null);

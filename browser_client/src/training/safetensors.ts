@@ -106,7 +106,6 @@ export function findTensor(
   { what, size, entries }: Header,
 ): { readonly shape: readonly number[]; readonly data: Uint8Array<ArrayBuffer> } {
   if (!Object.hasOwn(entries, name)) throw new CheckError(`${what}: the tensor ${name} is missing`);
-  // Validate the entry: the wanted type, exactly `axes` sizes, and the start and end of its bytes after the header.
   const checkEntry = record({
     dtype: literal(dtype),
     shape: list(integer(0), axes, axes),

@@ -20,8 +20,6 @@ const TICK_MS = 250;
  * A `ticker` posts a message four times a second. Browsers can slow the timers of a hidden page down to one call a
  * minute, but not those of its workers. `servesAsThread` takes over a worker that is an extra thread of the Vision
  * Transformer's kernels, and then returns true. Any other worker is a trainer.
- *
- * `engines` are the runtimes with which a trainer can compute, such as onnxruntime on the CPU or on the GPU.
  */
 export function serve(engines: Engines): void {
   if (self.name === 'ticker') return void setInterval(() => self.postMessage(null), TICK_MS);
@@ -36,7 +34,6 @@ export function serve(engines: Engines): void {
   };
 }
 
-/** Return the options for the pool that chooses among the engines. `engine` names a requested one, or is empty. */
 export function poolOptions({ engine, ...settings }: EngineSettings, engines: Engines): PoolOptions {
   // Not every browser has `deviceMemory`.
   const { deviceMemory } = navigator as { deviceMemory?: number };
@@ -53,7 +50,6 @@ async function open(settings: TrainerSettings, engines: Engines): Promise<TaskRu
   const objects = new ObjectStore(folder, cache, onDownload, authorizedFetch(token));
   // Cache the outputs of the model's frozen layers on the device, unless the page allows no storage.
   const featureCache = cacheBytes === 0 ? new MemoryFeatures() : deviceFeatures();
-  // A `headless` tab only trains, and shows no examples.
   const runner = new TaskRunner(poolOptions(settings, engines), objects, emit, featureCache, settings.headless);
   await announce(runner).catch((error: unknown) => {
     // The command `measure` tries a stalled download again, and reports it then.
@@ -83,18 +79,9 @@ function reportUnable(error: unknown): void {
 }
 
 /**
- * Pass a command of the page to the runner, which reports back through `emit`. A task is the training on one user's
- * examples in one round, and its `lease` is the id under which the gateway has assigned it to this tab.
- *
- * - `measure` loads the engine and measures its speed.
- * - `open` loads a model ahead of its first task. `artifacts` refers to the list of the model's files.
- * - `prepare` downloads the data of a task, while another one may still be training.
- * - `run` trains a task.
- * - `drop` abandons a running task. That is possible because commands do not wait for each other.
- * - `policy` sets the least privacy protection that a run must have. Tasks of other runs are refused.
- * - `own` supplies examples that the person at this device has added for training. Null withdraws them.
- * - `guess` predicts the classes of some examples, without training.
- * - `settings` needs nothing here, because `serve` has already created the runner from it.
+ * Pass a command of the page to the runner, which reports back through `emit`. Commands do not wait for each other, so
+ * that `drop` can abandon a running task. `settings` needs nothing here, because `serve` has already created the runner
+ * from it.
  */
 async function handle(command: TrainerCommand, runner: TaskRunner): Promise<void> {
   if (command.type === 'measure') await measure(runner).catch(reportUnable);

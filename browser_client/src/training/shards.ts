@@ -1,6 +1,6 @@
 /**
- * The format of shards. A shard holds the examples of one user, without labels, as a safetensors file with a single
- * tensor: `images`, `vectors` or `tokens`. Its first axis counts the examples.
+ * The format of shards. A shard has no labels, and is a safetensors file with a single tensor: `images`, `vectors` or
+ * `tokens`. Its first axis counts the examples.
  */
 import { bytesOf } from '../schemas/bytes';
 import { type DataType, findTensor, readHeader, writeFile } from './safetensors';
@@ -53,15 +53,12 @@ export function readTokens(file: Uint8Array<ArrayBuffer>): Rows<Int32Array<Array
   return { count: shape[0]!, size: shape[1]!, data: new Int32Array(data.slice().buffer) };
 }
 
-/** Return a shard with these images. */
 export const writeImages = ({ count, height, width, channels, data }: Images): Uint8Array<ArrayBuffer> =>
   writeTensor('images', 'U8', [count, height, width, channels], data);
 
-/** Return a shard with these vectors. */
 export const writeVectors = ({ count, size, data }: Rows<Float32Array>): Uint8Array<ArrayBuffer> =>
   writeTensor('vectors', 'F32', [count, size], data);
 
-/** Return a shard with these texts or windows of token ids. */
 export const writeTokens = ({ count, size, data }: Rows<Int32Array>): Uint8Array<ArrayBuffer> =>
   writeTensor('tokens', 'I32', [count, size], data);
 

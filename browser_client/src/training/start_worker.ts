@@ -1,7 +1,7 @@
 /** Starts workers that fire `error` if the download of their script stalls, as they do if it fails. */
 import { scriptLoaded } from '../objects/stalls';
 
-/** The message with which a worker's script says that it has arrived. The worker's owner does not receive it. */
+/** The message with which a worker's script says that it has arrived. The worker's creator does not receive it. */
 export const LOADED = 'loaded';
 /** The message of the event `error` after a stall. */
 export const STALLED = 'its script stalled, so it did not load';

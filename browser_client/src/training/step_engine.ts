@@ -1,9 +1,7 @@
 /**
- * Trains with ONNX graphs that contain a whole training step, as artifacts/engines/step.py does. All engines on the
- * current onnxruntime-web use this module.
+ * Trains with ONNX graphs that contain a whole training step, as artifacts/engines/step.py does.
  *
- * The graphs keep no state: a step takes the parameters as an input, and returns new ones. For each task, the caller
- * uses `begin`, computes the examples' `features`, predicts and trains on those, and reads the `parameters`.
+ * The graphs keep no state: a step takes the parameters as an input, and returns new ones.
  */
 import type * as Ort from 'onnxruntime-web';
 import { WEIGHTS_FILE } from '../schemas/generated/constants';
@@ -91,7 +89,6 @@ class StepEngine implements Engine {
     });
   }
 
-  /** Start a task from the parameters `base`, with a fresh optimizer. */
   async begin(base: Float32Array, learningRate: number): Promise<void> {
     const count = this.manifest.trainable_count;
     checkBase(base, this.manifest);
@@ -140,7 +137,6 @@ class StepEngine implements Engine {
     return this.trainTowards(features, softTargets(labels, this.spec.outputs.at(-1)!, this.manifest.label_smoothing));
   }
 
-  /** Take one step on n examples with n times the learning rate, so that it replaces n steps on single examples. */
   async trainSummed(features: Float32Array<ArrayBuffer>, labels: readonly number[]): Promise<number> {
     const feeds = this.#currentFeeds();
     const rate = feeds.learning_rate!;
@@ -150,7 +146,6 @@ class StepEngine implements Engine {
     return loss;
   }
 
-  /** Take one step towards soft targets, which have a weight for each output. Return the loss before the step. */
   async trainTowards(features: Float32Array<ArrayBuffer>, targets: Float32Array): Promise<number> {
     const feeds = this.#currentFeeds();
     const { features: shape, outputs, state } = this.spec;

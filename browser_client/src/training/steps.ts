@@ -1,8 +1,8 @@
 /**
- * Turns the batches of a task into the steps that an engine trains on, for `runTask`.
+ * Turns the batches of a task into the steps that an engine trains on.
  *
- * A batch names examples of the user, and may add generated ones, which are augmented copies. A run that trains on the
- * model's mistakes can also repeat the examples that the model gets right. These do not count as trained.
+ * A run that trains on the model's mistakes can also repeat the examples that the model gets right. These do not count
+ * as trained.
  */
 import { MAX_JOINED } from '../schemas/generated/constants';
 import { joined } from './batch_values';

@@ -1,10 +1,4 @@
-/**
- * Trains one task, which is one user's work in one round, in the same steps as agents/core/learning/task.py. The task
- * contains the user's labels, the shard their examples, and the spec the settings of the round.
- *
- * Some methods keep a state for each user between rounds: the control variate of SCAFFOLD, the personal model of Ditto,
- * or the values of personal parameters, which the user trains but does not share.
- */
+/** Trains one task in the same steps as agents/core/learning/task.py. */
 import { CheckError } from '../schemas/checks';
 import { MAX_LOSSES, NOT_PREDICTED, SHORTCUTS } from '../schemas/generated/constants';
 import type { Task, TaskSpec, UpdateMetrics } from '../schemas/generated/protocol';
@@ -36,9 +30,7 @@ export interface TaskProgress {
  */
 export interface TaskResult {
   readonly delta: Float32Array<ArrayBuffer>;
-  /**
-   * In some runs, the update is the sum of the features of each class, and `delta` is empty. `runTask` never sets it.
-   */
+  /** In a run with class sums, these are the update, and `delta` is empty. `runTask` never sets them. */
   readonly sums?: Float64Array;
   readonly state: Float32Array<ArrayBuffer> | null;
   readonly metrics: UpdateMetrics;
@@ -115,7 +107,6 @@ async function predictAll(
 ): Promise<Features> {
   const { task, spec, shard, layers = null, keptValues } = inputs;
   const atOnce = Math.min(taskType.predictBatchSize, inputs.atOnce ?? Infinity);
-  // Features are the inputs of the trainable layers: the examples after any frozen layers.
   const features = new Features(engine, layers, shard, atOnce, reporter.reportIfLate, keptValues);
   const { predictions } = reporter;
   const skipUpTo = (end: number): void => {
@@ -165,7 +156,6 @@ export async function runTask(
   await engine.begin(base, spec.learning_rate);
   const shardFeatures = await predictAll(inputs, taskType, engine, reporter);
   const { predictions } = reporter;
-  // `select` chooses all labelled examples, or only the misclassified ones. The result is their indices.
   const chosen = selectExamples(predictions, task.labels, spec.select);
   const predicted = performance.now();
   await reporter.report();
@@ -178,12 +168,10 @@ export async function runTask(
   const steps = new TrainingSteps(shardFeatures, () => shard.batches(chosen, task, spec), areStepsReused);
   // This total is only for the progress. Each chosen example comes with `augmentations` altered copies.
   const toTrain = chosen.length * (1 + spec.augmentations) * passes;
-  // The drift is SCAFFOLD's correction: the server's minus the user's control variate, with zeros for null.
   const drift = spec.has_control ? difference(control, state, base.length) : null;
   // FedProx pulls the parameters towards the round's model.
   const pull = { strength: spec.proximal, anchor: base };
-  // If the spec asks for drift, pull, momentum or weight decay, `CorrectedSteps` adds them to the engine's plain SGD.
-  // It then holds the current parameters itself.
+  // `CorrectedSteps` holds the current parameters itself.
   const corrected = correctsSteps(spec) ? new CorrectedSteps(engine, spec, base, pull, drift) : null;
   const hasPlainSteps = spec.ditto === 0 && corrected === null;
   // After the misclassified examples, a task may rehearse those that the model gets right, so that it forgets less.
@@ -231,7 +219,6 @@ export async function runTask(
     }
     return model.parameters;
   };
-  // `newState` returns the new control variate or personal parameters, or null if the run has neither.
   const outcome = { spec, base, final, state, drift, personal, steps: losses.length };
   const nextState = spec.ditto > 0 ? await trainPersonalModel() : newState(outcome);
 

@@ -1,10 +1,6 @@
 /**
  * The protocol between a page and its training worker: the page posts commands, and the worker answers with events.
- * Both name a task by its lease, the token under which the gateway has assigned it.
- *
- * An engine is the runtime that computes, such as onnxruntime on the GPU. A shard is the bytes with a user's examples.
- * "Own" examples are those that the person at this browser has added. In a protected run, updates are masked, and its
- * terms are the privacy settings that its helpers, who hold the keys of the masks, have signed.
+ * Both name a task by its lease.
  */
 import type { Policy, Terms } from '../privacy/policy';
 import type { Ref, Task, TaskSpec, UpdateMetrics } from '../schemas/generated/protocol';
@@ -39,7 +35,7 @@ export type TrainerCommand =
   | { readonly type: 'policy'; readonly policy: Policy }
   /** Load the engine and measure its speed. */
   | { readonly type: 'measure' }
-  /** Open a model ahead of its first task. `artifacts` refers to the manifest that lists the model's files. */
+  /** Open a model ahead of its first task. */
   | { readonly type: 'open'; readonly artifacts: Ref }
   /** Download the data of a task, while another one may be training. */
   | { readonly type: 'prepare'; readonly lease: string; readonly task: Task }
@@ -51,7 +47,7 @@ export type TrainerCommand =
   | { readonly type: 'own'; readonly examples: OwnExamples | null }
   /**
    * Predict the `top` classes of the examples in a shard with the model of a round. Null stands for the shard of the
-   * latest command `own`. The answer has the same `id`.
+   * latest command `own`. The reply has the same `id`.
    */
   | {
       readonly type: 'guess';
@@ -66,7 +62,6 @@ export type TrainerCommand =
 
 /** What the dashboard shows of a task whose data are loaded. */
 export interface TaskContents {
-  /** The examples in a form that can be displayed. */
   readonly exhibit: Exhibit;
   /** The model's `tokenizer.json`, if it has one. */
   readonly tokenizer: Ref | null;
@@ -122,7 +117,7 @@ export type TrainerEvent =
       readonly bytes: Uint8Array<ArrayBuffer>;
       readonly sha256: string;
       readonly metrics: UpdateMetrics;
-      /** In a protected run, the seed of each mask, encrypted for its helper. */
+      /** Only in a protected run. */
       readonly seals?: readonly string[];
     }
   /** The running task has stopped without an update, because of the command `drop`. */

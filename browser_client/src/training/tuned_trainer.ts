@@ -1,6 +1,6 @@
 /**
- * Wraps a trainer, the page's handle on a training worker, and finds the best number of threads for it. onnxruntime-web
- * sets its threads once for each worker, so each number is measured with its own trainer, and the best trainer stays.
+ * Wraps a trainer, and finds the best number of threads for it. onnxruntime-web sets its threads once for each worker,
+ * so each number is measured with its own trainer, and the best trainer stays.
  *
  * The tuning starts when the first trainer answers the page's command `measure`. The page receives a single `measured`
  * event, after the choice.
@@ -15,12 +15,7 @@ const TUNING_MS = 700;
  */
 const GOOD_ENOUGH = 0.9;
 
-/** The event with which a trainer names its engine, the runtime that computes its steps. */
 type Ready = Extract<TrainerEvent, { type: 'ready' }>;
-/**
- * The result of a measurement. `speed` is null if it has failed or was skipped, and `reason` is the result as text.
- * `threaded` is true if other thread counts are worth trying, which they are only on the CPU.
- */
 type Measured = Extract<TrainerEvent, { type: 'measured' }>;
 
 /** A number of threads and its speed in GFLOP/s. */

@@ -1,7 +1,6 @@
 /**
- * The vector that a run keeps for each user between two tasks: a control variate (SCAFFOLD), the values of personal
- * parameters (FedPer, Arivazhagan et al. 2019, arXiv 1912.00818) or a personal model (Ditto). It has a value for each
- * trained parameter.
+ * The user state: a control variate (SCAFFOLD), the values of personal parameters (FedPer, Arivazhagan et al. 2019,
+ * arXiv 1912.00818) or a personal model (Ditto). It has a value for each trained parameter.
  */
 import { CheckError } from '../schemas/checks';
 import type { Manifest } from '../schemas/generated/manifest';

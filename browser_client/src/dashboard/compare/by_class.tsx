@@ -21,10 +21,8 @@ export function ByClass({ names, runs, measure }: Compared & { measure: ClassMea
   // Preact needs the same number of hooks in each rendering, whatever the number of runs.
   const padded = Array.from({ length: MAX_RUNS }, (_, index) => runs[index] ?? runs[0]!);
   const loaded = padded.map((run) => useDetails(run)).slice(0, runs.length);
-  // Each run has measured its classes with the model that it started from, and with its latest one.
   const base = loaded.map((details) => classesIn(details, 'base'));
   const latest = loaded.map((details) => classesIn(details, 'updated'));
-  // The leading classes are the one by which a run selects its best model, if any, and the rarest ones.
   const leading = latest.flatMap((classes, index) => leadingClasses(classes, runs[index]!.playback.view));
   const classes = [...new Set([...leading, ...latest.flat()].map(({ name }) => name))];
   const [shown, more] = useFirstRows(classes, MAX_CLASSES, 'classes');

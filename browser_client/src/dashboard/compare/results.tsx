@@ -1,9 +1,4 @@
-/**
- * The table that compares the results of runs: what their models score, and what that has cost.
- *
- * A criterion is the key of a measure, such as `loss` or `auc`, and a run chooses its best round by the one in
- * `best_by`. `DEFAULT_CRITERION` is the main metric of the run's task type (`kind`): accuracy, or R² for regression.
- */
+/** The table that compares the results of runs: what their models score, and what that has cost. */
 import type { ComponentChildren, JSX } from 'preact';
 import { areComparable, bestRound, isIndependent, keptRounds, resultOf, type ScoredRound } from '../../runs/best';
 import { hasBestRound } from '../../runs/contents';
@@ -26,8 +21,7 @@ export function Results({ names, runs }: Compared): JSX.Element {
   const views = runs.map(({ playback }) => playback.view);
   const status = { name: 'status', cells: views.map((view) => view.status) };
   let rows: ComparedRow[] = [status, ...scoreRows(views), ...costRows(views)];
-  // With `has.places`, any visitor of a web page may take a task of a round. Such a run may have no evaluations, so
-  // the rows that are empty for all runs are dropped.
+  // A run with visitors may have no evaluations, so the rows that are empty for all runs are dropped.
   if (views[0]!.has.places) rows = rows.filter(({ cells }) => cells.some((cell) => cell !== NONE));
   return (
     <Card title="Results" id="results">
@@ -43,7 +37,6 @@ export function Results({ names, runs }: Compared): JSX.Element {
 
 /** Yield the rows with the scores of each run's result, the gain over the base model, and the best model. */
 function* scoreRows(views: readonly RunView[]): Generator<ComparedRow> {
-  // This is the displayed name of the main metric, or the word "score" if the runs have different ones.
   const metricName = sharedName(views.map(({ kind }) => kind));
   const scores = (criterion: string): string[] => views.map((view) => resultText(view, criterion));
   if (views.some(isMeasuredOnHalf)) yield { name: 'measured on', cells: views.map(examplesText) };
@@ -53,7 +46,7 @@ function* scoreRows(views: readonly RunView[]): Generator<ComparedRow> {
   const unit = metricName === 'score' ? 'change' : metricOf(views[0]!.kind).unitOfChange;
   yield { name: `${unit} vs. base model`, cells: views.map(gainText) };
 
-  // `criteriaOf` lists what any of the runs measures, except the loss. That gets a row only if a run chooses by it.
+  // The loss gets a row only if a run chooses by it.
   const further = criteriaOf(views).filter((criterion) => criterion !== DEFAULT_CRITERION);
   if (views.some(({ best_by }) => best_by === 'loss')) further.unshift('loss');
   for (const criterion of further) {
@@ -89,7 +82,6 @@ const isMeasuredOnHalf = (view: RunView): boolean => keptRounds(view).some((scor
 const examplesText = (view: RunView): string =>
   isMeasuredOnHalf(view) ? 'half of the held-out examples' : 'all held-out examples';
 
-/** Return a model's result. `valueIn` needs `best_by`, as scores cover only the class that it names. */
 function valueOf(view: RunView, model: ScoredRound | undefined, criterion: string): number | null {
   return model === undefined ? null : valueIn(resultOf(view, model), criterion, view.best_by);
 }
@@ -99,9 +91,9 @@ function resultText(view: RunView, criterion: string): string {
   return metricBy(criterion, view.kind).text(value);
 }
 
-/** Format the change from the base model (round 0) to the result, if both were scored on the same users' data. */
+/** Format the change from the base model to the result, if both were scored on the same users' data. */
 function gainText(view: RunView): string {
-  // Some runs solve a statistical model step by step. Only their last model is a result, so there is no gain.
+  // Only the last model of a fit is a result, so there is no gain.
   if (!view.has.interim_models) return NONE;
   const shown = shownModel(view);
   if (shown === undefined || !areComparable(view, 0, shown.round)) return NONE;

@@ -1,6 +1,6 @@
 /**
  * The card that chooses what a new run trains on: the sample data, new files, an earlier upload, or the data of another
- * run. The gateway, fedbus's web server, stores uploads.
+ * run.
  *
  * An upload becomes the chosen data as soon as the gateway has given it an id, while its files are still being sent.
  * Until it is among the complete uploads (`entries`), the list shows it as a plain "Your files".
@@ -31,7 +31,6 @@ export function ChooseData({ like, data }: { like: string; data: string }): JSX.
   // The gateway's list of uploads, with its limits. It is null until loaded. Its `problem`, unless empty, is the reason
   // why the gateway cannot store files.
   const [stored, setStored] = useState<DataList | null>(null);
-  // `runsForTabs` lists the runs whose examples are on the server, oldest first.
   const runNames = new Set(dashboard.runsForTabs.map(({ run }) => run));
   if (like !== '') runNames.add(like);
   const runs = [...runNames].reverse();
@@ -49,11 +48,8 @@ export function ChooseData({ like, data }: { like: string; data: string }): JSX.
   const startUpload = (chosen: ChosenFiles): void =>
     void upload.start(chosen, (id) => dashboard.go({ view: 'new', like: '', data: id }));
   const canUpload = stored !== null && stored.problem === '';
-  // Files that are dropped anywhere on the page are uploaded. The second argument is the hook's dependency, so the
-  // handler is installed or removed whenever `canUpload` changes.
   useDroppedFiles(canUpload ? (_, transfer) => void droppedIn(transfer).then(startUpload) : null, canUpload);
   const choose = (value: string): void => {
-    // This is the route of the form for a new run, with neither a run nor an upload chosen.
     const form = newRun('try');
     dashboard.go(value.startsWith(DATA) ? { ...form, data: value.slice(DATA.length) } : { ...form, like: value });
   };

@@ -1,10 +1,10 @@
 /**
- * Applies a person's choices to the options with which the gateway, the dashboard's server, reads uploaded data.
+ * Applies a person's choices to the options with which the gateway reads uploaded data.
  *
  * The options are those of `fedbus data prepare`. The inputs of a model are given in one of two ways: `column` lists
- * all of them, or `without` lists the columns to leave out of the gateway's own choice.
- * `user` names the column with the person to whom each row belongs. `split` and `latest` choose the rows that are held
- * out for evaluation: by user, or the latest ones in time.
+ * all of them, or `without` lists the columns to leave out of the gateway's own choice. `user` names the column with
+ * each row's owner. `split` and `latest` choose the rows that are held out for evaluation: by user, or the latest ones
+ * in time.
  */
 
 import { type DataSummary, NOT_WANTED } from '../../schemas/generated/uploads';

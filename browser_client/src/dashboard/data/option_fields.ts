@@ -1,11 +1,11 @@
 /**
  * Chooses the options that the form offers for reading uploaded data, such as the label column or the decimal sign.
- * They depend on the summary that the gateway, fedbus's web server, returns after reading the data. If the data are
- * ambiguous, the gateway returns a question that names the deciding option. options.tsx draws the fields.
+ * They depend on the summary that the gateway returns after reading the data. If the data are ambiguous, the gateway
+ * returns a question that names the deciding option. options.tsx draws the fields.
  *
  * In the summary of a table, `label` and `user` name the columns with the prediction target and with each row's owner.
  * `columns` are the model's inputs, and `left_out` the unused ones. `quantity` is null unless the label is a number to
- * estimate. A gap is a missing cell.
+ * estimate.
  */
 import { type DataSummary, SMALL_MODEL } from '../../schemas/generated/uploads';
 
@@ -24,7 +24,6 @@ export interface OptionField {
   readonly other?: string;
 }
 
-/** Return choices whose texts are their values. */
 export const asChoices = (names: readonly string[]): readonly (readonly [string, string])[] =>
   names.map((name) => [name, name]);
 const AUTOMATIC_CHOICE = ['', 'automatic'] as const;
@@ -104,11 +103,10 @@ export function fieldsFor(summary: DataSummary | null): readonly OptionField[] {
   // The summary names a label column only if the examples are the rows of a table.
   const fields = summary.label === '' ? fieldsOfExamples(summary) : fieldsOfRows(summary);
   const split = fieldFor('split', [AUTOMATIC_CHOICE, ...asChoices(['by-user', 'within-users'])]);
-  // Whole users can be held out only if the data say who owns each example. `owners` counts these people or groups.
+  // Whole users can be held out only if the data name the owner of each example.
   return summary.owners > 0 ? [...fields, split] : fields;
 }
 
-/** Return the options for the rows of a table. */
 function fieldsOfRows(summary: DataSummary): readonly OptionField[] {
   const { label, user, columns, left_out: leftOut, quantity, decimal } = summary;
   const otherNames = [...columns, ...leftOut].map(({ name }) => name);
@@ -158,7 +156,6 @@ function fieldsOfExamples({ kind, source_columns: names, photos }: DataSummary):
   // Only texts or images from a table have source columns. For folders, the folder names give the classes instead.
   if (names.length > 0) return ['label', 'text', 'user'].map((name) => fieldFor(name, columns));
   const levels = fieldFor('classes_from', [AUTOMATIC_CHOICE, ...LEVELS]);
-  // Windows are pieces of running text, for a language model.
   if (kind === 'texts' || kind === 'windows')
     return [levels, fieldFor('read_as', [AUTOMATIC_CHOICE, ['text', 'texts to continue']])];
   if (kind !== 'images') return [];

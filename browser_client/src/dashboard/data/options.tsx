@@ -59,12 +59,11 @@ function Option(props: {
   onChange: (value: string) => void;
 }): JSX.Element {
   const { field, question, value, onChange } = props;
-  // Only a field that accepts unlisted values has `other`, the text of the menu entry for typing one.
   const { other, choices } = field;
   const [isTyping, setTyping] = useState(false);
   const isListed = value === '' || choices.some(([choice]) => choice === value);
   const showsTextField = isTyping || (other !== undefined && !isListed);
-  // While the gateway asks about this option, nothing is preselected, so that any answer causes a change event.
+  // While the gateway asks about this option, nothing is preselected, so that any choice causes a change event.
   const selected = question === null ? value : '';
   const id = `option-${field.name}`;
   const common = { id, 'aria-describedby': `about-${id}`, 'aria-invalid': question !== null };

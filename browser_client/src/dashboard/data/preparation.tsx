@@ -1,6 +1,6 @@
 /**
  * Shows in the form for a new run how far the gateway has prepared uploaded data: its progress, its questions, what it
- * has understood, and the model that it has built. prepared_data.ts loads that state.
+ * has understood, and the model that it has built.
  *
  * The gateway first reads the files, which sets `state.is_prepared`, and then builds a model. `state.problem` says why
  * it has stopped. A problem that names an `option` is a question, which `DataOptions` shows at that option. Any other
@@ -30,7 +30,6 @@ export function UploadedData({ data }: { data: PreparedData }): JSX.Element | nu
     return <Banner role="alert">{data.problem}</Banner>;
   }
   if (state === null) return null;
-  // The phases are `uploading`, `waiting` in the gateway's queue, `preparing`, and `over` after success or failure.
   const isBusy = state.phase === 'waiting' || state.phase === 'preparing';
   const { problem, options } = state;
   // The gateway still expects files, but this tab is not sending them.
@@ -40,8 +39,6 @@ export function UploadedData({ data }: { data: PreparedData }): JSX.Element | nu
       Undo all choices
     </button>
   );
-  // A finding is a warning about the data. It can suggest arguments of `fedbus data prepare`, which "Apply" adds to the
-  // options.
   return (
     <>
       <Card title="Your data" id="own-data" aside={undo}>

@@ -34,7 +34,6 @@ export interface PreparedData {
  * an empty id, or while this tab is still sending the files.
  */
 export function usePreparedData(id: string): PreparedData {
-  // This is the dashboard's shared state, and no trained model. `api` is null in a dashboard without a gateway.
   const { api, dataUpload } = useModel();
   const [state, setState] = useState<DataState | null>(null);
   const [summary, setSummary] = useState<DataSummary | null>(null);
@@ -52,7 +51,6 @@ export function usePreparedData(id: string): PreparedData {
     // Show the new options at once, so that the next change starts from them.
     const now = { options, phase: 'waiting', is_prepared: false, problem: null, model: null } as const;
     setState((before) => before && { ...before, ...now });
-    // The last argument validates the response.
     api!.post(`data/${id}/prepare`, { options }, dataState).then(
       (next) => {
         setState(next);

@@ -13,7 +13,7 @@ import { Table } from '../parts/tables';
 /** Classes with a row of their own at first. More would push the rest of the page out of sight. */
 const CLASSES_SHOWN = 12;
 
-/** The numbers of examples, classes and columns. Owners are the people or groups that the data assign examples to. */
+/** The numbers of examples, classes and columns. */
 export function Figures({ summary }: { summary: DataSummary }): JSX.Element {
   const { examples, held_out: heldOut, owners, class_count: classes, skipped_count: skipped } = summary;
   return (
@@ -29,8 +29,8 @@ export function Figures({ summary }: { summary: DataSummary }): JSX.Element {
 }
 
 /**
- * The distribution of the labels: a histogram if they are a numeric quantity, or else a table of classes. The summary
- * lists only the most frequent classes, and `class_count` is the number of all.
+ * The distribution of the labels: a histogram for a quantity, or else a table of classes. The summary lists only the
+ * most frequent classes, and `class_count` is the number of all.
  */
 export function Labels({ summary }: { summary: DataSummary }): JSX.Element | null {
   const { classes, class_count: count, quantity: numeric, label } = summary;

@@ -1,7 +1,4 @@
-/**
- * Shows `<fedbus-client>` in the dashboard. That is the custom element through which the visitors of any website try a
- * run's model and teach it.
- */
+/** Shows `<fedbus-client>` in the dashboard. */
 import { h, type JSX } from 'preact';
 import { CHUNK_MS, within } from '../../objects/stalls';
 import { useDroppedFiles, useModel } from '../context';

@@ -1,6 +1,6 @@
 /**
- * Gives the owner of a website the HTML that lets its visitors take part in a run. The gateway creates that code, with
- * a new token for the website's origin.
+ * Gives the website's owner the HTML that lets visitors take part in a run. The gateway creates that code, with a new
+ * token for the website's origin.
  */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
@@ -47,7 +47,7 @@ export function EmbedCode({ run, isRequested = false }: { run: string; isRequest
   );
 }
 
-/** Ask for the details of the owner's website until the gateway has created the code, and then show the code. */
+/** Ask for the details of the website until the gateway has created the code, and then show the code. */
 function FormOrCode({ api, run, isRequested }: { api: GatewayApi; run: string; isRequested: boolean }): JSX.Element {
   const [page, setPage] = useEmbeddingPage();
   // The gateway shows a token only once, so keep the code in the tab's session storage. That is safe for a public
@@ -61,7 +61,6 @@ function FormOrCode({ api, run, isRequested }: { api: GatewayApi; run: string; i
   useEffect(() => {
     if (isRequested) submission.submit();
   }, []);
-  // In the form below, `problems['']` is a problem that belongs to no single field.
   if (embedded !== null && !submission.isBusy) return <Code {...embedded} onAnother={() => setEmbedded(null)} />;
   return (
     <form id="embed-form" onSubmit={submission.submit}>

@@ -1,8 +1,5 @@
 /**
- * The form fields that describe the web page on which visitors take part in a run: its address, owner and privacy
- * policy.
- *
- * The owner is the person or company that runs the website. Visitors see that name when they are asked for consent.
+ * The form fields for the page on which visitors take part: its address, the website's owner, and its privacy policy.
  */
 import type { JSX } from 'preact';
 import type { GatewayApi } from '../../gateway/api';

@@ -1,9 +1,6 @@
 /**
- * Chooses the ranges and ticks of the axes in the figures of a fitted regression model. An axis of odds or hazard
- * ratios is logarithmic: its range and values are natural logarithms, and only its labels are ratios.
- *
- * An effect is a coefficient with its confidence interval. The knots of a curve are the values of a column at which an
- * additive model has an effect.
+ * Chooses the ranges and ticks of the axes in the figures of a fit. An axis of odds or hazard ratios is logarithmic:
+ * its range and values are natural logarithms, and only its labels are ratios.
  */
 import type { Effect } from '../../schemas/generated/results';
 import { roundText } from './numbers';

@@ -1,7 +1,4 @@
-/**
- * The calibration plot in the report of a regression model (a fit): predicted against observed outcomes, in groups of
- * held-out rows.
- */
+/** The calibration plot in the report of a fit: predicted against observed outcomes, in groups of held-out rows. */
 import type { JSX } from 'preact';
 import type { CalibrationGroup } from '../../schemas/generated/events';
 import { FAMILIES, type FitResult } from '../../schemas/generated/results';

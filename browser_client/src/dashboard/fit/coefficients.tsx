@@ -1,10 +1,4 @@
-/**
- * The table of a fitted regression model's coefficients, in the units of the data's columns.
- *
- * An effect is a coefficient with its interval. It is the `intercept`, the `slope` of a numeric column, a `level` of a
- * categorical column, or a `knot`, which is a point on an additive model's curve. Levels and knots are relative to a
- * reference value of their column.
- */
+/** The table of a fit's coefficients, in the units of the data's columns. */
 import { Fragment, type JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { type Effect, FAMILIES, type FitResult } from '../../schemas/generated/results';
@@ -26,7 +20,6 @@ interface Field {
   readonly ofReference?: string;
 }
 
-/** Return the table's columns. `ratio` names exp(estimate), such as "odds ratio", and is empty for a linear model. */
 function fieldsOf({ ratio, effects }: FitResult): Field[] {
   const isRatio = ratio !== '';
   const fields: Field[] = [

@@ -19,9 +19,8 @@ const CONTROL = /[\p{Cc}\u200e\u200f\u2028-\u202e\u2066-\u2069]/gu;
 const NAMED_ESCAPES: Record<string, string> = { '\n': '\\n', '\r': '\\r', '\t': '\\t' };
 const NUMBER = /^\s*[+-]?(\d+\.?\d*|\.\d+)(e[+-]?\d+)?\s*$/i;
 
-/** Return a header, and a row for each effect, which is a coefficient with its confidence interval. */
+/** Return a header, and a row for each effect. */
 export function coefficientsCsv(result: FitResult): string {
-  // `result.ratio` names the exponential of a coefficient, such as "odds ratio". It is empty for a linear model.
   const ratio = result.ratio.replaceAll(' ', '_');
   const ratioColumns = ratio === '' ? [] : [ratio, `${ratio}_low`, `${ratio}_high`];
   const warning = warningsOf(result).join(' ');

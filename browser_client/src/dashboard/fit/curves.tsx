@@ -1,9 +1,6 @@
 /**
- * Draws the effect of each numeric column in an additive model as a curve. A curve connects the estimates at its knots,
- * which are quantiles of the column. All panels share their vertical axis.
- *
- * Each knot is an `Effect`. Its `level` is the column's value there, as text. Its `estimate` is relative to the knot
- * whose level is `reference`, and `low` and `high` limit its 95% interval.
+ * Draws the effect of each numeric column in an additive model as a curve through its knots. All panels share their
+ * vertical axis. A knot's `level` is the column's value there, as text.
  */
 import type { JSX } from 'preact';
 import type { Effect, FitResult } from '../../schemas/generated/results';
@@ -19,10 +16,8 @@ const BY_RANK = 'quantile scale';
 const axisOf = (knots: readonly Effect[]) => knotAxis(knots.map(({ level }) => Number(level)));
 
 export function EffectCurves({ result }: { result: FitResult }): JSX.Element | null {
-  // A block contains the knots of one outcome, by column. Only a model with more than two classes has several blocks.
   const blocks = blocksOf(result, ['knot']);
   if (blocks.length === 0) return null;
-  // `result.ratio` is a name such as "odds ratio", or empty if the effects are differences.
   const vertical = effectAxis(effectsIn(blocks), result.ratio !== '');
   const draw = (width: number): Strip[] => {
     const across = panelsAcross(width);
@@ -53,7 +48,6 @@ interface Shared {
 /** Draw the panel of one column, with its confidence band. */
 function panelOf(knots: readonly Effect[], { outcome, vertical, name, width }: Shared): Strip {
   const { column, unit, reference } = knots[0]!;
-  // The positions on the axis are the knots' values, or their ranks if the column is so skewed that they would crowd.
   const { axis, positions, isByRank } = axisOf(knots);
   const top = (outcome === '' ? LINE : 2 * LINE) + TICK_LENGTH;
   const box = { left: leftAxisWidth(vertical), right: width - 2 * GAP, top, bottom: top + PLOT_HEIGHT };

@@ -1,6 +1,6 @@
 /**
- * Shows Table 1 of a medical paper, which describes the rows that a regression model (a "fit") was estimated from. It
- * has a column for the pooled rows, and one for each site, such as a hospital, that has sent a description of its own.
+ * Shows Table 1 of a medical paper, which describes the rows of a fit: pooled, and for each site that has sent a
+ * description of its own.
  */
 import type { JSX } from 'preact';
 import type { Characteristic } from '../../schemas/generated/events';

@@ -1,6 +1,6 @@
 /**
- * The card around a figure in the report of a fitted regression model. It draws the figure at the card's width, and
- * offers it as an SVG file.
+ * The card around a figure in the report of a fit. It draws the figure at the card's width, and offers it as an SVG
+ * file.
  */
 import { type JSX, render } from 'preact';
 import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';

@@ -1,9 +1,4 @@
-/**
- * Arranges the effects of a fitted regression model for its tables and figures.
- *
- * An effect is a coefficient with its interval. It is the `intercept`, the `slope` of a numeric column, a `level` of a
- * categorical column, or a `knot` of an additive model's curve. Levels and knots are compared with a reference.
- */
+/** Arranges the effects of a fit for its tables and figures. */
 import type { Effect, FitResult } from '../../schemas/generated/results';
 import { roundText } from './numbers';
 
@@ -61,6 +56,6 @@ export function comparisonOf({ kind, level, reference, unit }: Effect, step: num
   return step === 1 ? 'per unit' : `per ${roundText(step)}`;
 }
 
-/** Name the axis of the effects. `ratio` is a name such as "odds ratio", and is empty for a linear model. */
+/** Name the axis of the effects. */
 export const scaleName = ({ ratio, predicts }: FitResult): string =>
   ratio === '' ? `difference in ${predicts}` : `${ratio} (log scale)`;

@@ -1,10 +1,4 @@
-/**
- * Draws the forest plot of a regression model (a fit), with a row for each effect and its 95% interval.
- *
- * An effect is the `slope` of a numeric column, or compares a `level` of a categorical column with its reference. If
- * `result.ratio` has a name such as "odds ratio", effects are logarithms of that ratio. Otherwise they are differences.
- * Either way, 0 means no effect. A `Block` contains the effects on one outcome.
- */
+/** Draws the forest plot of a fit, with a row for each effect and its 95% interval. */
 import type { JSX } from 'preact';
 import type { Effect, FitResult } from '../../schemas/generated/results';
 import { capital } from '../format';
@@ -73,7 +67,6 @@ function layoutOf(effects: readonly Effect[], isRatio: boolean, width: number): 
 
 /** Draw each outcome, in parts of about equal length that each have their own axis. */
 function stripsOf(result: FitResult, blocks: readonly Block[], width: number): Strip[] {
-  // To make slopes comparable, `perUsualStep` scales each to a power of ten near its column's standard deviation.
   const layout = layoutOf(effectsIn(blocks).map(perUsualStep), result.ratio !== '', width);
   return blocks.flatMap(({ title, columns }) => {
     const effects = columns.flat().map(perUsualStep);

@@ -1,8 +1,4 @@
-/**
- * Collects the contents of the report on a regression model (a "fit") from the events of its run. Sites, such as
- * hospitals, send sums over the rows of their tables, from which the server solves the model. The report has the tables
- * and figures of a research paper.
- */
+/** Collects the contents of a fit's report from the events of its run. */
 import { estimatesFromAllRows } from '../../runs/contents';
 import type { Playback } from '../../runs/playback';
 import { problemOf } from '../../runs/real_users';
@@ -26,7 +22,7 @@ export interface Paper {
   readonly result: FitResult;
   /** Whether the estimates also use the rows that sites hold out for scoring, as those of a linear model do. */
   readonly usesAllRows: boolean;
-  /** Whether the run uses secure aggregation, so that the server has seen only the total of all sites' sums. */
+  /** Whether the run is protected, so that the server has seen only the total of all sites' sums. */
   readonly isMasked: boolean;
   /** The sites that the reader may see. A simulation with prepared data has none. */
   readonly sites: readonly PaperSite[];
@@ -41,8 +37,8 @@ export const resultRef = (playback: Playback): Ref | null =>
   playback.latestData('fedbus.model.published')?.fit?.result ?? null;
 
 /**
- * Return the sites of a run, which events call real users. The report that a site makes for itself passes its name as
- * `only`, because a site has no information about the others.
+ * Return the sites of a run. The report that a site makes for itself passes its name as `only`, because a site has no
+ * information about the others.
  */
 export const visibleSites = ({ view }: Playback, only: string | undefined): RealUser[] =>
   [...view.real_users.values()].filter(({ user }) => only === undefined || user === only);
@@ -55,7 +51,6 @@ export function paperOf(playback: Playback, result: FitResult, only: string | un
   return {
     result,
     usesAllRows,
-    // Exactly the runs with masked updates have a privacy budget.
     isMasked: playback.view.has.masks,
     sites: sites.map((site) => siteAfter(round, site, result)),
     minimum: Math.max(1, ...sites.map(({ joined }) => joined?.fit?.min_count ?? MIN_COUNT)),
@@ -63,11 +58,10 @@ export function paperOf(playback: Playback, result: FitResult, only: string | un
   };
 }
 
-/** Describe a site after the final round. `joined` is the event with which it has replied to the start of the run. */
+/** Describe a site after the final round. */
 function siteAfter(round: number, { user, joined, evaluations }: RealUser, result: FitResult): PaperSite {
   const evaluation = evaluations.get(round);
-  // `doubts` are the site's warnings about its data. With too few rows, or too few with the outcome (cases), it sends
-  // no sums, and so stays out of the fit.
+  // A site with too few rows, or too few with the outcome (cases), sends no sums, and so stays out of the fit.
   const abstains = joined?.doubts.some((doubt) => doubt === 'few_rows' || doubt === 'few_cases');
   const remarks = [abstains && 'it sent no sums', problemOf(joined) || problemOf(evaluation)];
   const mergesValues = warningsOf(result).some((warning) => warning.startsWith(ON_RULES));

@@ -1,4 +1,4 @@
-/** Shows the result of a fit, which is a regression model solved from sums, as the tables and figures of a paper. */
+/** Shows the result of a fit as the tables and figures of a paper. */
 import type { ComponentChildren, JSX } from 'preact';
 import { useMemo } from 'preact/hooks';
 import type { RunView } from '../../runs/run_view';
@@ -19,7 +19,7 @@ import { Scores } from './scores';
 
 interface ReportProps {
   readonly run: OpenRun;
-  /** Tables with figures for each site (an institution with its own rows) show only this one. By default, all. */
+  /** Tables with figures for each site show only this one. By default, all. */
   readonly site?: string;
   /** The page's own parts on the scores, such as doubts about them. */
   readonly onScores?: ComponentChildren;
@@ -28,7 +28,6 @@ interface ReportProps {
 /** Show the report once the fit has converged, and until then only `onScores`. */
 export function FitReport({ run, site, onScores }: ReportProps): JSX.Element {
   const { playback } = run;
-  // The reference to the stored result is null until the fit has converged.
   const ref = resultRef(playback);
   const loaded = useLoaded(ref?.sha256 ?? null, async () => {
     const bytes = await run.object(ref!);
@@ -80,7 +79,6 @@ function Sections({ paper, view }: { paper: Paper; view: RunView }): JSX.Element
 
 /** The title and the method. */
 function Summary({ result, view }: { result: FitResult; view: RunView }): JSX.Element {
-  // `real_users` are sites, such as hospitals, which keep their rows. The rows of other users are on the server.
   const nouns = view.real_users.size > 0 ? 'sites' : 'users';
   const participants = view.simulated === null ? nouns : `simulated ${nouns}`;
   const button = (

@@ -1,6 +1,6 @@
 /**
- * Shows the scores in the report on a regression model (a "fit"). For each site, such as a hospital, it compares the score
- * of the joint model with that of a model from the site's rows alone. A simulation has no sites, and gets a single row.
+ * Shows the scores of a fit, and compares them for each site with those of the site's model alone. A simulation has no
+ * sites, and gets a single row.
  */
 import type { JSX } from 'preact';
 import { valueIn } from '../../runs/criterion';
@@ -15,13 +15,10 @@ import { Row } from './table_rows';
 
 export function Scores({ paper, view }: { paper: Paper; view: RunView }): JSX.Element {
   const { sites, evaluation: pooled } = paper;
-  // The criterion is the key of the measure in the table: the AUC for a logistic model, R² for a linear one, and the
-  // concordance for survival. `metric` names and formats its values.
   const criterion = fitCriterion(view.has);
   // The metric calls the AUC a mean over the classes. Two classes have the same AUC, so the word "mean" is dropped.
   const metric = metricBy(criterion, view.kind);
   const name = paper.result.classes.length === 2 ? 'AUC' : capital(metric.name);
-  // The last argument of `valueIn` matters only for criteria of a single class, which these are not.
   const valueOf = (score: Score | null | undefined): number | null => valueIn(score, criterion, criterion);
   const cellsOf = ({ evaluation }: PaperSite): string[] => {
     const together = valueOf(evaluation?.score);
@@ -31,7 +28,6 @@ export function Scores({ paper, view }: { paper: Paper; view: RunView }): JSX.El
     const rows = evaluation?.examples ? counted(evaluation.examples) : NONE;
     return [rows, metric.text(together), metric.text(alone), difference];
   };
-  // `images` counts the held-out rows, and `updated` is the final model's score. Events call the sites users.
   const pooledCells = [pooled ? counted(pooled.images) : NONE, metric.text(valueOf(pooled?.updated))];
   const isPartial = pooled !== undefined && pooled.users.length < view.users;
   return (

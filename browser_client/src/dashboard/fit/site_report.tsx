@@ -1,7 +1,6 @@
 /**
- * The report that one site, such as a hospital, writes for itself about a fit: a regression model that several sites
- * have estimated together. viewer.tsx shows it in place of the dashboard, because a site sees only a part of the run's
- * events.
+ * The report that one site writes for itself about a fit. viewer.tsx shows it in place of the dashboard, because a site
+ * sees only a part of the run's events.
  */
 import type { JSX } from 'preact';
 import { doubtsOfUsers } from '../../runs/site_joins';
@@ -14,8 +13,6 @@ import { FitReport } from './report';
 
 export function SiteReport({ run, site }: { run: OpenRun; site: string }): JSX.Element {
   const { playback } = run;
-  // Both lists contain warnings as sentences. Findings about the data were recorded when the run started. Doubts are
-  // what this site, which is a user of the run, has reported about its own data.
   const findings = runStartOf(run)?.findings ?? [];
   const doubts = doubtsOfUsers(visibleSites(playback, site));
   const warnings = [...findings, ...doubts].map((text) => <Warning key={text} text={text} />);

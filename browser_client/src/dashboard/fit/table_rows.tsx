@@ -1,4 +1,4 @@
-/** A row for the tables in the report of a fitted regression model: a name, followed by formatted numbers. */
+/** A row for the tables in the report of a fit: a name, followed by formatted numbers. */
 import type { JSX } from 'preact';
 import { ExternalText } from '../parts/elements';
 

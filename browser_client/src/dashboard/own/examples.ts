@@ -13,7 +13,7 @@ export interface OwnExample<Item> {
   readonly isInCard?: boolean;
 }
 
-/** Convert examples into a shard: the bytes in which the training worker takes a user's examples. */
+/** Convert examples into a shard. */
 export type Encode<Item> = (items: readonly Item[]) => Uint8Array<ArrayBuffer> | Promise<Uint8Array<ArrayBuffer>>;
 
 /** Examples of one type. An `Item` is an image file, a row or a text. */

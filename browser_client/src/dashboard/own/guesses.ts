@@ -18,7 +18,6 @@ export interface Guesses {
  * The page is redrawn when the worker has finished, and the hook then returns its predictions.
  */
 export function useGuesses({ playback }: OpenRun, shard: Uint8Array<ArrayBuffer> | null): Guesses {
-  // `useModel` returns the dashboard's state. `tab.load` loads its training client, which then is `tab.participation`.
   const tab = useModel().tab!;
   const hasEnded = playback.view.finished_at !== null;
   // The worker finds the model's files through a round's spec. Wait until the run's past events are read (`isRead`), so

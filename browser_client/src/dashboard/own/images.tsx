@@ -1,9 +1,4 @@
-/**
- * The cards in which a person gives a run's model images from this device, to try the model or to train it.
- *
- * `dashboard.own` keeps two lists: `images` to train on, and `tried` only to classify. A list has its files in
- * `chosen`. It converts them in the background into a `shard`, which is one tensor file with all its images.
- */
+/** The cards in which a person gives a run's model images from this device, to try the model or to train it. */
 import type { JSX } from 'preact';
 import { useMemo } from 'preact/hooks';
 import { displayName } from '../../runs/details';
@@ -28,7 +23,6 @@ export function OwnImages(props: { run: OpenRun; manifest: Manifest; images: Ima
   const { classes } = images;
   const dashboard = useModel();
   const { own } = dashboard;
-  // The target is the size and the number of channels to which files are converted for this model.
   const target = targetOf(manifest, images);
   const isGrey = target.channels === 1;
   const invertLight = isGrey && own.invertLight;
@@ -40,7 +34,6 @@ export function OwnImages(props: { run: OpenRun; manifest: Manifest; images: Ima
   const add = (files: readonly File[], label: string | null = null): void =>
     void readExamples(files, label).then(({ examples, problem }) => own.images.add(examples, problem));
   const converted = useImages(own.images);
-  // Within the card for training, each class can have a small card of its own. Files added there get it as their label.
   const hasCards = classes.length <= MAX_CARDS;
   const invertCheckbox = isGrey && (
     <label>
@@ -93,8 +86,6 @@ function TryPhoto(props: { run: OpenRun; classes: readonly string[]; children?: 
   const { own, tab } = useModel();
   const { tried } = own;
   const images = useImages(tried);
-  // `guesses` has each image's most probable classes, with their `index` and probability (`share`). It is null until
-  // the tab's client (`participation`) has predicted them. Meanwhile the card shows that client's error or `status`.
   const { guesses, status } = useGuesses(run, tried.shard);
   const choose = (files: readonly File[]): void =>
     void readExamples(files, null).then(({ examples, problem }) => tried.replace(examples, problem));

@@ -142,11 +142,7 @@ async function addCsv(
   await list.add(examples, problems.join(' ').trim());
 }
 
-/**
- * Return the class that a cell of the label column names, or null if there is none. A model for a numeric label (a
- * quantity) has one class for each of a few fixed values, its `levels`, so a number gets the class of the nearest
- * level.
- */
+/** Return the class that a cell of the label column names, or null. A quantity gets that of the nearest level. */
 function classOf(cell: string, { label }: TableSchema, classes: readonly string[]): string | null {
   if (label.type === 'quantity') {
     const quantity = cell === '' ? NaN : Number(cell);

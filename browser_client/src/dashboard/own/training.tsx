@@ -50,19 +50,14 @@ interface Props<Item> {
 
 export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
   const { run, noun, list, classes, onFiles, onCardFiles, children } = props;
-  // `useModel` returns the dashboard's state. `participation` is this tab's training client, once its code has loaded.
   const dashboard = useModel();
   const name = run.playback.run;
   const participation = dashboard.tab?.participation ?? null;
   const { guesses, status } = useGuesses(run, list.shard);
   const hasEnded = run.playback.view.finished_at !== null;
-  // This compares `list.chosen` by identity with the array that the person has agreed to train on.
   const isTraining = !hasEnded && dashboard.own.isTraining(name, list);
-  // The offer is `open` once the run's terms are verified. They state its masks and noise, and are null without either.
-  // The page shows these terms, and a click on "Train" agrees to exactly those.
+  // The page shows the offer's terms, and a click on "Train" agrees to exactly those.
   const offer = useContext(RunOffer);
-  // `obstacleOf` compares the terms with the policy, the least protection that the person demands. For a person's own
-  // examples, it also refuses the weak terms that are meant for simulations.
   const areOwnExamples = true;
   const isAcceptable =
     offer?.state === 'open' && !obstacleOf(offer.terms, dashboard.tab!.demands.policy, areOwnExamples);
@@ -70,7 +65,6 @@ export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
   // The training client can still refuse the examples later, as when the run's privacy budget is spent.
   const whyUnused = isTraining ? (participation?.view.ownProblem ?? '') : '';
 
-  // `list` is the hook's key: the handler is registered anew only when the list is another one.
   useDroppedFiles(onFiles, list);
 
   // An example that the person has not labelled takes its predicted class as its label.

@@ -1,8 +1,7 @@
 /**
  * The page of a privacy audit. The gateway tries to rebuild a user's images from one update and from the sums of its
- * round, and the page shows the results beside the true images.
- *
- * A run whose `feed` is null comes from a recorded file. No gateway can audit it, so the page names the command.
+ * round, and the page shows the results beside the true images. No gateway can audit a recording, so the page then
+ * names the command.
  */
 import type { JSX } from 'preact';
 import { useMemo } from 'preact/hooks';

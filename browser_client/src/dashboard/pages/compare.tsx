@@ -29,14 +29,12 @@ import { roundName } from '../run_texts';
 import { labelOf } from '../setting_names';
 
 export function ComparePage({ names }: { names: readonly string[] }): JSX.Element {
-  // `useModel` returns the dashboard's shared state, whose `run` opens a run from the gateway or from a file.
   const dashboard = useModel();
   const shown = names.slice(0, MAX_RUNS);
   const missing = shown.filter((name) => isMissing(dashboard.run(name)));
   // A run's index in `available` gives its colour, the CSS variable `run-N`, here and in the charts.
   const available = shown.filter((name) => !missing.includes(name));
   const runs = available.map((name) => dashboard.run(name));
-  // `comparable` names all runs that can be added. The menu reverses them, to show the latest first.
   const others = dashboard.comparable.filter((name) => !shown.includes(name));
   const without = (name: string): readonly string[] => shown.filter((other) => other !== name);
   return (
@@ -113,7 +111,6 @@ function Suggestion({ shown }: { shown: readonly string[] }): JSX.Element | null
 /** Show the curves of the runs, their results, the settings that differ, and for classifiers the results by class. */
 function Comparison({ names, runs }: Compared): JSX.Element {
   const [axis, setAxis] = useState<XAxis>('round');
-  // A view is the state that a run's events add up to.
   const views = runs.map(({ playback }) => playback.view);
   const curves = (pointsOf: (view: RunView) => Curve['points']): Curve[] =>
     views.map((view, index) => ({
@@ -121,7 +118,6 @@ function Comparison({ names, runs }: Compared): JSX.Element {
       colour: `run-${index}`,
       points: pointsOf(view),
     }));
-  // The criterion is the measure that the first chart shows, such as the accuracy or F1.
   const [criterion, criterionMenu] = useCriterion(views);
   // The default criterion is the accuracy or R², depending on each run's task type (`kind`). It gives null here, and
   // `sharedName` and `sharedText` then find a name and a format that suit all runs.
@@ -129,8 +125,8 @@ function Comparison({ names, runs }: Compared): JSX.Element {
   const chosenMetric = criterion === DEFAULT_CRITERION ? null : metricBy(criterion, DEFAULT_KIND);
   const scores = curves((view) => modelCurve(view, axis, criterion));
   const loss = curves((view) => modelCurve(view, axis, 'loss'));
-  // A run that learns from a website's visitors may have no held-out examples, and so no scores. Its visitors report
-  // how often the model was right instead.
+  // A run with visitors may have no held-out examples, and so no scores. Its visitors report how often the model was
+  // right instead.
   const isScored = views.some(({ has }) => hasEvaluations(has));
   const reported = curves(reportedPoints);
   const time = curves(durationPoints);

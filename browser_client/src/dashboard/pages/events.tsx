@@ -1,9 +1,4 @@
-/**
- * The page for browsing the events of a run. An opened event shows its cause, its effects, its objects and its JSON.
- *
- * A run's `Playback` holds its events as `entries`, and shows the first `position` of them. That number falls when the
- * person goes back in a replay. An event's `sequence` is its number in the broker's stream, which all runs share.
- */
+/** The page for browsing the events of a run. */
 import type { JSX } from 'preact';
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
 import type { Entry } from '../../runs/entry';
@@ -31,7 +26,6 @@ export function EventsPage(props: { run: OpenRun; filter: string; sequence: numb
   const { playback } = run;
   const name = useRunName();
   const [text, setText] = useState(filter);
-  // This counts from 1 to 3 in successive frames, so that no single frame has to draw the whole page.
   const drawnSections = useSections(3);
   const matching = useFiltered(playback, text);
   const opened = sequence === null ? null : playback.withSequence(sequence);

@@ -1,6 +1,5 @@
 /**
- * The page of a fit, which is a run that solves a regression model from sums over its users' rows. It shows the
- * progress until the model has converged, and then the report with its coefficients.
+ * The page of a fit. It shows the progress until the model has converged, and then the report with its coefficients.
  */
 import type { JSX } from 'preact';
 import { currentRound } from '../../runs/run_view';
@@ -20,12 +19,9 @@ import { useDetails } from '../run_objects';
 export function FitPage({ run }: { run: OpenRun }): JSX.Element {
   const { playback } = run;
   const { view } = playback;
-  // `details` are the evaluation's results by class. `Doubts` warns if the scores may mean little.
   const { value: details } = useDetails(run);
-  // The stored result with the coefficients exists once the fit has converged.
   const hasResult = resultRef(playback) !== null;
   const isCompleted = view.status === 'completed';
-  // Events call sites, such as hospitals, real users. A simulation has none.
   const hasSites = view.real_users.size > 0;
   const onScores = (
     <>

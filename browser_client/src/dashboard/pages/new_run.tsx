@@ -1,7 +1,4 @@
-/**
- * The page "New run". It offers three ways to begin, or shows the form of the chosen `way`. A run can learn from
- * simulated users (`TryIt`), from the visitors of a website, or at sites such as hospitals.
- */
+/** The page "New run". It offers three ways to begin, or shows the form of the chosen `way`. */
 import type { JSX } from 'preact';
 import { useModel } from '../context';
 import { Link } from '../parts/elements';
@@ -16,11 +13,9 @@ import { Ways } from '../starting/ways';
 export function NewRunPage({ route }: { route: NewRunRoute }): JSX.Element {
   const model = useModel();
   const { api, me } = model;
-  // `like` names a run whose settings are the defaults, and `data` is the id of uploaded data. Either one implies
-  // simulated users. `requested` names a run with visitors that the gateway is already preparing.
   const { way, like, data, requested } = route;
   if (api === null) return <Notice title="New run">This file has no gateway, so it cannot start runs.</Notice>;
-  // `me` describes this tab's token. It is null until the gateway has answered, and the form is shown meanwhile.
+  // The form is also shown until the gateway has described the token.
   if (me !== null && !model.hasRole('admin')) {
     return (
       <Notice title="New run">

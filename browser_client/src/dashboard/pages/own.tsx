@@ -22,7 +22,6 @@ const MAX_ENDED = 20;
 
 export function OwnPage(): JSX.Element {
   const dashboard = useModel();
-  // `runsForTabs` has the runs whose examples are on the server, oldest first. Only those take own examples here.
   const open = openRuns(dashboard.runsForTabs);
   const ended = dashboard.runsForTabs.map(({ run }) => run).filter((run) => !open.includes(run));
   const inAddress = dashboard.route.view === 'own' ? dashboard.route.first : undefined;
@@ -80,12 +79,8 @@ export function OwnPage(): JSX.Element {
 /** Choose the controls by what the run's model takes: images, texts, or the values of a table's row. */
 function OwnExamples({ name, run, isOpen }: { name: string; run: OpenRun; isOpen: boolean }): JSX.Element {
   const { value: manifest, problem } = useManifest(run);
-  // The fields of the trained model's description tell its input: `image_size` for images, `vocabulary` for texts to
-  // classify, and `values` for vectors. Vectors can be typed in only if they come from a table with a known schema.
   const model = manifest?.model;
   const origin = useTableOrigin(model !== undefined && 'values' in model ? name : null);
-  // The offer contains the run's verified terms of privacy, such as whether it masks updates. `OwnConsent` explains
-  // them, and the button that starts the training gets them through the context `RunOffer`.
   const offer = useOffer(name);
   const schema = origin.value?.schema ?? null;
   if (manifest === null || model === undefined) {

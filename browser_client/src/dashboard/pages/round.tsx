@@ -1,12 +1,4 @@
-/**
- * The page of one round, with what it has achieved and where its time went.
- *
- * The updates of a round come from simulated users, from sites that keep their data (`view.real_users`), or from the
- * visitors of a website. `view` is the run's state, and the flags in `view.has` say what this kind of run provides.
- *
- * A round is requested (`asked`), planned (`open`) and `closed`, and then its model is `published` and `evaluated`.
- * Each time such as `planned_at` is null until then. A round is "dropped" if it has failed but the run goes on.
- */
+/** The page of one round, with what it has achieved and where its time went. */
 import type { JSX } from 'preact';
 import { useMemo } from 'preact/hooks';
 import { areComparable } from '../../runs/best';
@@ -71,11 +63,9 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
   const round = view.rounds.get(number) ?? newRoundView(number);
   const now = dashboard.timeOf(run.playback);
   const commands = useCommands(run);
-  // This counts from 1 to 4 in successive frames, so that no single frame has to draw the whole page.
   const drawnSections = useSections(4);
   const cost = view.cost.rounds.get(number);
-  // Without `interim_models`, the rounds are the iterations of a solver, and only the last model is a result. Their
-  // planned number is just an upper limit, so the notice does not name it.
+  // The planned number of a fit's rounds is just an upper limit, so the notice does not name it.
   if (!view.has.interim_models && number > view.rounds_planned) {
     return <Notice title={`Round ${number}`}>This run has no such round.</Notice>;
   }
@@ -193,17 +183,12 @@ function Neighbours({ view, number }: { view: RunView; number: number }): JSX.El
 
 /** The scores of the round's model, each with its change against the model that the round started from. */
 function HeldOutScores({ view, round }: { view: RunView; round: RoundView }): JSX.Element[] {
-  // `went_back` lists the rounds that the operator has started from an earlier model. Round 0 is the base model.
   const previous = view.visitors?.went_back.get(round.round) ?? round.round - 1;
   const before = previous === 0 ? view.base : view.rounds.get(previous)?.score;
-  // Two scores are not comparable if different sites have measured them.
   const showsChange = view.has.interim_models && areComparable(view, round.round - 1, round.round);
   const examples = `held-out ${thingsOf(view.kind)}`;
-  // A criterion is the name of a measure. Show the main one, usually the accuracy, and those that the users' own code
-  // reports (`isNamed`).
   const [main, ...others] = reportedCriteria(view);
   const criteria = [main, ...others.filter(isNamed)];
-  // A measure such as F1 comes first if it selects the best round (`best_by`), or if accuracy hides failing classes.
   const further = furtherCriterion(view, round.score ?? undefined);
   if (further !== null) criteria.unshift(further);
   return criteria.map((criterion) => {
@@ -273,7 +258,6 @@ function FurtherFigures(props: { run: OpenRun; round: RoundView; hasScores: bool
 function Explanation({ run, round }: { run: OpenRun; round: RoundView }): JSX.Element {
   const { view, version } = run.playback;
   const others = (): readonly RoundView[] => [...view.rounds.values()].filter((other) => other !== round);
-  // Events change the rounds in place, so the memo depends on `version`, which shows that the view has changed.
   const sentences = useMemo(() => explainRound(round, others()), [version, round.round]);
   const failure = round.isDropped ? 'was dropped' : 'failed';
   return (

@@ -32,16 +32,13 @@ const SECTION_COUNT = 5;
 
 export function RunPage({ run }: { run: OpenRun }): JSX.Element {
   const name = useRunName();
-  // `view` is the run's state. `isLive` is false while a replay shows an earlier moment.
   const { view, isLive } = run.playback;
   const details = useDetails(run);
   const drawnSections = useSections(SECTION_COUNT);
-  // `details` are the results by class, which load separately. They can change which score `Quality` shows first, so a
-  // placeholder stands in for it until they have first loaded or failed.
+  // The results by class can change which score `Quality` shows first, so a placeholder stands in for it until they
+  // have first loaded or failed.
   const isSettled = details.value !== null || !details.isLoading;
-  // A run learns from the visitors of websites, from sites such as hospitals, or from simulated users on the server.
   const { places: hasVisitors, shared_model: servesWebPages, labels: hasDataOnServer } = view.has;
-  // `real_users` has the state of each site.
   const hasSites = view.real_users.size > 0;
   // A model that web pages already use can be downloaded before the run ends.
   const hasDownloads = (view.finished_at !== null || servesWebPages) && roundsDone(view) > 0;
@@ -78,19 +75,13 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
   );
 }
 
-/**
- * The results by class, and by user if the server has the users' labels. They compare the latest model with the base
- * model, which counts as round 0.
- */
+/** The results by class, and by user if the server has the users' labels. */
 function Breakdown({ run, loaded }: { run: OpenRun; loaded: Loadable<ClassResults> }): JSX.Element {
   const { view } = run.playback;
   const { value: details, isLoading } = loaded;
-  // A comparison needs scores of the base model and of a later one. `keptRounds` lists the rounds with scores. If web
-  // pages use one of the run's models, it leaves out the rounds after that one.
+  // A comparison needs scores of the base model and of a later one.
   const hasComparison = keptRounds(view).length > 1;
   const showsUsers = hasComparison && view.has.labels && !view.has.untrained_base;
-  // `areComparable` is false if different sites have scored two rounds, and so on different examples.
-  // `ReservedCards` are empty cards that keep the page from jumping while the details load.
   return (
     <>
       {details !== null && hasComparison && !areComparable(view, 0, scoredRounds(view).at(-1)!.round) && (

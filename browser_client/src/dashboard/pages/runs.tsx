@@ -28,10 +28,8 @@ export function RunsPage(): JSX.Element {
   const dashboard = useModel();
   // The runs that are ticked for a comparison, which takes at most `MAX_RUNS`.
   const [chosen, setChosen] = useState<readonly string[]>([]);
-  // The gateway sends one summary line for each run. The list is null until it has arrived.
   const lines = [...(dashboard.runList ?? [])].reverse();
   const [shown, showAllButton] = useFirstRows(lines, MAX_RUNS_LISTED, 'runs');
-  // A run without a feed of live events was opened from a file.
   const recordings = [...dashboard.opened].filter(([, run]) => run.feed === null && !isMissing(run));
   const isEmpty = dashboard.runList?.length === 0;
   // `further` names a metric, such as the recall, that a row shows before its accuracy. The heading must then be

@@ -1,6 +1,5 @@
 /**
- * The live page of a sweep, which simulates each combination of some settings with several seeds. An entry is one such
- * combination, and has a run for each seed.
+ * The live page of a sweep. An entry is one combination of its settings, and has a run for each seed.
  *
  * `is_over` means that the sweep simulates no more. `hasEnded` means that its process has exited, so that the server of
  * this page is gone.
@@ -104,8 +103,8 @@ function Failures({ runs }: { runs: readonly SweepRun[] }): JSX.Element {
 /** The table of entries. `dimensions` are the settings that vary, and an entry's `labels` are its values of them. */
 function Results({ sweep, hasEnded }: { sweep: SweepState; hasEnded: boolean }): JSX.Element {
   const { entries, dimensions } = sweep;
-  // The central baseline trains on all examples in one place. If no setting varies, the table needs an extra column to
-  // tell it from the federated entry.
+  // The central baseline trains on all examples together. If no setting varies, the table needs an extra column to tell
+  // it from the federated entry.
   const needsTrainingColumn = dimensions.length === 0 && entries.some(({ is_central }) => is_central);
   const head = [
     ...(needsTrainingColumn ? ['training'] : dimensions).map((text) => ({ text: capital(text), class: 'names-rows' })),

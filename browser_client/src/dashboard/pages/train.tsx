@@ -2,7 +2,7 @@
  * The page "Take part", on which this browser tab becomes a training client.
  *
  * The training code loads when the person first presses Start. The client then takes one task after the other, until
- * the person pauses it. A task is to train on the examples of one simulated user.
+ * the person pauses it.
  */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
@@ -22,8 +22,6 @@ import { isTouched } from '../screen';
 
 export function TrainPage(): JSX.Element {
   const dashboard = useModel();
-  // `tab` is null in a dashboard that was opened from a file, which cannot train. `participation` is the training
-  // client, and null until its code has loaded. Its `view` describes its connection and its tasks.
   const participation = dashboard.tab?.participation ?? null;
   const [loading, setLoading] = useState(false);
   const [problem, setProblem] = useState('');
@@ -40,17 +38,14 @@ export function TrainPage(): JSX.Element {
     setLoading(false);
     dashboard.drawNow();
   };
-  // `me` describes the tab's token. Like `runList`, it is null until the gateway has answered.
   const isForbidden = dashboard.me !== null && !dashboard.hasRole('train');
   const running = participation?.view.running === true;
-  // This page trains only for runs whose examples are on the server (`runsForTabs`).
   const open = openRuns(dashboard.runsForTabs);
   const isIdle = dashboard.runList !== null && open.length === 0;
-  // A run with `places` leaves its tasks to the visitors of a website, so the page only mentions it.
+  // A run with places leaves its tasks to visitors, so the page only mentions it.
   const visitorRuns = dashboard.runList?.filter((line) => listedContents(line).places) ?? [];
   // The panel shows the latest task whose data have loaded, also while the next one is downloading.
   const shownTask = participation?.view.shown ?? null;
-  // `own.run` is the run for which the person has added examples from this device.
   const usesOwnExamples = open.some((run) => run === dashboard.own.run);
   const consent = useConsent();
   return (
@@ -128,7 +123,6 @@ export function TrainPage(): JSX.Element {
 /** Load and return the card that explains what leaves the device. */
 function useConsent(): JSX.Element {
   const { tab } = useModel();
-  // `useLoaded` loads once for each key, and not at all for null. The key is null on a page that cannot train.
   const { value, problem } = useLoaded(tab && 'consent', async () => ({ Consent: await tab!.loadConsent() }));
   if (value !== null) return <value.Consent />;
   return <Problem>{problem && `The terms of the runs failed to load: ${problem}. Reload the dashboard.`}</Problem>;

@@ -1,13 +1,4 @@
-/**
- * The page of one user's task in one round, from its examples to its update.
- *
- * A user owns examples, and a client is the tab or process that trains on them. The user is either simulated, with
- * examples on the server, or a site such as a hospital (`real_users`), or a place: a slot in the round that any visitor
- * of a website may take.
- *
- * A task is assigned, a client works on it and submits an update, and that is accepted or rejected. `task` sums up
- * these events, and `view.has` has flags that follow from the run's settings.
- */
+/** The page of one user's task in one round, from its examples to its update. */
 import type { JSX } from 'preact';
 import { lossCurve } from '../../runs/curves';
 import { formatSeconds } from '../../runs/durations';
@@ -44,7 +35,6 @@ export function UserPage(props: { run: OpenRun; round: number; user: string }): 
   const name = useRunName();
   const round = view.rounds.get(roundNumber);
   const task = round?.tasks.get(user);
-  // This counts from 1 to 3 over the first frames, so that no frame has to draw the whole page.
   const drawnSections = useSections(3);
   if (round === undefined || task === undefined) {
     return (
@@ -57,19 +47,14 @@ export function UserPage(props: { run: OpenRun; round: number; user: string }): 
   const assignedIn = roundNumber - task.staleness;
   const assignment = run.playback.latest('task.assigned', assignedIn, user);
   const submission = run.playback.latest('update.submitted', assignedIn, user);
-  // The playback keeps events without their long lists, such as the losses, so this parses the whole event again.
   const update = submission && fullData(submission, UpdateSubmitted);
-  // Two states need special care below. A place is `free` if no visitor has sent its update, so it has no figures.
-  // A site is `excused` if the round went on without it. That sets `task.code`, the code of the latest rejection,
-  // although no update was rejected.
+  // A `free` place has no figures. An `excused` site has a `task.code`, although no update was rejected.
   const state = stateOf(task, round);
   const { has } = view;
   const later = task.submitted_at === null ? laterRound(view, roundNumber, user) : undefined;
   // The server has the labels only of simulated users. Even then, a client may have trained on its own examples.
   const usedOwnExamples = update?.metrics.own_examples === true;
   const usedServerExamples = has.labels && !usedOwnExamples;
-  // A chart of losses needs a simulated user (`labels`), an unmasked update (`user_figures`), and a model that is
-  // trained (`training_steps`). A regression model (`coefficients`) is solved from sums, and shows no examples either.
   const hasLosses = has.user_figures && has.labels && has.training_steps;
   const Figures = has.user_figures ? Metrics : Masked;
   return (
@@ -152,12 +137,10 @@ function eventsOf({ playback }: OpenRun, number: number, user: string): readonly
 function Metrics(props: { run: OpenRun; task: TaskView; update: UpdateSubmitted | null }): JSX.Element {
   const { run, task, update } = props;
   const { has } = run.playback.view;
-  // These are the phrases that differ between simulated users, sites and visitors.
   const wording = wordingOf(has);
   const waited = secondsWaited(task);
   const isSubmitted = task.submitted_at !== null;
   const usedOwnExamples = update?.metrics.own_examples === true;
-  // This is true for a classifier whose clients report their predictions.
   const countsMistakes = measuresOwn(run.playback.view);
   return (
     <dl class="figures">
@@ -176,7 +159,7 @@ function Metrics(props: { run: OpenRun; task: TaskView; update: UpdateSubmitted 
   );
 }
 
-/** The figures of a task whose update is masked. `BLANK_METRICS` is a sentence on why there are so few. */
+/** The figures of a task whose update is masked. */
 function Masked({ task, update }: { task: TaskView; update: UpdateSubmitted | null }): JSX.Element {
   const seconds = secondsBetween(task.assigned_at, task.submitted_at);
   return (

@@ -19,14 +19,11 @@ import { obstacleOf, useOffer } from '../parts/offer';
  */
 export function VisitPage(): JSX.Element {
   const { api, tab, visitedRun, runList } = useModel();
-  // The offer has the run's privacy settings, such as its noise, as `terms`. They are null if updates are not masked.
-  // The offer itself is null during their verification, and has the state `open` once that has succeeded.
   const offer = useOffer(visitedRun!);
   // The element does not know the least protection that the person has chosen (`policy`), so it is checked here. The
   // argument `true` also rules out the little noise and few users that are meant only for simulations.
   const isAllowed = offer?.state === 'open' && obstacleOf(offer.terms, tab!.demands.policy, true) === null;
-  // Helpers are the parties that sign the terms and together unmask the sum of the updates. Store the keys of new ones,
-  // so that the browser notices if a later run has other keys under their names.
+  // Store the keys of new helpers, so that the browser notices if a later run has other keys under their names.
   useEffect(() => {
     if (isAllowed && offer.terms !== null) tab!.demands.remember(offer.terms);
   }, [isAllowed, offer]);

@@ -17,15 +17,14 @@ import { Table, useFirstRows } from './tables';
 /** Maximum number of classes in a table or confusion matrix. More would make it too long. */
 export const MAX_CLASSES = 24;
 
-/** The table for the model of an evaluated round. Round 0 is the base model. */
+/** The table for the model of an evaluated round. */
 export function ClassMeasures({ run, round }: { run: OpenRun; round: number }): JSX.Element {
   const { view } = run.playback;
   // Every evaluation also has the results of the base model, so round 0 loads the default one (null).
   const { value: details, isLoading, problem } = useDetails(run, round || null);
   const classes = details === null ? [] : measuredClasses(details, round === 0 ? 'base' : 'updated');
-  // The table begins with the class by which the run chooses its best model, and with the rarest classes.
   const leading = leadingClasses(classes, view);
-  // The classes of a language model are tokens and not `named_classes`. Most are rare, so none is marked.
+  // The classes of a language model are tokens. Most are rare, so none is marked.
   const rare = new Set(view.has.named_classes ? rareClasses(classes) : []);
   // If the table is cut short, the largest classes come next. The set below drops those that also lead.
   const ordered = classes.length > MAX_CLASSES ? [...classes].sort((a, b) => b.examples - a.examples) : classes;

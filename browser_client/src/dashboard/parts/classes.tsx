@@ -1,10 +1,4 @@
-/**
- * The card that shows for each class how the run's result compares with the base model, from which the run started.
- *
- * `details` has the results of both on the held-out examples, and calls the run's result `updated`. `changes` turns
- * them into a `ClassChange` for each class, with its number of `examples` and its accuracies `base` and `final`, from 0
- * to 1. `pointsGained` is their difference in percentage points.
- */
+/** The card that shows for each class how the run's result compares with the base model. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { bestRound, isOutdone, scoredRounds } from '../../runs/best';
@@ -47,7 +41,7 @@ export function Classes({ run, details }: { run: OpenRun; details: ClassResults 
   // (`best_by`), or if it has leading classes, which are rare or named in that criterion.
   const needsMeasures = measureOf(view.best_by) !== null || leadingClasses(classes, view).length > 0;
   const rounds = scoredRounds(view).map((scored) => scored.round);
-  // A change needs two scores, of which the base model's (round 0) is the first.
+  // A change needs two scores, of which the base model's is the first.
   const hasChange = rounds.length >= 2 && !view.has.untrained_base;
   const byDefault = needsMeasures || !hasChange ? 'measures' : 'change';
   const shown = chosen ?? byDefault;

@@ -22,7 +22,6 @@ const SMALLEST_SHOWN_SHARE = 0.005;
  */
 export function Confusion({ details, hasClasses }: { details: ClassResults; hasClasses: boolean }): JSX.Element {
   const [model, setModel] = useState<'base' | 'updated'>('updated');
-  // `changes` lists the classes that have held-out examples, each with its index, name and number of examples.
   const shown = mostFrequent(changes(details), MAX_CLASSES);
   // Percentages would mislead for a class with few examples, so all cells then show counts.
   const showsCounts = hasFewExamples(shown);

@@ -1,15 +1,6 @@
 /**
- * The card "What leaves this device", which a person reads before this tab trains.
- *
- * In a plain run, the server sees each update. In a protected run, updates are masked, and only their sum can be
- * unmasked, by all of the run's helpers together. Those are separate parties that hold the keys.
- * - The terms are what the helpers have signed, such as the noise. A plain run has none.
- * - The offer is the result of verifying the terms. It is `open` if that has succeeded, and always for a plain run.
- * - The policy is the least protection that the person demands. They set it in `Demands`, at the end of the card.
- *
- * privacy/wording.ts puts an offer into sentences. `runsForTabs` are the runs whose examples are on the server.
- *
- * A dashboard that is saved as a file cannot train, so it does not load this module.
+ * The card "What leaves this device", which a person reads before this tab trains. A report cannot train, so it does
+ * not load this module.
  */
 import type { JSX } from 'preact';
 import { openRuns } from '../../gateway/api';
@@ -56,7 +47,6 @@ export function OwnConsent(props: ExplanationProps): JSX.Element {
 
 /** Return whether a run has no masks and gets none of the person's examples. All such runs share one text. */
 function isPlainOnServerExamples(dashboard: Model, run: string): boolean {
-  // `own.run` is the run for which the person has added examples from this device.
   if (run === dashboard.own.run) return false;
   const { helpers } = dashboard.runList!.find((line) => line.run === run)!;
   return helpers === null;

@@ -1,13 +1,4 @@
-/**
- * The controls for what a person demands of a run before this tab trains for it.
- *
- * The person can demand a protected run. Its updates are masked, and only several parties together, its helpers, can
- * unmask their sum. The helpers sign the run's `Terms`, such as its noise. An unprotected run has null as its terms.
- *
- * A link to the dashboard can pin helpers, which every run must then have. The browser also remembers the key of each
- * helper in `known`, and refuses a changed one until the person trusts it. `tab.demands` stores all of this as a
- * policy.
- */
+/** The controls for what a person demands of a run before this tab trains for it. */
 import type { JSX } from 'preact';
 import { type Policy, type Terms, whyRefused, withChangedKeys } from '../../privacy/policy';
 import { useModel } from '../context';

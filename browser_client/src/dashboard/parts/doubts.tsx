@@ -1,7 +1,6 @@
 /**
  * Warns above a run's figures if they may mean little: the model is no better than a guess, the checks of the data have
- * found something, or a site has doubts about its data. A site (`real_users`) is an institution that trains on its own
- * data. Mirrors agents/core/views/doubts.py.
+ * found something, or a site has doubts about its data. Mirrors agents/core/views/doubts.py.
  */
 import type { JSX } from 'preact';
 import type { ScoredRound } from '../../runs/best';
@@ -19,7 +18,6 @@ import type { OpenRun } from '../model';
 import { runStartOf } from '../run_objects';
 import { Warning } from './elements';
 
-/** Show a banner for each warning. `details` has the latest evaluation's results by class, or is null without them. */
 export function Doubts({ run, details }: { run: OpenRun; details: ClassResults | null }): JSX.Element[] {
   const { view } = run.playback;
   const started = run.playback.latestData('fedbus.run.started');
@@ -49,8 +47,7 @@ export function doubtsOfClasses(classes: readonly string[], labels: ReadonlySet<
 /** Return a sentence if the run has ended with a model that is no better than a guess. */
 function doubtsOfModel(view: RunView, details: ClassResults | null): string[] {
   const last = shownModel(view);
-  // Normally each round gives a usable model (`interim_models`), so any ended run has a result. The rounds of a
-  // regression are only iterations of its solver, so it must have completed. Round 0 is the model before training.
+  // The rounds of a fit are only iterations of its solver, so a fit has a result only if it has completed.
   const hasResult = view.has.interim_models ? view.finished_at !== null : view.status === 'completed';
   if (!hasResult || last === undefined || last.round === 0) return [];
   // Judge a regression (`coefficients`) by its AUC first. For a rare outcome, its probabilities can be useful although
@@ -60,12 +57,11 @@ function doubtsOfModel(view: RunView, details: ClassResults | null): string[] {
   return guess === '' ? [] : [`the model of round ${last.round} is no better than always guessing ${guess}`];
 }
 
-/** Describe the constant answer that does as well as the model. Returns an empty text if the model beats it. */
+/** Describe the constant prediction that does as well as the model. Returns an empty text if the model beats it. */
 export function unbeatenGuess(score: ScoredRound['score'], details: ClassResults | null, measure = 'accuracy'): string {
   const estimatesQuantity = score.mean_absolute_error !== null;
   // For a model that estimates a number, `accuracy` holds R², which is 0 for always guessing the mean.
   if (estimatesQuantity) return score.accuracy! > 0 ? '' : 'the mean of the held-out examples';
-  // `updated` stands for the trained model. The diagonal of its confusion matrix counts the correct predictions.
   const classes = details === null ? [] : measuredClasses(details, 'updated');
   if (classes.length < 2) return '';
 
@@ -76,8 +72,8 @@ export function unbeatenGuess(score: ScoredRound['score'], details: ClassResults
   // The model must beat the guess by more than chance: by one standard deviation of the guess's binomial count.
   const standardDeviation = Math.sqrt(correctByGuess * (1 - correctByGuess / total));
   if (correct > correctByGuess + standardDeviation) return '';
-  // The recalls of a constant answer add up to 1. A model with a clearly higher sum finds rare classes, which is useful
-  // whatever its accuracy is.
+  // The recalls of a constant prediction add up to 1. A model with a clearly higher sum finds rare classes, which is
+  // useful whatever its accuracy is.
   const recalls = sum(classes.map(({ recall }) => recall!));
   if (recalls > BETTER_RECALL) return '';
 

@@ -1,8 +1,4 @@
-/**
- * Shows each event of a run as one line, with its time, its type and a summary. The line links to the event's details.
- *
- * An entry's `type` lacks the prefix `fedbus.`. Its `event` is null for types that the dashboard does not parse.
- */
+/** Shows each event of a run as one line, with its time, its type and a summary. */
 import type { JSX } from 'preact';
 import { contentsOf } from '../../runs/contents';
 import { type Entry, idsOf } from '../../runs/entry';
@@ -53,11 +49,9 @@ export function EventRow(props: {
 /** Return the colour of an event: `gain` for good news, `loss` for bad news, or undefined for neither. */
 export function eventTone({ type, event }: Entry): 'loss' | 'gain' | undefined {
   if (event?.type === 'fedbus.run.finished') return event.data.status === 'completed' ? 'gain' : 'loss';
-  // `user.…` events come from sites, which are institutions that train on their own data. A site reports a `problem` on
-  // joining if it cannot take part.
   if (event?.type === 'fedbus.user.joined') return event.data.problem === null ? undefined : 'loss';
-  // The next three are neutral in spite of their types: a single site's evaluation, the round going on without an
-  // absent site (which is excused), and an evaluation for which the sites have sent no scores.
+  // The next three are neutral in spite of their types: a single site's evaluation, an excuse, and an evaluation for
+  // which the sites have sent no scores.
   if (event?.type === 'fedbus.user.evaluated') return undefined;
   if (event?.type === 'fedbus.update.rejected' && event.data.attempt === EXCUSED) return undefined;
   if (event?.type === 'fedbus.evaluation.failed' && event.data.reason.startsWith('no scores')) return undefined;
@@ -75,19 +69,16 @@ export function summaryOf(entry: Entry): string {
   const where = ids.join(', ');
   switch (event?.type) {
     case 'fedbus.run.started':
-      // Each kind of run has its own sentence about what is planned.
       return wordingOf(contentsOf(event.data)).plan(event.data);
     case 'fedbus.update.submitted':
-      // The user owns the examples, and the client has trained on them. A site is both, and is named only once.
+      // A site is both user and client, and is named only once.
       return event.data.client === user ? where : `${where} by ${event.data.client}`;
     case 'fedbus.user.joined':
-      // A site has replied to the start of the run.
       return `${where}: ${problemOf(event.data) || 'takes part'}`;
     case 'fedbus.user.evaluated':
-      // A site has scored a model on its own held-out examples, or says why it could not.
       return `${where}: ${event.data.score ? scoreText(event.data.score) : problemOf(event.data)}`;
     case 'fedbus.update.rejected':
-      // This type also records that a round has stopped waiting for a site, with a special value in `attempt`.
+      // This type also records an excuse, with a special value in `attempt`.
       if (event.data.attempt === EXCUSED) return `${where} is excused: ${event.data.reason}`;
       return `${where}: ${event.data.reason} [${event.data.code}]`;
     case 'fedbus.round.planned': {
@@ -96,19 +87,16 @@ export function summaryOf(entry: Entry): string {
       const earlier = users === 0 ? `, ${carried} of earlier rounds` : '';
       return `${where}: ${quantity(users, 'tasks')}${earlier}, quorum ${quorum}`;
     }
-    // The next three belong to secure aggregation. A client adds one random mask to its update for each helper, a
-    // separate party that must join before round 1.
     case 'fedbus.helper.joined':
       return event.data.helper;
     case 'fedbus.seals.checked': {
-      // A seal is the seed of a mask, encrypted for its helper. `bad` lists the users whose seals the helper does not
-      // accept. `refusal` is empty unless the helper refuses the whole round.
+      // `bad` lists the users whose seals the helper does not accept. `refusal` is empty unless the helper refuses the
+      // whole round.
       const { helper, bad, refusal } = event.data;
       const outcome = bad.length === 0 ? 'no bad seal' : `leaves out ${shortList(bad, NAMES_IN_A_LINE)}`;
       return `${where} by ${helper}: ${refusal || outcome}`;
     }
     case 'fedbus.masks.summed':
-      // The helper has sent the sum of its masks, which the server subtracts from the sum of the updates.
       return `${where} by ${event.data.helper}`;
     case 'fedbus.model.published':
       // Only a run with differential privacy reports the ε that it has spent.
@@ -118,7 +106,6 @@ export function summaryOf(entry: Entry): string {
     case 'fedbus.evaluation.failed':
       return `${where}: ${endReason(event.data.reason)}`;
     case 'fedbus.model.evaluated':
-      // `updated` is the score of the round's new model, as opposed to that of the model before training.
       return `${where}: ${scoreText(event.data.updated)}`;
     case 'fedbus.run.finished':
       return event.data.reason === '' ? event.data.status : `${event.data.status}: ${event.data.reason}`;

@@ -1,13 +1,4 @@
-/**
- * A gallery of a user's examples, each with its label and the model's prediction.
- *
- * An `Exhibit` contains the examples in a form that depends on its `type`:
- * - `images` have `pictures`.
- * - `rows` of a table have `rows`, whose `data` is one flat array with `size` numbers for each example.
- * - `vectors` have both, because they may be flattened images or rows.
- * - `texts` to classify have `texts`, or the ids of their `tokens`, which `useReadable` decodes.
- * - `windows` have `texts`. They are pieces of running text, whose label is the next token.
- */
+/** A gallery of a user's examples, each with its label and the model's prediction. */
 import type { ComponentChildren, JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import { NOT_PREDICTED } from '../../schemas/generated/constants';
@@ -38,7 +29,6 @@ const MAX_COLUMNS = 30;
 interface Props {
   /** The run's name in dashboard URLs. */
   readonly run: string;
-  /** The examples in a form for display: images, rows, texts or token ids. */
   readonly exhibit: Exhibit;
   /** The model's `tokenizer.json`, if it has one. */
   readonly tokenizer: Ref | null;
@@ -72,7 +62,6 @@ export function Gallery(props: Props): JSX.Element {
   const { run, classes, labels, predictions, hasClasses, children } = props;
   const exhibit = useReadable(run, props.tokenizer, props.exhibit);
   const [showsAll, setShowsAll] = useState(false);
-  // Rows contain encoded numbers. The origin describes the table that they came from, to show its columns and units.
   const { value } = useTableOrigin('rows' in exhibit ? run : null);
   const origin = value ?? UNKNOWN_ORIGIN;
   const first = SHOWN_FIRST[exhibit.type];
@@ -112,7 +101,6 @@ export function Gallery(props: Props): JSX.Element {
   );
 }
 
-/** Examples that have rows. */
 type WithRows = Extract<ReadableExhibit, { rows: unknown }>;
 
 /**

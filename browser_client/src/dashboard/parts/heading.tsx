@@ -1,10 +1,4 @@
-/**
- * The heading of a page, with breadcrumbs that lead to the pages above it.
- *
- * A `Route` is a parsed URL, whose `view` is the type of page. The pages nest as runs > run > round > user > audit. The
- * page for a person's own examples (`own`) is below "Take part" (`train`). `titleOf` removes the suffix that marks the
- * name of a run from a file.
- */
+/** The heading of a page, with breadcrumbs that lead to the pages above it. */
 import type { ComponentChildren, JSX } from 'preact';
 import { useModel, useRunName } from '../context';
 import { titleOf } from '../model';
@@ -47,7 +41,6 @@ function viewsAbove(route: Route, run: string): readonly (readonly [string, Rout
   return above;
 }
 
-/** A view that has only a message. */
 export const Notice = ({ title, children }: { title: string; children: ComponentChildren }): JSX.Element => (
   <>
     <Heading title={title} />

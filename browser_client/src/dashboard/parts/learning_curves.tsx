@@ -1,7 +1,4 @@
-/**
- * The chart of how a run's models improve, with the controls that choose its x axis and its criterion. A criterion is
- * the key of the plotted measure, such as `accuracy`, `f1` or `loss`. `metricBy` gives its display name and format.
- */
+/** The chart of how a run's models improve, with the controls that choose its x axis and its criterion. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { leastRange } from '../../runs/chance';
@@ -29,19 +26,15 @@ export function lastRoundOfAxis(done: number, needed: number): number {
 /** The curve of a chosen criterion, by round or by time. `baseName` names the model of round 0. */
 export function Curves({ view, baseName }: { view: RunView; baseName: string }): JSX.Element {
   const [axis, setAxis] = useState<XAxis>('round');
-  // Offer every measure that the run has. `criteriaOf` lists all but the loss, which `reportedCriteria` adds.
   const criteria = new Set([...criteriaOf([view]), ...reportedCriteria(view)]);
   const [criterion, criterionSelect] = useCriterion([view], [...criteria]);
   const metric = metricIn(view, criterion);
-  // Leave room for coming rounds only if they arrive at a foreseeable pace. Rounds that wait for the visitors of a
-  // website do not.
+  // Leave room for coming rounds only if they arrive at a foreseeable pace. Rounds that wait for visitors do not.
   const showsComingRounds = axis === 'round' && view.has.pace;
   const end = showsComingRounds ? lastRoundOfAxis(roundsDone(view), roundsNeeded(view)) : undefined;
-  // This is the noun for the run's data: "images" or "examples".
   const things = thingsOf(view.kind);
   const points = modelCurve(view, axis, criterion);
-  // Without held-out examples on the server, each participating institution (a site) scores the model on its own data,
-  // and the curve shows their combined score.
+  // Without held-out examples on the server, the curve shows the combined score of the sites.
   const curves: Curve[] = [
     { name: view.has.held_out ? `held-out ${things}` : 'sites pooled', colour: 'accent', points },
     { name: baseName.replace(/^the /, ''), colour: 'soft', points: baseLine(points, end), dashed: true },
@@ -117,7 +110,6 @@ export function useCriterion(
   return [criterion, criteria.length > 1 ? list : null];
 }
 
-/** Choose the x axis of curves. */
 export function AxisChoice({ axis, onChoose }: { axis: XAxis; onChoose: (axis: XAxis) => void }): JSX.Element {
   const options = { round: 'By round', time: 'By time' };
   return <Choice label="Horizontal axis" options={options} chosen={axis} onChoose={onChoose} />;

@@ -9,7 +9,6 @@ import type { OpenRun } from '../model';
 import { useCommands } from '../run/command';
 import { wordingOf } from '../wording';
 
-/** Show the button and its dialog. `me.steers` is false if the gateway lacks the password for managing runs. */
 export function ManageRun({ run }: { run: OpenRun }): JSX.Element | null {
   const { view } = run.playback;
   const dashboard = useModel();
@@ -42,8 +41,7 @@ const Unavailable = (): JSX.Element => (
  */
 function nextRound(view: RunView): { readonly round: number; readonly isRequested: boolean } | null {
   const round = (currentRound(view)?.round ?? 0) + 1;
-  // Any run can be started by requesting round 1. Later rounds cannot be adjusted in a run that waits for a website's
-  // visitors (no `pace`), nor in a regression whose rounds only lead to one final model (no `interim_models`).
+  // Any run can be started by requesting round 1. Later rounds cannot be adjusted in a run with visitors, or in a fit.
   const hasAdjustableRounds = view.has.pace && view.has.interim_models;
   const lastToRequest = hasAdjustableRounds ? view.rounds_planned : 1;
   if (round > lastToRequest) return null;
@@ -67,7 +65,7 @@ function RequestedRound({ run, round }: { run: OpenRun; round: number }): JSX.El
   );
 }
 
-/** Show the forms that request the next round and that cancel the run, below the gateway's reply to the last one. */
+/** Show the forms that request the next round and that cancel the run, below the gateway's response to the last one. */
 function RunCommands({ run }: { run: OpenRun }): JSX.Element {
   const { view } = run.playback;
   const commands = useCommands(run);

@@ -1,10 +1,4 @@
-/**
- * Finds out on which terms this tab could train for a run.
- *
- * A protected run masks updates, and only its helpers together can unmask their sum. Each helper signs a statement of
- * the run's terms, such as its noise. The run's offer is what the tab concludes after it has verified these statements.
- * A plain run has no helpers, and its terms are null.
- */
+/** Finds out on which terms this tab could train for a run. */
 import { createContext } from 'preact';
 import { type Offer, offerOf } from '../../privacy/offer';
 import { type Policy, type Terms, whyRefused, whyTooWeak } from '../../privacy/policy';
@@ -33,9 +27,8 @@ export function useOffer(run: string): Offer | null {
 }
 
 /**
- * Return why the tab does not train on these terms, or null if it does. `policy` is the least protection that the
- * person demands. With `isOwn`, the examples are the person's own. A protected run must then also have at least the
- * default noise and number of users, because weaker ones are meant for simulations.
+ * Return why the tab does not train on these terms, or null if it does. With `isOwn`, the examples are the person's
+ * own, and `whyTooWeak` applies too.
  */
 export function obstacleOf(terms: Terms | null, policy: Policy, isOwn: boolean): string | null {
   const refusal = whyRefused(terms, policy);

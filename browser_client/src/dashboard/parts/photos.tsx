@@ -1,9 +1,9 @@
 /**
- * The card "Before and after training", which shows on some photos what a run has changed. The gateway chooses
- * the photos, or a report (the dashboard as a single file) contains them.
+ * The card "Before and after training", which shows on some photos what a run has changed. The gateway chooses the
+ * photos, or a report contains them.
  *
- * A `Photo` has three class indices: its `label`, the base model's prediction (`before`), and that of the trained
- * model (`after`). The base model is the one from which the run started.
+ * A `Photo` has three class indices: its `label`, the base model's prediction (`before`), and that of the trained model
+ * (`after`).
  */
 import type { JSX } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
@@ -58,7 +58,7 @@ export function RunPhotos({ run }: { run: OpenRun }): JSX.Element | null {
   const isOutdated =
     lastRefresh.current.done < FEWEST_ROUNDS || dashboard.now() - lastRefresh.current.time > REFRESH_MS;
   if (isOutdated) lastRefresh.current = { done, time: dashboard.now() };
-  // A run from a file has no `feed` from a gateway. The gateway shows users' data only to tokens that may train.
+  // The gateway shows users' data only to tokens that may train.
   const mayAsk = run.feed !== null && dashboard.hasRole('train') && isDue;
   const key = isOver ? 'over' : String(lastRefresh.current.done);
   const keepsPrevious = true;

@@ -1,10 +1,4 @@
-/**
- * The cards about the privacy of a protected run.
- *
- * In a protected run, clients hide their updates under random masks. Helpers are separate parties, all of which are
- * needed to remove the masks, and they do so only for the sum of a round. A client sends each helper a seal, which is
- * the encrypted seed of one mask. With noise, each round spends a part of a budget ε of differential privacy.
- */
+/** The cards about the privacy of a protected run. */
 import type { JSX } from 'preact';
 import { formatSeconds } from '../../runs/durations';
 import { epsilonSoFar, privacyNotes } from '../../runs/privacy';
@@ -33,15 +27,13 @@ export const MaskedChip = (): JSX.Element => (
 export function Privacy({ view }: { view: RunView }): JSX.Element | null {
   const { protection } = view;
   if (protection === null) return null;
-  // `terms` has the noise and the budget that the helpers have signed, or is null until then. `spent` is null without
-  // noise. A clip norm is shown only if clients train by gradient steps, since sums of features or rows have none.
+  // A clip norm is shown only if clients train by gradient steps, since sums of features or rows have none.
   const { terms, min_users } = protection;
   const spent = epsilonSoFar(view);
   const norm = currentRound(view)?.clip_norm ?? null;
   // The first note says who can unmask the updates, so it stands out.
   const [mainNote, ...otherNotes] = privacyNotes(view);
-  // The last paragraph says what is known of single users. Sites such as hospitals (`real_users`) publish some figures
-  // openly. For other users, `BLANK_METRICS` says that a masked update reports none.
+  // Sites publish some figures openly. For other users, a masked update reports none.
   return (
     <Card title="Privacy" id="privacy">
       <div class="columns privacy">
@@ -127,7 +119,7 @@ export function HelperSteps({ view, round }: { view: RunView; round: RoundView }
     return <td>{seconds === null ? missing : `after ${formatSeconds(seconds)}`}</td>;
   };
   const leftOut = [...round.tasks.values()].filter(({ state, code }) => state === 'rejected' && code === 'seal').length;
-  // There are no means to show at sites, for a fitted regression model, or for a failed round that the run has skipped.
+  // There are no means to show at sites, for a fit, or for a dropped round.
   const hasMeans = view.real_users.size === 0 && !view.has.coefficients && !round.isDropped;
   return (
     <div class="columns">
@@ -154,9 +146,8 @@ export function HelperSteps({ view, round }: { view: RunView; round: RoundView }
 }
 
 /**
- * Explain the means. Each client masks three figures along with its update: its accuracy, its loss, and whether the
- * update was within the clip norm. The server thus learns only their means. `privacy` is null until the round has a
- * result. `unclipped` is the third mean, and is null if they are too noisy to publish.
+ * Explain the noisy means of accuracy, loss and unclipped updates. `unclipped` is null if they are too noisy to
+ * publish.
  */
 function aboutMeans(privacy: RoundView['privacy']): string {
   if (privacy === null) return 'The sum of the round contains three means instead.';

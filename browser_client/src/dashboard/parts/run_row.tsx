@@ -1,8 +1,6 @@
 /**
- * One row in the list of runs. It is drawn from the gateway's summary of the run (`RunLine`), without its events.
- *
- * `line.rounds` is the planned number of rounds, and `line.models` the number that have made a model. A run without
- * `interim_models` is a regression that iterates until it converges, so it has neither a known end nor a best round.
+ * One row in the list of runs, drawn from a `RunLine` without the run's events. `line.rounds` is the planned number of
+ * rounds, and `line.models` the number that have made a model.
  */
 import type { JSX } from 'preact';
 import { isOpen } from '../../gateway/responses';

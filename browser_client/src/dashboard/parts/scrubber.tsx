@@ -1,9 +1,4 @@
-/**
- * The controls of the replay, which shows a run as it was after any of its events.
- *
- * `playback.entries` are the run's events, `position` is the number of those that the page has applied, and `current`
- * is the last of these. `seek` sets the position. With null, the page follows the run live.
- */
+/** The controls of the replay, which shows a run as it was after any of its events. */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { Playback } from '../../runs/playback';

@@ -1,6 +1,6 @@
 /**
- * Shows which of the invited sites are connected. A site is an institution that trains on its own data. The gateway
- * reports these states, so they are not part of any run's events.
+ * Shows which of the invited sites are connected. The gateway reports these states, so they are not part of any run's
+ * events.
  */
 import type { JSX } from 'preact';
 import { WITHHELD } from '../../schemas/generated/events';
@@ -33,7 +33,7 @@ export function tally(states: readonly (string | undefined)[]): string {
 
 /**
  * Describe what a site has yet to approve, or has refused. `withheld` is the code of the reason why it does not send
- * the summary (counts and sums) of its data. `undecided` and `declined` count open runs.
+ * its summary. `undecided` and `declined` count open runs.
  */
 function openDecisions({ withheld, undecided, declined }: Omit<SiteState, 'site' | 'state'>): string[] {
   const texts = [];

@@ -1,13 +1,4 @@
-/**
- * The card with the sites of a run, which are institutions that train on their own data.
- *
- * Each entry shows the site's state, and how the run's model ("together") compares with one that the site has trained
- * alone. Events call a site a real user, so `user` is a site's name.
- *
- * A site replies to the start of the run (`joined`), and then evaluates each round's model on its held-out examples.
- * Its `evaluations` are keyed by round, where 0 is the model before training. Each has the `score` of the run's model,
- * and can have that of training `alone`.
- */
+/** The card with each site's state, and how the run's model ("together") compares with the site's model alone. */
 import type { JSX } from 'preact';
 import { leastRange } from '../../runs/chance';
 import type { RunContents } from '../../runs/contents';
@@ -39,20 +30,17 @@ const CHART_HEIGHT = 130;
 /** Show all sites or `only` one, as they are now or after the round `until`. */
 export function Sites({ run, until, only }: { run: OpenRun; until?: number; only?: string }): JSX.Element {
   const { view } = run.playback;
-  // This maps each site to a state such as `connected`, or `revoked` if its access was withdrawn. It is empty unless
-  // the page shows a running run live. An unknown connection does not count as a problem.
+  // An unknown connection does not count as a problem.
   const connections = useConnections(run);
-  // A criterion is the key of a measure, such as `accuracy` or `f1`. The menu offers all that the run reports.
   const criteria = new Set([...reportedCriteria(view), ...criteriaOf([view])]);
   const [criterion, criterionMenu] = useCriterion([view], [...criteria]);
   let sites = [...view.real_users.values()].filter(({ user }) => only === undefined || user === only);
-  // `joined` is null until the site has replied, and its `problem` is null if the site can take part.
   const isWell = ({ user, joined }: RealUser): boolean =>
     joined?.problem === null && (connections.get(user) ?? 'connected') === 'connected';
   // A shortened list must not hide the sites that need attention.
   if (sites.length > MAX_SITES) sites = [...sites.filter((site) => !isWell(site)), ...sites.filter(isWell)];
   const [shown, showAllButton] = useFirstRows(sites, MAX_SITES, 'sites');
-  // A regression has no `interim_models`. Only its final model counts, so the card shows no scores by round.
+  // Only the final model of a fit counts, so the card shows no scores by round.
   const shows = (which: 'score' | 'alone'): boolean => {
     return view.has.interim_models && sites.some((site) => hasReported(site, which));
   };
@@ -106,10 +94,8 @@ function Site(props: SiteProps): JSX.Element {
   const round = until === undefined ? currentRound(view) : view.rounds.get(until);
   const task = round?.tasks.get(user);
   const isCurrent = round === currentRound(view);
-  // The run may be waiting for the site's 'update' or for its 'scores'.
   const owed = isCurrent ? owedBy(view, site) : null;
   const problem = isCurrent ? problemOf(joined) : '';
-  // A site is excused if the round has stopped waiting for it.
   const isExcused = task !== undefined && stateOf(task) === 'excused';
   // The connection tells best whether a site is at work. A task becomes `working` through a live report of progress,
   // which a site sends only once, so a page that was opened later has missed it.

@@ -1,7 +1,4 @@
-/**
- * The paragraph that says which model a run trains, on whose data, and what it predicts. The run's manifest describes
- * the model, and is null until it has loaded.
- */
+/** The paragraph that says which model a run trains, on whose data, and what it predicts. */
 import type { JSX } from 'preact';
 import { displayName } from '../../runs/details';
 import type { Manifest } from '../../schemas/generated/manifest';
@@ -11,11 +8,9 @@ import { useManifest } from '../run_objects';
 import { modelText } from '../run_texts';
 import { wordingOf } from '../wording';
 
-/** Describe the model of a run and its classes. */
 export function Sources({ run }: { run: OpenRun }): JSX.Element | null {
   const { value: manifest } = useManifest(run);
   if (manifest === null) return null;
-  // The flags in `has` show the kind of run, and so whether to speak of users, sites or visitors.
   const { has, users } = run.playback.view;
   return (
     <p id="sources">
@@ -28,7 +23,6 @@ export function Sources({ run }: { run: OpenRun }): JSX.Element | null {
 function predictionText({ model }: Manifest): string {
   const count = counted(model.classes.length);
   const classes = shortList(model.classes.map(displayName));
-  // Only a text classifier has a `vocabulary`. Other models with `tokens` are language models.
   if ('vocabulary' in model) return `It sorts texts into ${count} classes: ${classes}.`;
   if ('tokens' in model) return `It predicts the next token of a text, out of ${count} tokens.`;
   return `Its classes are: ${classes}.`;

@@ -1,9 +1,4 @@
-/**
- * The card with the examples that the server gave to one task. It marks those that the client trained on.
- *
- * A task contains the class index of each example (`labels`), and refers to two stored objects: its encoded examples
- * (`shard`) and its round's settings (`spec`). The run's manifest describes the model, with the names of its classes.
- */
+/** The card with the examples that the server gave to one task. It marks those that the client trained on. */
 import type { JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import { hasUserPredictions } from '../../runs/contents';
@@ -26,7 +21,6 @@ import { Card } from './elements';
 import { classNameOf, Gallery } from './gallery';
 import { ImageCanvas } from './image_canvas';
 
-/** A task with its round's settings (`spec`), and its examples in the form in which pages show them (`exhibit`). */
 interface LoadedTask {
   readonly task: Task;
   readonly spec: TaskSpec;
@@ -42,7 +36,7 @@ export function TaskExamples(props: { run: OpenRun; assignment: Entry; update: U
   const { value: loaded, problem } = useLoaded(manifest && assignment.id, () => load(run, assignment, manifest!));
   // This is the index of the example whose augmented copies are shown.
   const [expanded, setExpanded] = useState<number | null>(null);
-  // A run without a `feed` of events was opened from a file. A gateway gives examples only to tokens that may train.
+  // A gateway gives examples only to tokens that may train.
   if (loaded === null)
     return (
       <NoExamples
@@ -58,7 +52,6 @@ export function TaskExamples(props: { run: OpenRun; assignment: Entry; update: U
   const trained = new Set(update === null ? [] : selectExamples(predictions, task.labels, spec.select));
   const classes = manifest!.model.classes;
   const { has } = run.playback.view;
-  // With secure aggregation, updates are masked and report no figures of a single user, such as predictions.
   const isMasked = !has.user_figures;
   const isPredicted = hasUserPredictions(has);
   // Only a task without a batch size augments: each of its steps takes one image with its copies.

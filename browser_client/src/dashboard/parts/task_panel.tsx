@@ -1,4 +1,4 @@
-/** Shows what this tab is doing as a training client. A task is the training on one user's examples in one round. */
+/** Shows what this tab is doing as a training client. */
 import type { JSX } from 'preact';
 import type { ActiveTask, ClientView } from '../../gateway/client';
 import { traitsOf } from '../../runs/contents';
@@ -13,7 +13,6 @@ import { Gallery } from './gallery';
 export function TaskPanel(props: { view: ClientView; held: ActiveTask; isIdle: boolean }): JSX.Element {
   const { view, held, isIdle } = props;
   const { progress } = held;
-  // `exhibit` has the examples in a form for display. `select` says which of them train, and `kind` is the task type.
   const { exhibit, tokenizer, classes, select, kind, own: isOwn } = held.contents!;
   const share = held.stage === 'uploading' ? 1 : (progress?.share ?? 0);
   const total = view.uploads.reduce((sum, upload) => sum + upload.size, 0);

@@ -1,9 +1,4 @@
-/**
- * Show each user of a round as a coloured cell. It draws on a canvas, because there may be ten thousand users.
- *
- * A user is the owner of one part of the data, and a client trains for it. Hostile users attack the run in a
- * simulation.
- */
+/** Show each user of a round as a coloured cell. It draws on a canvas, because there may be ten thousand users. */
 import type { JSX } from 'preact';
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
 import type { RoundView } from '../../runs/round_view';
@@ -43,7 +38,6 @@ export function UserGrid({ run, round }: { run: OpenRun; round: RoundView | null
   const dashboard = useModel();
   const name = useRunName();
   const { view, version } = run.playback;
-  // The view is changed in place, so only `version` shows that it has changed.
   const cells = useMemo(() => userCells(view, round, runStartOf(run)), [version, round?.round]);
   const canvas = useRef<HTMLCanvasElement>(null);
   const [width, setWidth] = useState(0);

@@ -1,9 +1,8 @@
 /**
  * The cards that show how a run has changed the accuracy for its users. runs/user_results.ts computes the figures.
  *
- * A user owns one part of the training data. A `UserSummary` describes the distribution of the users' accuracies with
- * the base model (`before`) and with the model of its `round` (`after`). If it is `personal`, each user was measured
- * with a model of their own instead.
+ * A `UserSummary` describes the distribution of the users' accuracies with the base model (`before`) and with the model
+ * of its `round` (`after`). If it is `personal`, each user was measured with a model of their own instead.
  */
 import type { JSX } from 'preact';
 import { useRef } from 'preact/hooks';
@@ -22,7 +21,6 @@ import { AccuracyRow } from './accuracy_change';
 import { Card, ExternalText, Link, ReservedCards } from './elements';
 import { Table } from './tables';
 
-/** Held-back examples are a user's own, which training does not see. Held-out examples are the server's test set. */
 const MEASURED_ON: Readonly<Record<UserSummary['measured_on'], string>> = {
   'held-back': 'the examples that the run held back from each user',
   classes: "the held-out examples, weighted by the classes of each user's labels",
@@ -50,14 +48,12 @@ interface Props {
  */
 function useSummary({ run, details, isLoading }: Props): Omit<Loadable<UserSummary>, 'problem'> {
   const { playback } = run;
-  // The playback applies the run's events (`entries`) up to a `position`. It is live unless a person has rewound it.
   // The report's summary (`run.measured`) is that of the run's end, so it does not apply to an earlier moment.
   const measured = playback.isLive ? run.measured : undefined;
   const round = chosenModel(playback.view)?.round;
   const evaluated = details && measured === undefined ? playback.latest('model.evaluated', round) : null;
-  // `useLoaded` computes again whenever its key changes, and not at all for null. The key is the position of the latest
-  // evaluation in the event stream. The ref keeps the previous key while that evaluation's `details` are loading,
-  // because the summary would otherwise be computed from outdated ones.
+  // The key is the position of the latest evaluation in the event stream. The ref keeps the previous key while that
+  // evaluation's `details` are loading, because the summary would otherwise be computed from outdated ones.
   const key = useRef<string | null>(null);
   if (!isLoading) key.current = evaluated && String(evaluated.sequence);
   const keepsPrevious = true;
@@ -79,7 +75,6 @@ export function UserResults(props: Props): JSX.Element | null {
   const { value: summary, isLoading } = useSummary(props);
   const measure = measureName(run.playback.view, summary);
   if (summary === null) {
-    // This is true if users have personal models whose accuracy the events do not contain.
     if (needsMeasurement(run.playback.entries)) return <NotMeasured measure={measure} />;
     // Only a classifier will get a summary. Empty cards reserve its room, so that the page does not jump.
     return isLoading && run.playback.view.has.classes ? <ReservedCards /> : null;

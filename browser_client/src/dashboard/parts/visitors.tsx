@@ -1,8 +1,4 @@
-/**
- * Shows what a website's visitors report about a run's model. Single rounds have few examples, so scores are given for
- * pools. A pool sums the rounds `first` to `last`, in which `right` of `count` predictions were correct.
- * `view.visitors` is null for a run without visitors.
- */
+/** Shows what visitors report about a run's model. Single rounds have few examples, so scores are given for pools. */
 import type { JSX } from 'preact';
 import { leastRange } from '../../runs/chance';
 import type { RunView } from '../../runs/run_view';

@@ -1,9 +1,4 @@
-/**
- * Draws the tasks of a round as bars on a shared time axis.
- *
- * A task is to train on one user's examples, and a client does that work. It begins at `assigned_at`, and ends with an
- * update (`submitted_at`) or a rejection (`refused_at`). These times are ISO texts, or null before they have happened.
- */
+/** Draws the tasks of a round as bars on a shared time axis. */
 import type { JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import { hasUserPredictions } from '../../runs/contents';
@@ -37,7 +32,6 @@ const ORDERS = {
   'latest update first': lateness,
   'order of assignment': () => 0,
   'longest computation first': (task: TaskView) => task.predict_s + task.train_s,
-  // `code` is that of the task's latest rejection.
   'rejected first': ({ code }: TaskView) => (code === null ? 0 : 1),
 } as const;
 type Order = keyof typeof ORDERS;
@@ -61,7 +55,6 @@ export function Waterfall({ round, version, now }: { round: RoundView; version: 
   const [order, setOrder] = useState<Order>('latest update first');
   const from = Date.parse(round.planned_at ?? round.started_at ?? '');
   const to = round.ended_at === null ? Math.max(now, from + SHORTEST_AXIS_MS) : Date.parse(round.ended_at);
-  // Events change `round` in place. So the memo depends on its number, and on `version`, which changes with each event.
   const tasks = useMemo(() => sorted(round, order), [round.round, version, order]);
   return (
     <>
@@ -115,7 +108,6 @@ function Timeline(props: { task: TaskView; from: number; to: number; round: Roun
   };
   const assigned = Date.parse(task.assigned_at ?? '') || from;
   const submitted = task.submitted_at === null ? null : Date.parse(task.submitted_at);
-  // This is the update's arrival minus the reported seconds, but not before the assignment. Null without an update.
   const computingStart = computationStart(task);
   // A rejection ends the bar, unless the task also has an update.
   const rejected = submitted === null && task.refused_at !== null ? Date.parse(task.refused_at) : null;
@@ -128,7 +120,7 @@ function Timeline(props: { task: TaskView; from: number; to: number; round: Roun
     />
   );
   const seconds = secondsBetween(task.assigned_at, task.submitted_at ?? task.refused_at);
-  // `excused` means that the round went on without this user. That is stored as a rejection, but drawn as waiting.
+  // An excuse is stored as a rejection, but drawn as waiting.
   const state = stateOf(task, round);
   // The last column has the age of an update from an earlier round, and the client unless it is named like the user.
   const by = [ageOf(task), task.client].filter((text) => text !== '' && text !== task.user).join(', ');

@@ -29,8 +29,7 @@ export function About({ run }: { run: OpenRun }): JSX.Element {
   // The model's manifest can be missing if the users bring their own training code, or keep their examples (the server
   // then has no `labels`). `has.subject`, the task type's description, takes its place.
   const mayLackManifest = !has.labels || view.kind === 'code';
-  // A fact without a text is left out. `view.visitors` exists only if the run learns from the visitors of a website,
-  // and its `totals` have an entry for each who sent an update. Such a run waits for people, so it has no `pace`.
+  // A fact without a text is left out.
   const facts = {
     Model: manifest ? modelText(manifest.name) : mayLackManifest && has.subject,
     Data: dataText(view, manifest),
@@ -97,8 +96,7 @@ const ENGINE_BYTES = 4e6;
  * Estimate what a visitor downloads once, before its first prediction. That is far more than the cost of the rounds.
  */
 export function visitorBytes({ engines, files }: Manifest): number {
-  // The manifest lists files by role, and in `engines` the roles that each runtime needs. The runtime of web pages uses
-  // the set `step`. A manifest without that set is estimated by all its files. `trainable` has the trained parameters.
+  // Web pages use the set of files `step`. A manifest without that set is estimated by all its files.
   const filesOfEngine = engines['step'] ?? Object.keys(files);
   const roles = new Set([...filesOfEngine, 'trainable', TOKENIZER]);
   return [...roles].reduce((bytes, role) => bytes + (files[role]?.size ?? 0), ENGINE_BYTES);

@@ -1,9 +1,4 @@
-/**
- * Says what a client of a run is doing, as in "user-014: training".
- *
- * A client is a tab or process that trains, and a task is to train on one user's examples in one round. A client's
- * `progress` is its latest report, with the round, the user and the `phase` of the work.
- */
+/** Says what a client of a run is doing, as in "user-014: training". */
 import type { RunClient, RunView } from '../../runs/run_view';
 
 const ACTIVITIES: ReadonlyMap<string, string> = new Map([

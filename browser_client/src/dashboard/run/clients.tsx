@@ -1,4 +1,4 @@
-/** The table of a run's clients, which are the tabs and processes that train. The page calls them devices. */
+/** The table of a run's clients. The page calls them devices. */
 import type { JSX } from 'preact';
 import type { ClientLine } from '../../gateway/api';
 import type { RunClient, RunView } from '../../runs/run_view';
@@ -11,10 +11,7 @@ import { currentTask } from './client_activity';
 /** Number of clients to show at first. */
 const MAX_CLIENTS = 100;
 
-/**
- * Show the clients that took part in a run and, until it ends, all that are connected to the gateway, fedbus's server.
- * Below a client's name is its engine, the runtime with which it trains, such as PyTorch or onnxruntime.
- */
+/** Show the clients that took part in a run and, until it ends, all that are connected to the gateway. */
 export function Clients({ view }: { view: RunView }): JSX.Element | null {
   // The gateway reports who is connected now, while `view.clients` comes from the run's events. A client can be in
   // either or both.
@@ -25,7 +22,7 @@ export function Clients({ view }: { view: RunView }): JSX.Element | null {
     .map((name) => ({ name, inRun: view.clients.get(name), connection: connected.get(name) }));
   const [shown, showAllButton] = useFirstRows(rows, MAX_CLIENTS, 'devices');
   if (rows.length === 0) return null;
-  // With secure aggregation, updates report no counts or times (`user_figures`), from which the speed would follow.
+  // Masked updates report no counts or times, from which the speed would follow.
   const hasSpeeds = view.has.user_figures;
   const speed = {
     text: 'Examples/s',
@@ -58,10 +55,7 @@ function speedText(client: RunClient | undefined): string {
   return toDecimals(client.trained_examples / client.train_s, 0);
 }
 
-/**
- * Describe a client's task in this run. Without one, show its number of `leases`, which are the unfinished tasks of any
- * run that the gateway has assigned to it.
- */
+/** Describe a client's task in this run. Without one, show its number of leases in any run. */
 function tasksText(view: RunView, inRun: RunClient | undefined, connection: ClientLine | undefined): string {
   const task = inRun && currentTask(view, inRun);
   if (task) return task;

@@ -15,16 +15,16 @@ export interface Commands {
    */
   readonly isAllowed: boolean;
   readonly isBusy: boolean;
-  /** The gateway's answer to the last command. */
+  /** The gateway's response to the last command. */
   readonly response: { readonly text: string; readonly isError: boolean } | null;
   /** Post to a path below that of the run. Resolves to true if the gateway has accepted the command. */
   send(path: string, body: unknown): Promise<boolean>;
 }
 
-/** Clears the answer in the card that has sent the last command. All cards share it, so a page shows one answer. */
+/** Clears the response in the card that has sent the last command. All cards share it, so a page shows one response. */
 let dismissLastResponse = (): void => undefined;
 
-/** Return the means to send commands from one card of a page. Only the card that sent the last one has an answer. */
+/** Return the means to send commands from one card of a page. Only the card that sent the last one has a response. */
 export function useCommands({ feed, playback }: OpenRun): Commands {
   const model = useModel();
   const [response, setResponse] = useState<Commands['response']>(null);

@@ -3,7 +3,6 @@ import type { JSX } from 'preact';
 import { ExternalText } from '../parts/elements';
 import type { Commands } from './command';
 
-/** The gateway's response to the last command. `response` is null while there is none to show. */
 export function CommandResponse({ commands: { response } }: { commands: Commands }): JSX.Element {
   return (
     <div role="status">

@@ -1,9 +1,4 @@
-/**
- * The progress of a round, or of the labelling before the first one.
- *
- * `has.labels` means that the users are simulated, and that the server labels their examples before round 1. Otherwise
- * the examples stay with the visitors of a website, or at sites such as hospitals (`view.real_users`).
- */
+/** The progress of a round, or of the labelling before the first one. */
 import type { JSX } from 'preact';
 import { about } from '../../runs/durations';
 import { timeLeft } from '../../runs/pace';
@@ -61,7 +56,7 @@ export function CurrentRound({ run, round }: { run: OpenRun; round: RoundView | 
 function beforeRounds(view: RunView): string {
   const { finished_at, rounds } = view;
   if (finished_at !== null) return 'The run ended before its first round.';
-  // `rounds` contains round 1 as soon as it is requested. Helpers are the parties that unmask a sum of masked updates.
+  // `rounds` contains round 1 as soon as it is requested.
   if (rounds.size > 0 && absentHelpers(view).length > 0) return 'Round 1 needs all helpers to join.';
   if (rounds.size > 0) return `Round 1 starts automatically${view.has.labels ? ' after that' : ''}.`;
   return 'An administrator has to start round 1.';
@@ -77,8 +72,7 @@ export function RoundProgress({ run, round }: { run: OpenRun; round: RoundView }
   // Nobody can tell when sites or visitors will answer, so only simulated users get an estimate.
   const isForeseeable = round.ended_at === null && round.has.labels && !hasObstacle;
   const left = isForeseeable ? timeLeft(run.playback.view, now).round : null;
-  // A dropped round has failed, but the run goes on. Any other failure is explained further up on the page, so this
-  // line omits its reason.
+  // A failure that has ended the run is explained further up on the page, so this line omits its reason.
   const hasFailed = round.failed && !round.isDropped;
   const rejected = rejectedTasks(round).length;
   // In an asynchronous run, a closed round leaves its missing updates to the next one.

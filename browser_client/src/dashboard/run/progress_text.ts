@@ -30,7 +30,6 @@ export const endReason = (reason: string): string => CLOSE_REASONS.get(reason) ?
 export function statusText(view: RunView, round: RoundView | null): string {
   if (view.finished_at !== null) return 'ended';
   if (view.status === 'labelling') return 'labelling the examples';
-  // With secure aggregation, services called helpers must join before round 1, and unmask each round's sum of updates.
   const helpers = round === null ? absentHelpers(view) : awaitedHelpers(round);
   if (helpers.length > 0) {
     const named = `the ${helpers.length === 1 ? 'helper' : 'helpers'} ${helpers.join(', ')}`;
@@ -45,17 +44,12 @@ export function statusText(view: RunView, round: RoundView | null): string {
 function plannedRoundText(view: RunView, round: RoundView): string {
   const name = `round ${round.round}`;
   const hasModel = round.model !== null;
-  // An operator can remove examples that a website's visitors have labelled ("answers") from the model. The rounds in
-  // `taken_out` only do that, and collect no updates.
+  // The rounds in `taken_out` collect no updates.
   if (view.visitors?.choice.taken_out.has(round.round) && !hasModel) return 'taking answers out';
-  // Sites are institutions that train on their own data. Each sends an update, and then its scores for the new model.
-  // The text is empty in a run without sites.
   const awaitedSites = shortList(awaitedUsers(view, hasModel ? 'scores' : 'update'), NAMES_IN_A_LINE);
   if (awaitedSites !== '') return `${name} waits for ${hasModel ? 'the scores of ' : ''}${awaitedSites}`;
-  // The words for a round that still accepts updates depend on the kind of run.
   if (round.ended_at === null) return wordingOf(view.has).collecting(round, view);
-  // With `places`, any visitor of a website may take a task. Such a run goes on after a failed round, and need not
-  // evaluate its models.
+  // A run with visitors goes on after a failed round, and need not evaluate its models.
   if (view.has.places && (round.failed || hasModel)) return `${name} has ended`;
   return hasModel ? `evaluating the model of ${name}` : `combining the updates of ${name}`;
 }

@@ -1,9 +1,5 @@
 /**
  * The card that says how good a run's model is, with one leading figure, a learning curve, and a row of lesser figures.
- *
- * Each figure is a `Reading` (readings.ts): the model's value in one metric, and the values of its alternatives, which
- * are baselines such as the model before training. The strongest alternative comes first. Values come from held-out
- * examples, or else from the visitors of a website, who report how often the model was right.
  */
 import type { JSX } from 'preact';
 import { agreementOf } from '../../runs/agreement';
@@ -30,7 +26,6 @@ import { useBaseName } from './base_name';
 import { roundsText } from './progress_text';
 import { type Reading, readingsOf } from './readings';
 
-/** `details` has the results by class, if there are any. `view.has` says what this kind of run can contain. */
 export function Quality({ run, details }: { run: OpenRun; details: ClassResults | null }): JSX.Element {
   const { view } = run.playback;
   const baseName = useBaseName(run);
@@ -38,11 +33,9 @@ export function Quality({ run, details }: { run: OpenRun; details: ClassResults 
   const agreement = agreementOf(view);
   const labeller = run.playback.latestData('fedbus.run.started')?.labeller_score ?? null;
   const [first, ...others] = agreement ? [] : readingsOf(view, details, baseName);
-  // `base` is the score of the model before training. It is null as long as nothing has been evaluated.
   const isScored = view.base !== null;
-  // Without interim models, rounds are iterations of a solver. Only the last model counts, so there is no curve.
+  // Only the last model of a fit counts, so there is no curve.
   const hasCurve = view.has.interim_models && hasTwoScores(view) && !isSingleStep(view);
-  // `totals` has an entry for each visitor who has sent an update.
   const awaitsFirstVisitor = view.visitors?.totals.size === 0;
   return (
     <section class="card quality" id="quality" aria-label="Quality of the model" data-curve={hasCurve}>
@@ -74,7 +67,6 @@ const isSingleStep = (view: RunView): boolean => view.has.untrained_base && roun
 /** Return whether there is enough for a curve, from evaluations or else from what visitors report. */
 function hasTwoScores(view: RunView): boolean {
   if (view.base !== null) return roundsDone(view) > 0;
-  // A pool joins the reports of neighbouring rounds into one point of the curve.
   return (view.visitors?.pools.length ?? 0) > 1;
 }
 
@@ -140,15 +132,11 @@ function Margin({ reading: { metric, value, examples, alternatives } }: { readin
 /** The figures that say what the score rests on, and what it has cost. */
 function Counts({ view }: { view: RunView }): JSX.Element {
   const shown = shownModel(view);
-  // Sites are institutions that score models on their own data. `pooled` lists by round those in the overall score.
   const scoringSites = shown && view.pooled.get(shown.round);
   const rounds = [...view.rounds.values()];
   const trained = rounds.reduce((sum, round) => sum + round.trained_examples, 0);
-  // A run has no pace if its rounds wait for visitors, so a typical duration would mean nothing.
   const usual = view.has.pace ? usualSeconds(rounds) : null;
-  // Only a run with masked updates has a privacy budget.
   const spent = view.has.masks ? epsilonSoFar(view) : null;
-  // The count is shown for simulated users, whose labels the server has, unless masks hide the updates' figures.
   const countsExamples = view.has.labels && view.has.user_figures;
   return (
     <>
@@ -192,6 +180,6 @@ function whyNoScore({ playback }: OpenRun): string {
   }
   if (finished_at !== null) return 'The run ended before a model was measured.';
   if (has.held_out) return 'The base model has yet to be measured.';
-  // The server has no held-out examples, so sites measure the model. An excused one is no longer waited for.
+  // The server has no held-out examples, so sites measure the model.
   return 'The score appears when every site has measured the model or is excused.';
 }

@@ -4,9 +4,6 @@
  * A reading is one such figure, with the simple alternatives that the run has measured: the base model, always guessing
  * the most frequent class, or a site that trains alone. The first reading leads the page. That is usually the accuracy,
  * but another one comes first where the accuracy says little, as with a rare class.
- *
- * A criterion names a measure, such as `f1` or `recall:fraud`, and `view.best_by` is the one that selects the best
- * round. Round 0 is the base model. Sites are institutions that score the model on their own examples.
  */
 import {
   areComparable,
@@ -72,7 +69,7 @@ interface Evidence {
 
 /** With fewer held-out examples, a single one changes the accuracy by more than a point. */
 const FEW_EXAMPLES = 100;
-/** Most figures for named means, the metrics that custom training code returns. The curves and tables show all. */
+/** Most figures for named means. The curves and tables show all. */
 const MAX_NAMED_MEANS = 2;
 /** Most classes with figures of their own. More would push the other figures out of their row. */
 const MAX_NAMED_CLASSES = 3;
@@ -86,9 +83,7 @@ export function readingsOf(view: RunView, details: ClassResults | null, baseName
   if (shown === undefined) return ofVisitors(view);
   const evidence = { view, shown, details, baseName };
   const read = (criterion: string): Reading[] => ofCriterion(evidence, criterion);
-  // A fitted regression model has a single figure: its AUC, R² or concordance.
   if (view.has.coefficients) return read(fitCriterion(view.has));
-  // These are the measures that the run's scores contain. The main one is usually the accuracy.
   const [main, ...others] = reportedCriteria(view);
   const namedMeans = others.filter((criterion) => isNamed(criterion) && criterion !== view.best_by);
   // The measure that selects the best round leads, unless it is the main one anyway. Rare classes come before the main
@@ -127,9 +122,8 @@ const alwaysText = (name: string): string => `always “${displayName(name)}”`
 
 /** Name the examples on which the model was measured, with their number if they are few. */
 function examplesText({ view, shown, details }: Evidence): string {
-  // A run that can stop early decides that on one half of the held-out examples, and reports its result on the other.
   if (isIndependent(view, shown)) return 'the report half';
-  // `changes` has an entry for each class. Without details, the number is unknown and is not shown.
+  // Without details, the number of examples is unknown and is not shown.
   const count = details === null ? Infinity : sum(changes(details).map(({ examples }) => examples));
   return `held-out ${thingsOf(view.kind)}${count < FEW_EXAMPLES ? ` (only ${count})` : ''}`;
 }
@@ -148,8 +142,6 @@ function examplesBehind({ view, shown, details }: Evidence, criterion: string): 
 /** Return the reading of a criterion, or none without a value. Sites can give two: their mean, and the pooled value. */
 function ofCriterion(evidence: Evidence, criterion: string): Reading[] {
   const { view, shown, details, baseName } = evidence;
-  // `resultOf` picks the score on the report half if that applies. `valueIn` needs `best_by`, because a score has a
-  // value for a single class only if that criterion names the class.
   const valueOf = (model: ScoredRound): number | null => valueIn(resultOf(view, model), criterion, view.best_by);
   const value = valueOf(shown);
   if (value === null) return [];
@@ -160,7 +152,6 @@ function ofCriterion(evidence: Evidence, criterion: string): Reading[] {
 
   const baselines = [];
   if (hasBase(evidence)) baselines.push({ name: baseName, value: valueOf(keptRounds(view)[0]!) });
-  // `guess` always predicts the most frequent class. Its `values` are what it would score, by criterion.
   const guess = details !== null && view.has.classes ? guessOf(measuredClasses(details, 'updated')) : null;
   if (guess !== null) baselines.push({ name: alwaysText(guess.name), value: guess.values.get(criterion) ?? null });
   // For a numeric label, the default criterion is R², which is 0 for always predicting the mean.
@@ -192,7 +183,6 @@ function meanOfSites(
   const sites = [...view.real_users.values()].flatMap((site) => {
     const evaluation = site.evaluations.get(shown.round);
     const together = valueIn(evaluation?.score, criterion, view.best_by);
-    // `bestAlone` is the pair [round, value] of the best model that the site has trained by itself so far.
     const [, alone] = userCurves(view, site, criterion, shown.round).bestAlone ?? [];
     if (together === null || alone === undefined || !evaluation?.examples) return [];
     return { together, alone, examples: evaluation.examples };
@@ -211,7 +201,6 @@ function meanOfSites(
 function ofClasses(evidence: Evidence): Reading[] {
   const { view, details, baseName } = evidence;
   if (details === null || !view.has.classes) return [];
-  // This has each class's recall and precision for the trained (`updated`) model.
   const classes = measuredClasses(details, 'updated');
   const guess = guessOf(classes);
   // A base model that is worse than guessing probably has random weights. Those reach a high recall of a rare class by
@@ -261,10 +250,7 @@ function ofEarlierBest(evidence: Evidence): Reading[] {
   return value === null ? [] : [reading({ ...evidence, shown: best }, { metric, value, examples: 0, label }, [])];
 }
 
-/**
- * Return how often visitors have lately found the model right, beside the same share at the start. A `Pool` has nothing
- * to do with sites. It joins the reports of consecutive rounds, so that its share rests on enough examples.
- */
+/** Return how often visitors have lately found the model right, beside the same share at the start. */
 function ofVisitors(view: RunView): Reading[] {
   const pools = view.visitors?.pools ?? [];
   const latest = pools.at(-1);

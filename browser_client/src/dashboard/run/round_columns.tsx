@@ -1,9 +1,4 @@
-/**
- * Chooses the columns for the table of a run's rounds, by what the run has measured.
- *
- * A run learns from simulated users, from sites (institutions that keep their data), or from the visitors of a website.
- * The flags in `view.has` follow from the run's settings, and `view.kind` is its task type, such as regression.
- */
+/** Chooses the columns for the table of a run's rounds, by what the run has measured. */
 import type { JSX } from 'preact';
 import { scoredRounds } from '../../runs/best';
 import { hasEvaluations } from '../../runs/contents';
@@ -35,10 +30,8 @@ const textColumn = (heading: ColumnHeading, textOf: (round: RoundView) => string
   cell: (round) => <td>{textOf(round)}</td>,
 });
 
-/** Yield the columns that say how good a round's model is. A round's `score` is its result on held-out examples. */
+/** Yield the columns that say how good a round's model is. */
 function* scoreColumns(view: RunView): Generator<RoundColumn> {
-  // A criterion is the key of a measure, such as `f1`. The one in `best_by` selects the best round. `valueIn` needs
-  // it, because a score has a value for a single class only if `best_by` names that class.
   const { has, kind, best_by } = view;
   // Without held-out examples on the server, there are scores only once sites have scored the untrained model (`base`).
   const isScored = has.held_out || view.base !== null;
@@ -55,7 +48,7 @@ function* scoreColumns(view: RunView): Generator<RoundColumn> {
   }
   if (reported.includes('accuracy')) yield accuracyColumn(view);
   if (measuresOwn(view)) yield ownAccuracyColumn(view);
-  // `quantity` means that the model estimates a number. A run with visitors may have no evaluations at all.
+  // A run with visitors may have no evaluations at all.
   if (has.quantity && hasEvaluations(has)) {
     const title = 'Mean absolute error on held-out examples, in the unit of the label';
     yield textColumn({ text: 'Mean error', title }, ({ score }) => errorText(score?.mean_absolute_error));
@@ -65,9 +58,7 @@ function* scoreColumns(view: RunView): Generator<RoundColumn> {
     yield textColumn({ text: 'Backdoor', title }, ({ score }) => metricOf(kind).text(score?.backdoor ?? null));
   }
   if (reported.includes('loss')) yield decimalColumn('Loss', 'loss');
-  // Named criteria are metrics that the users' own code returns.
   for (const criterion of reported.filter(isNamed)) yield decimalColumn(metricBy(criterion, kind).name, criterion);
-  // `pooled` lists for each round the sites whose scores make up its score.
   if (view.pooled.size > 0) yield scoringSitesColumn(view);
 }
 
@@ -84,17 +75,15 @@ function* workColumns(view: RunView, shown: readonly RoundView[]): Generator<Rou
       });
     }
   }
-  // `round.users` is the number of expected updates.
   yield textColumn('Updates', (round) => (round.users === 0 ? NONE : `${countedUpdates(round)} / ${round.users}`));
   if (shown.some((round) => rejectedTasks(round).length > 0)) yield { heading: 'Rejected', cell: rejectedCell };
-  // Three kinds of run have no such column. Masked updates report no numbers of examples, so `user_figures` is false.
-  // A run with visitors (`places`) has the counts above instead. A regression (`coefficients`) only sums up rows.
+  // Masked updates report no numbers of examples, a run with visitors has the counts above, and a fit only sums up
+  // rows.
   if (has.user_figures && !has.places && !has.coefficients) {
-    // The server has the `labels` only of simulated users.
     const title = has.labels ? 'Examples that training processed, including augmented copies' : 'Examples of the sites';
     yield textColumn({ text: 'Trained on', title }, (round) => counted(round.trained_examples));
   }
-  // ε is shown for runs with a privacy budget whose clients take gradient steps, and not for those that send sums.
+  // ε is shown for protected runs whose clients take gradient steps, and not for those that send sums.
   if (has.masks && has.training_steps) {
     yield textColumn('ε so far', ({ privacy }) => (privacy ? epsilonText(privacy.epsilon) : NONE));
   }
@@ -104,7 +93,7 @@ function* workColumns(view: RunView, shown: readonly RoundView[]): Generator<Rou
 function accuracyColumn(view: RunView): RoundColumn {
   const metric = metricIn(view);
   const textOf = (round: RoundView): string => {
-    // A dropped round is a failed one after which the run went on. The head of its row says so already.
+    // The head of a dropped round's row already says that it has failed.
     if (round.failed && !round.isDropped) return 'failed';
     return metric.text(round.score?.accuracy ?? null);
   };

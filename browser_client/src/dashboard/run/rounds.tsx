@@ -22,10 +22,8 @@ import { RoundMarks, RoundUndo } from './undo';
 /** Number of rounds on a page of their table. It is small because keyboard users must tab through each round's link. */
 const ROUNDS_PER_PAGE = 10;
 
-/** Show the table. A round is marked "dropped" if it has failed while the run went on. */
 export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
   const { view } = run.playback;
-  // `commands` sends an administrator's commands, such as an undo, and `CommandResponse` shows the gateway's response.
   const commands = useCommands(run);
   const name = useRunName();
   // When a run completes early, its next round may already have been requested. Leave that round out.
@@ -44,7 +42,6 @@ export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
   const chosen = chosenModel(view) ?? best;
   const passesOverBest = chosen?.round !== best?.round;
   const mark = looksOutdone || passesOverBest ? 'chosen' : 'best';
-  // Rounds can be undone only in a run that gives its current model to websites (`shared_model`).
   const mayUndo = view.has.shared_model && commands.isAllowed;
   const things = thingsOf(view.kind);
   const columns = roundColumns(view, shown);
@@ -83,10 +80,8 @@ export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
 
 /** Explain why the chosen round is not the one with the best figure in the table. */
 function ChoiceNote({ view, chosen }: { view: RunView; chosen: ScoredRound }): JSX.Element {
-  // `best_by` names the measure that selects the best round, such as `f1`, and `metric` formats its values.
   const metric = metricIn(view, view.best_by);
   const textOf = (half: Score): string => metric.text(valueIn(half, view.best_by, view.best_by));
-  // The `selection` half of the held-out examples picks the round, and the `report` half checks it independently.
   const chosenAt = textOf(chosen.halves!.selection);
   const checkedAt = textOf(chosen.halves!.report);
   return (

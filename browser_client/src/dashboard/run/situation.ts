@@ -1,9 +1,4 @@
-/**
- * Decides what the top of a run's page says about the run's situation. status.tsx draws it.
- *
- * A run learns from simulated users, for whom devices train, from sites such as hospitals (`real_users`), or from the
- * visitors of websites. `view` is the state that its events add up to, and `view.last_at` the time of the latest one.
- */
+/** Decides what the top of a run's page says about the run's situation. status.tsx draws it. */
 import { about, duration, formatSeconds } from '../../runs/durations';
 import { timeLeft } from '../../runs/pace';
 import { absentHelpers } from '../../runs/privacy';
@@ -52,12 +47,10 @@ export function situationOf(view: RunView, presence: Presence): Situation {
   // The first round has a button instead of a command.
   const obstacles = presence.obstacles.filter(({ kind }) => kind !== 'start');
   if (obstacles.length > 0) return obstructed(obstacles, title);
-  // A protected run masks its updates, and needs separate parties, its helpers, to unmask their sum. While the server
-  // still labels the examples, a missing helper delays nothing.
+  // While the server still labels the examples, a missing helper delays nothing.
   if (absentHelpers(view).length > 0 && view.status !== 'labelling') {
     return { tone: 'waiting', title, text: 'A protected run needs all of its helpers.', step: 'see-helpers' };
   }
-  // This status means that nobody has requested round 1 yet.
   if (view.status === 'waiting') {
     return { tone: 'waiting', title, text: 'The run is ready. Later rounds follow by themselves.', step: 'start' };
   }
@@ -65,12 +58,10 @@ export function situationOf(view: RunView, presence: Presence): Situation {
     const text = 'Nothing trains until a browser tab or a client takes part.';
     return { tone: 'waiting', title: 'Waiting for a device', text, step: 'add-device' };
   }
-  // `visitors` is null unless the run learns from visitors. `totals` has an entry for each one who has sent an update.
   if (view.visitors?.totals.size === 0) {
     const text = 'Put the model on your page, or share a link to it.';
     return { tone: 'waiting', title: 'Waiting for the first visitor', text, step: 'embed' };
   }
-  // The web pages that embed the run get the model of `shared_round`, which can be older than the newest one.
   if (heldBackText(view) !== '') {
     const text = `${heldBackText(view)} Pages keep ${modelName(view.visitors!.shared_round)}.`;
     return { tone: 'waiting', title: 'Pages do not get the newest model', text, step: 'see-rounds' };
@@ -103,12 +94,10 @@ function obstructed(obstacles: readonly Obstacle[], progress: string): Situation
 }
 
 /**
- * Explain why the newest model is "held back", that is, not given to the web pages that embed the run. The text is
- * empty if they get it, or if it only awaits its evaluation on the held-out examples, the server's test set.
+ * Explain why the newest model is held back. The text is empty if pages get it, or if it only awaits its evaluation.
  */
 export function heldBackText({ visitors }: RunView): string {
   if (visitors === null) return '';
-  // `newest` is the round from which training continues, and `held_back` has the reason for each withheld round.
   const { newest, held_back } = visitors.choice;
   switch (held_back.get(newest)) {
     case 'worse':
@@ -131,8 +120,8 @@ function awaitsFirstDevice(view: RunView, { devices }: Presence): boolean {
 }
 
 /**
- * Describe each site that holds the run up. A site whose connection is unknown is presumed to be connected. `joined` is
- * its reply to the start of the run, and a `withdrawn` site has left the run, so nothing waits for it.
+ * Describe each site that holds the run up. A site whose connection is unknown is presumed to be connected. Nothing
+ * waits for a `withdrawn` site.
  */
 function siteTroubles(view: RunView, { sites }: Presence): string[] {
   return [...view.real_users.values()].flatMap(({ user, joined, withdrawn }) => {
@@ -147,16 +136,15 @@ function siteTroubles(view: RunView, { sites }: Presence): string[] {
 /** Say what comes next in a run without a known obstacle. */
 function outlook(view: RunView, { now, sites }: Presence): string {
   const ago = (time: string): string => `${duration(Math.max(0, now - Date.parse(time)) / 1_000)} ago`;
-  // Places are tasks that wait for any visitor to come by, so a long silence is normal for them.
+  // Places wait for a visitor to come by, so a long silence is normal for them.
   if (view.has.places && currentRound(view)?.ended_at === null) {
-    // `counted_at` is when a round last took an update. An "answer" is an example that a visitor has labelled.
     const answered = [...view.rounds.values()].flatMap(({ counted_at }) => counted_at ?? []).at(-1);
     return `There is nothing to do.${answered ? ` The last answer came ${ago(answered)}.` : ''}`;
   }
   if (now - Date.parse(view.last_at!) > SILENT_MS) {
     return `The last event was ${ago(view.last_at!)}. To see what the run waits for: fedbus watch ${view.run}`;
   }
-  // A run with coefficients fits a regression model, for which the number of rounds is not known in advance.
+  // The number of a fit's rounds is not known in advance.
   if (view.has.coefficients) return 'The report appears here when the model has converged, usually within ten rounds.';
   const started = `There is nothing to do. The run began ${ago(view.started_at!)}`;
   // Estimate the time only if rounds have a steady pace and every site's connection is known, since a site may be away.
@@ -184,7 +172,6 @@ function ending(view: RunView): Situation {
   if (view.reason !== '' && view.has.interim_models) sentences.push(asSentence(view.reason));
   // A simulation of devices has its own clock, so its duration is not real time.
   sentences.push(`It took ${took}${view.simulated?.devices ? ' of virtual time' : ''}.`);
-  // Early stopping looks at one half of the held-out examples, so that the other half gives an unbiased result.
   if (view.has_stop_rule && view.base_halves !== null) {
     sentences.push('The result is measured on the report half: the held-out examples that took no part in stopping.');
   }

@@ -20,10 +20,8 @@ export function RunStatus({ run }: { run: OpenRun }): JSX.Element {
   const dashboard = useModel();
   const name = useRunName();
   const { view, isLive } = run.playback;
-  // A recording (which has no feed from the gateway) or a replay shows the past, in which nobody can act.
+  // A recording or a replay shows the past, in which nobody can act.
   const isNow = run.feed !== null && isLive;
-  // `tone` is working, waiting, done, stopped or failed. `step` is what the run's manager should do next, if anything.
-  // Null for `devices` means that the number of connected clients is unknown.
   const {
     tone,
     title,
@@ -36,7 +34,7 @@ export function RunStatus({ run }: { run: OpenRun }): JSX.Element {
     sites: useConnections(run),
     obstacles: isNow ? dashboard.obstaclesOf(view.run) : [],
   });
-  // Find the round whose failure has ended the run. After a dropped round, the run goes on.
+  // Find the round whose failure has ended the run.
   const failed = [...view.rounds.values()].find((round) => round.failed && !round.isDropped);
   const needsDevice = step === 'add-device';
   const status = needsDevice ? 'waiting' : view.status;
@@ -83,7 +81,7 @@ export function RunStatus({ run }: { run: OpenRun }): JSX.Element {
   );
 }
 
-/** Show the run's name, its chips and its menu. A run has a privacy `budget` exactly if its updates are masked. */
+/** Show the run's name, its chips and its menu. */
 function RunHeading({ run, status }: { run: OpenRun; status: string }): JSX.Element {
   const name = useRunName();
   const dashboard = useModel();
@@ -116,7 +114,6 @@ function NextStep({ run, step }: { run: OpenRun; step: Situation['step'] }): Com
   const { view } = run.playback;
   switch (step) {
     case 'add-device':
-      // A round is open, but no client is connected to train it.
       return (
         dashboard.hasRole('train') && (
           <Link class="button" to={{ view: 'train' }}>
@@ -125,26 +122,18 @@ function NextStep({ run, step }: { run: OpenRun; step: Situation['step'] }): Com
         )
       );
     case 'start':
-      // The run is ready, and waits for somebody to start its first round.
       return <StartButton run={run} />;
     case 'embed':
-      // The run learns from a website's visitors, but has had none. Its owner needs the HTML to paste into a page.
       return <Jump to="embed">Get the code</Jump>;
     case 'see-rounds':
-      // Web pages do not get the newest model, because it scores clearly worse or could not be measured.
       return <Jump to="rounds">Review the rounds</Jump>;
     case 'see-sites':
-      // A site, which is an institution that trains on its own data, is absent or has a problem.
       return <Jump to="sites">Show the sites</Jump>;
     case 'see-helpers':
-      // The run masks its updates, and one of the parties that unmask their sum (a helper) has not joined.
       return <Jump to="privacy">Show the helpers</Jump>;
     case 'download':
-      // The run has ended with a usable model.
       return <ModelDownload run={run} />;
     case 'try-again':
-      // The run has failed or left no model. The form for a new run can repeat it only if its examples are on the
-      // server, and if it is not a fitted regression.
       if (!dashboard.hasRole('admin') || !hasForm(view.has)) return null;
       return (
         <Link class="button" to={{ view: 'new', like: view.run, data: '' }}>

@@ -1,13 +1,6 @@
 /**
- * The controls with which an operator undoes rounds of a run whose model is embedded in web pages.
- *
- * The run learns from answers, which are examples that the pages' visitors have labelled. The operator can give the
- * pages any earlier model, or take the answers of a round or of a visitor out of the model.
- *
- * In `view.visitors.choice`, `round` is the round whose model pages get, and `newest` the one from which training
- * continues. They differ while a model is held back from the pages, for one of the reasons in `WHY_HELD_BACK`.
- * (Held-out examples are something else: the server's test set.) An undo is itself a round. By its number, `went_back`
- * has the earlier round whose model it restored, and `taken_out` has the rounds and visitors whose answers it removed.
+ * The controls with which an operator gives pages an earlier model, or takes answers out of the shared model. An undo
+ * is itself a round. runs/model_choice.ts has the rules.
  */
 import type { JSX } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';

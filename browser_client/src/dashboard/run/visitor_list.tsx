@@ -1,6 +1,6 @@
 /**
- * The table of the browsers that have contributed to a run through a website, with what each has reported. If the model
- * is solved from sums of features, an administrator can subtract the examples of such a visitor from it here.
+ * The table of a run's visitors, with what each has reported. In a run with class sums, an administrator can take a
+ * visitor's answers out of the model here.
  */
 import type { JSX } from 'preact';
 import { useMemo } from 'preact/hooks';
@@ -20,12 +20,11 @@ const VISITORS_PER_PAGE = 10;
 export function VisitorList({ run }: { run: OpenRun }): JSX.Element | null {
   const { view, version } = run.playback;
   const commands = useCommands(run);
-  // Events change `view` in place, so only `version` shows that the rows are outdated.
   const rows = useMemo(() => rowsOf(view), [version]);
   const [shown, pager] = usePage(rows, VISITORS_PER_PAGE, (first, last) =>
     first === last ? `${first.rank}` : `${first.rank} to ${last.rank}`,
   );
-  // With secure aggregation, updates are masked and report no figures of a single visitor.
+  // Masked updates report no figures of a single visitor.
   if (rows.length === 0 || !view.has.user_figures) return null;
   // Only a classifier has corrections. If the run is scored on held-out examples, this card adds the visitors' own
   // score.
@@ -73,7 +72,6 @@ function rowsOf(view: RunView) {
   const inOpenRound = !view.has.training_steps && choice.open !== null ? visitorsIn(view, choice.open) : [];
   const inModel = new Set(inOpenRound);
   const takenOut = new Set<string>();
-  // `removable` lists the past rounds that can still be subtracted, each with the visitors who were already removed.
   for (const [round, removedVisitors] of removable) {
     for (const visitor of visitorsIn(view, round)) {
       if (removedVisitors.has(visitor)) takenOut.add(visitor);

@@ -1,10 +1,4 @@
-/**
- * The card "Your pages", in which the owner of a website controls the model that its visitors get. It names that model,
- * offers to go back to an earlier one, and has the code that embeds it. runs/model_choice.ts decides on the model.
- *
- * A model is named by its round, and round 0 is the model before training. Pages get each new model, unless it is "held
- * back" because it is clearly worse or could not be measured. Training continues from the newest model even then.
- */
+/** The card "Your pages", in which the website's owner controls the shared model and gets the code that embeds it. */
 import type { JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import { safeRound } from '../../runs/way_back';
@@ -21,23 +15,17 @@ import { UseModel } from './undo';
 
 export function YourPages({ run }: { run: OpenRun }): JSX.Element {
   const { view, version, isLive } = run.playback;
-  // `choice.round` is the model that pages get. `totals` has an entry for each visitor who has sent an update.
   const { choice, totals } = view.visitors!;
-  // `commands` sends requests to the gateway. Unless `isAllowed`, the card names a terminal command instead.
   const commands = useCommands(run);
   // The embed code starts unfolded if there is no visitor yet. The state keeps that first value, so that the code does
   // not fold when a visitor comes, because the token in it is shown only once.
   const [isNew] = useState(totals.size === 0);
-  // `parent` is the round of the model that this one continues. `head` counts the examples from whose summed features
-  // its last layer was solved, and is null for a model that was trained in steps.
   const { head, parent } = choice.models.get(choice.round)!;
   // The run can be changed only if it comes from a gateway, is not being replayed, and has not ended.
   const isOpen = run.feed !== null && isLive && view.finished_at === null;
-  // The explanation is empty unless the newest model is held back.
   const isHeldBack = heldBackText(view) !== '';
-  // If it is held back, going back returns the training to the model that pages have, and otherwise to that model's
-  // parent. `safeRound` goes further back if pages never had that model, or if it contains examples that were removed.
-  // Events change `view` in place, so the memo also depends on `version`, which counts these changes.
+  // If the newest model is held back, going back returns the training to the model that pages have, and otherwise to
+  // that model's parent.
   const previous = useMemo(() => safeRound(view, isHeldBack ? choice.round : parent), [view, version]);
   const canGoBack = isHeldBack || choice.round > 0;
   // The set leaves a single button if the previous model is that of round 0.
@@ -81,10 +69,7 @@ export function YourPages({ run }: { run: OpenRun }): JSX.Element {
   );
 }
 
-/**
- * Say what a model was solved from. Answers are examples that visitors have labelled, and trusted examples come from
- * the owner. `doubted` counts the answers that were left out.
- */
+/** Say what a model was solved from. `doubted` counts the answers that were left out. */
 function basisText({ answers, trusted, doubted }: HeadCounts): string {
   const andTrusted = trusted > 0 ? ` and ${quantity(trusted, 'trusted examples')}` : '';
   const basis = `It rests on ${quantity(answers, 'answers')}${andTrusted}.`;

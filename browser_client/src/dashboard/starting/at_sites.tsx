@@ -1,6 +1,6 @@
 /**
- * The page "Train at sites", which leads a coordinator through the commands that start a run at institutions with their
- * own data. Each step is ticked off when the gateway reports its result.
+ * The page "Train at sites", which leads a coordinator through the commands that start a run at sites. Each step is
+ * ticked off when the gateway reports its result.
  */
 import type { JSX } from 'preact';
 import { useRef } from 'preact/hooks';

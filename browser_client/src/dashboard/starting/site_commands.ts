@@ -1,6 +1,4 @@
-/**
- * Writes the shell commands with which a coordinator starts a run at sites, such as hospitals. at_sites.tsx shows them.
- */
+/** Writes the shell commands with which a coordinator starts a run at sites. */
 
 /**
  * The options of `fedbus run start` for each type of data. All of these models are solved from sums that the sites
@@ -21,8 +19,8 @@ export function inviteCommand(gateway: string, sites: readonly string[]): string
 }
 
 /**
- * Return two commands. The first writes the schema, which describes the sites' data, and the second starts the run with
- * it. If `sites` is empty, all invited ones take part. `labelColumn` is the column of a table to predict, or empty.
+ * Return two commands. The first writes the schema, and the second starts the run with it. If `sites` is empty, all
+ * invited ones take part. `labelColumn` is the column of a table to predict, or empty.
  */
 export function startCommands(sites: readonly string[], data: SiteData, labelColumn: string): string {
   const names = quoted(sites.join(',') || 'all');

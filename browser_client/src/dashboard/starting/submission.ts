@@ -1,4 +1,4 @@
-/** Sends a form to the gateway, fedbus's web server, and keeps the problems that it finds in the fields. */
+/** Sends a form to the gateway, and keeps the problems that it finds in the fields. */
 import { useEffect, useState } from 'preact/hooks';
 import { GatewayError } from '../../gateway/api';
 import { asSentence } from '../format';

@@ -2,9 +2,7 @@
  * The page "Try it", with the form that starts a run with simulated users. The gateway supplies the fields, checks the
  * settings while they are typed, and returns the command that would start the same run.
  *
- * A `FormField` describes one setting, and its `value` is the default. The draft contains only what the person has
- * changed. A recommendation proposes a value for the field whose name is its `path`. The `record` constants below
- * validate the gateway's responses and the stored draft.
+ * The `value` of a `FormField` is its default. The draft contains only what the person has changed.
  */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';

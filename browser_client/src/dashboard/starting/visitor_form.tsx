@@ -1,6 +1,6 @@
 /**
- * The form "Learn from visitors", which starts a run whose model the visitors of a website teach. It asks what the
- * model sorts, into which classes, and on whose page. visitor_progress.tsx takes over once it is sent.
+ * The form "Learn from visitors", which starts a run with visitors. It asks what the model sorts, into which classes,
+ * and on whose page. visitor_progress.tsx takes over once it is sent.
  */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
@@ -54,7 +54,6 @@ const EXAMPLES = {
   },
 };
 
-/** Keys under which `useDraft` keeps values in the tab's session storage, so that they survive a reload. */
 const FORM_DRAFT = 'visitor-form';
 const REQUESTED_DRAFT = 'requested-run';
 
@@ -66,7 +65,6 @@ export const forgetForm = (): void => [FORM_DRAFT, REQUESTED_DRAFT].forEach(forg
 export function VisitorForm({ api }: { api: GatewayApi }): JSX.Element {
   const dashboard = useModel();
   const [form, setForm] = useDraft(FORM_DRAFT, Form, EMPTY_FORM);
-  // `page` has the fields about the website that will embed the model.
   const [page, setPage] = useEmbeddingPage();
   const [, setRequested] = useRequestedRun();
   const submission = useSubmission(async () => {
@@ -78,7 +76,6 @@ export function VisitorForm({ api }: { api: GatewayApi }): JSX.Element {
     dashboard.go({ ...newRun('visitors'), requested: run });
     return {};
   });
-  // The problems are listed by the name of their field. The empty name stands for the whole form.
   const { problems } = submission;
   const fieldProps = (name: Exclude<keyof Form, 'examples'>) => ({
     name,

@@ -1,6 +1,6 @@
 /**
  * The page after the form "Learn from visitors". It follows the gateway from building the model to the code that the
- * owner pastes into a website.
+ * website's owner pastes into a page.
  */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';

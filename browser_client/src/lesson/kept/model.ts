@@ -12,7 +12,6 @@ import { parseManifest } from '../../training/manifest';
 import { openStepEngine } from '../../training/step_engine';
 
 export interface KeptModel {
-  /** The names of the classes. */
   readonly things: readonly string[];
   /** Return a guess for each thing, the best first. Each call must end before the next one begins. */
   guess(photo: Blob): Promise<readonly Guess[]>;
@@ -32,7 +31,6 @@ export async function openKeptModel(): Promise<KeptModel> {
   const files = embeddedFiles();
   const manifest = parseManifest(fileOf(files, 'manifest'));
   const { model } = manifest;
-  // Only models for images have a mean with which pixels are normalised.
   if (!('mean' in model)) throw new EngineError('the model does not take images');
   const binary = new Blob([fileOf(files, 'runtime')]).stream().pipeThrough(new DecompressionStream('gzip'));
   ort.env.wasm.wasmBinary = await new Response(binary).arrayBuffer();
@@ -48,7 +46,6 @@ export async function openKeptModel(): Promise<KeptModel> {
     async guess(photo) {
       const invertsLightPhotos = false;
       const pixels = toPixelValues(await toImages([photo], target, invertsLightPhotos), table);
-      // The batch of one photo passes through the frozen layers, and then through the trained ones.
       const features = await engine.features(pixels, 1);
       const logits = await engine.predict(features, 1);
       return bestGuesses(logits, model.classes.length);

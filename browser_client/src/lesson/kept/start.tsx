@@ -32,7 +32,7 @@ function Problem({ text }: { text: string }): JSX.Element {
   );
 }
 
-/** Let the person take or choose a photo, and show the prediction. `model.things` are the names of its classes. */
+/** Let the person take or choose a photo, and show the prediction. */
 function Trial({ model }: { model: KeptModel }): JSX.Element {
   const [result, setResult] = useState<Result | null>(null);
   // The model can predict only one photo at a time, so each photo waits for the previous one.

@@ -1,10 +1,6 @@
 /**
- * The training client of a pupil's phone. It takes part in the lesson's run as a visitor, which means that it brings
- * its own examples to each round. `Phone` gives it the photos as a shard, the bytes that the training worker takes.
- * A `Ref` names a stored object by its digest. `artifacts` refers to the manifest, which describes the model's input.
- *
- * In a lesson, a school class trains one model on its photos. The base class `TabClient` connects and trains. This
- * class adds the conversion of photos, and predictions ("guesses") for them.
+ * The training client of a pupil's phone, which takes part in the lesson's run as a visitor. It adds to `TabClient` the
+ * conversion of photos, and guesses for them.
  */
 import type { GatewayApi } from '../../gateway/api';
 import { bytesOf } from '../../schemas/bytes';

@@ -1,10 +1,6 @@
 /**
  * The state of a pupil's phone in a lesson. screens.tsx draws it.
  *
- * In a lesson, the phones of a school class train one model on photos of a few *things*, which are its classes. The
- * teacher can let some pupils cheat: a *quiet* saboteur trains on wrong labels, and a *loud* one also scales its
- * update.
- *
  * start.tsx polls the teacher's laptop for a `PhoneView`, which describes the lesson, and passes it to `onView`. After
  * each change, the phone repeats those of these steps whose results are outdated:
  * 1. `#convert` encodes the photos, and gives them to the training client, which takes part in rounds by itself.
@@ -33,8 +29,7 @@ export type PhoneClient = Pick<
 >;
 
 /**
- * Photos as a shard, the bytes that the training worker takes. Without photos, the shard has a blank image, so that
- * predicting it already downloads the model.
+ * Photos as a shard. Without photos, the shard has a blank image, so that predicting it already downloads the model.
  */
 interface Converted {
   readonly view: PhoneView;
@@ -82,7 +77,6 @@ export class Phone {
   #isWorking = false;
 
   constructor(
-    /** The phone's membership in the lesson, with a token that all of its tabs share. */
     private readonly seat: KeptSeat,
     private readonly reporter: Pick<Reporter, 'send' | 'doubt' | 'stop'>,
     private readonly makeClient: (onChange: () => void) => PhoneClient,
@@ -158,8 +152,7 @@ export class Phone {
       this.#client = this.makeClient(() => this.#onClientChange());
       if (!this.#isHidden) this.#client.start();
     } else if (wasOffline) this.#wake();
-    // After an outage, or if the laptop regards this phone as away, it may lack this tab's last report. `doubt` makes
-    // the reporter send the next one even if it is unchanged.
+    // After an outage, or if the laptop regards this phone as away, it may lack this tab's last report.
     if (wasOffline || view.state === 'away') this.reporter.doubt();
     this.#followThings(view.things);
     // Reset the wish, so that a pupil who becomes a saboteur later starts as a quiet one.

@@ -1,15 +1,6 @@
 /**
- * The screens of a pupil's phone, for each step of a lesson.
- *
- * The class trains one model on photos of a few things. The teacher leads through these steps:
- * - join: the phone gets the name of an animal.
- * - photos: the pupil photographs each thing.
- * - train: the phone trains on these photos.
- * - try: the pupil tests the model on new photos.
- * - cheat: some phones are saboteurs. They swap their labels, and can "shout" by scaling up their updates.
- * - end: the phone shows what it has sent.
- *
- * `view` is what the teacher's laptop reports about the lesson, and `phone` is the local state.
+ * The screens of a pupil's phone, for each step of a lesson. `view` comes from the laptop, and `phone` is the local
+ * state.
  */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
@@ -32,9 +23,7 @@ const BAR_OF_DOWNLOAD = 0.85;
 /** The whole page of a phone that has joined the lesson. */
 export function Seated({ phone }: { phone: Phone }): JSX.Element {
   const { view, problem, deleted } = phone;
-  // `deleted` counts the photos that were deleted at the end of the lesson. Until then it is null.
   const isOver = deleted !== null;
-  // `checked` has the latest model's results on the pupil's photos. It is null until a model has loaded.
   const isLoading = !isOver && phone.checked === null;
   // Scroll up when the teacher moves on, because the new instructions appear at the top.
   useEffect(() => void scrollTo(0, 0), [view?.step, view?.cheating, isOver]);
@@ -99,7 +88,6 @@ export function Hero({ title, text, mark }: { title: string; text?: string; mark
   );
 }
 
-/** The screen of the lesson's current step. */
 function Step(props: Props): JSX.Element {
   const { phone, view } = props;
   const { step, animal } = view;
@@ -108,7 +96,6 @@ function Step(props: Props): JSX.Element {
     const [picture, name] = animal.split(' ');
     return <Hero mark={picture!} title={`You are ${name}.`} text={`Look at the front. ${STAY_AWAKE}`} />;
   }
-  // `counts` has the number of photos of each thing.
   const fewest = Math.min(...phone.counts);
   const cards = view.things.map((thing, thingIndex) => (
     <Thing key={thing} {...props} thing={thing} thingIndex={thingIndex} />
@@ -266,7 +253,7 @@ function Try({ phone }: { phone: Phone }): JSX.Element {
  * The card that tells a pupil their secret role. Honest phones get a similar card and button, so that neither a look
  * nor a tap betrays a saboteur.
  *
- * Cheating is `none`, `quiet` (swapped labels) or `loud` (shouting too). These values decide it, in this order:
+ * These values decide how the phone cheats, in this order:
  * 1. `view.cheating` is what the teacher allows the saboteurs.
  * 2. `view.may_cheat` is what this phone may do, so it is `none` unless the phone is a saboteur.
  * 3. The pupil chooses within that limit with `phone.wish`, unless the teacher shouts for them (`is_forced`).

@@ -1,8 +1,4 @@
-/**
- * Starts the page of a pupil's phone in a lesson, in which a school class trains one model with the teacher's laptop.
- * With the code on the projector, the phone gets a seat, which is its token for this lesson. It keeps the seat across
- * reloads.
- */
+/** Starts the page of a pupil's phone, which exchanges the code on the projector for a seat. */
 import { type JSX, render } from 'preact';
 import { asSentence } from '../../dashboard/format';
 import { GatewayApi, GatewayError } from '../../gateway/api';
@@ -32,7 +28,6 @@ export function start(root: HTMLElement): void {
   else void join(root, code);
 }
 
-/** Show the form for the code. */
 function ask(root: HTMLElement, code: string, problem: string): void {
   root.dataset.state = 'code';
   render(<CodeForm code={code} problem={problem} onJoin={(typed) => void join(root, typed)} />, root);
@@ -59,7 +54,6 @@ async function join(root: HTMLElement, code: string): Promise<void> {
   }
 }
 
-/** Follow the lesson from a seat, and draw the phone whenever it changes. */
 function attend(root: HTMLElement, seat: KeptSeat): void {
   // A reload after the end of the lesson must not try its code again.
   history.replaceState(null, '', '#/join');
@@ -68,8 +62,6 @@ function attend(root: HTMLElement, seat: KeptSeat): void {
   let isDrawPending = false;
   const draw = (): void => {
     isDrawPending = false;
-    // `view` is the lesson's state from the laptop. `deleted` is null until the lesson is over, and then counts the
-    // photos that the phone has deleted.
     const { view, deleted } = phone;
     if (deleted !== null) following.abort();
     root.dataset.step = view?.step ?? 'join';

@@ -1,7 +1,7 @@
 /**
  * Stores what a pupil's phone needs after a reload during a school lesson. Reloads are common, because a phone may
- * discard the tab while the camera is open. The seat, its membership in the lesson, is kept for all tabs. The photos
- * belong to one tab, and vanish when it closes.
+ * discard the tab while the camera is open. The seat is kept for all tabs. The photos belong to one tab, and vanish
+ * when it closes.
  */
 import { fromBase64 } from '../../schemas/bytes';
 import { type Check, flag, integer, list, optional, parseJson, record, text } from '../../schemas/checks';

@@ -1,6 +1,4 @@
-/**
- * Shows the teacher what the pupils' phones are doing while the class trains a model. Each is named after an animal.
- */
+/** Shows the teacher what the pupils' phones are doing while the class trains a model. */
 import type { JSX } from 'preact';
 import type { Lesson } from './screen';
 

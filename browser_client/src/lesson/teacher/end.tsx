@@ -1,7 +1,4 @@
-/**
- * The teacher's screens at the end of a lesson, in which the phones of a school class have trained a model together.
- * For the pupils, an update is called a change, each phone has an animal name, and those who cheat are saboteurs.
- */
+/** The teacher's screens at the end of a lesson. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { byteSize, counted, quantity } from '../../dashboard/format';
@@ -56,7 +53,6 @@ async function saveModel(api: Lesson['api']): Promise<void> {
   const response = await api
     .fetchFrom('lesson/model.html', { signal: AbortSignal.timeout(MODEL_TIMEOUT_MS) })
     .catch(lost);
-  // For an error response, `readResponse` throws a GatewayError with the server's message.
   if (!response.ok) await readResponse(async () => response, anything, MODEL_FILE);
   const href = URL.createObjectURL(await response.blob().catch(lost));
   Object.assign(document.createElement('a'), { href, download: MODEL_FILE }).click();
@@ -64,10 +60,7 @@ async function saveModel(api: Lesson['api']): Promise<void> {
   setTimeout(() => URL.revokeObjectURL(href), MODEL_TIMEOUT_MS);
 }
 
-/**
- * The buttons that download the model, and that delete everything else. `attempt` and `send` return whether they have
- * succeeded, and otherwise set `problem`. `since` is the first round in which the current saboteurs could cheat.
- */
+/** The buttons that download the model, and that delete everything else. */
 export function EndButtons({
   view,
   since,

@@ -1,12 +1,11 @@
 /**
  * The script of a lesson: the heading, the teacher's line and the buttons for each of its states.
  *
- * The pupils' phones train one model on photos of a few things. The steps are join, photos, train, try, cheat and end.
  * The step "cheat" has four stages:
  * 1. Nobody cheats yet (`none`), and the teacher lets the server choose saboteurs.
- * 2. They swap their labels (`quiet`).
- * 3. They also scale up their updates (`loud`, or shouting).
- * 4. The teacher switches on the defence, a robust aggregation.
+ * 2. They cheat quietly.
+ * 3. They shout.
+ * 4. The teacher switches on the defence.
  */
 import { percent, quantity } from '../../dashboard/format';
 import { type GoToStep, type Order, type TeacherView, WANTED_PHOTOS } from '../../schemas/generated/lesson';
@@ -77,7 +76,6 @@ const lines = (title: string, say: string, next: Action | null, ...others: Actio
 
 /** Return the script of the current step, regardless of whether a round is running. */
 function linesOf(view: TeacherView, saboteursFrom: number): Guide {
-  // `rounds` has a result for each model, and begins with the untrained one.
   const trained = view.rounds.length - 1;
   switch (view.step) {
     case 'join':
@@ -162,7 +160,6 @@ function quietLines({ rounds, saboteurs }: TeacherView, saboteursFrom: number): 
         : 'The saboteurs’ phones now teach the model wrong names. What will happen to the right answers?';
     return lines(`${quantity(saboteurs, 'saboteurs')} among us`, say, TRAIN_ONCE, SHOUT, MAKE_HONEST);
   }
-  // `isHarmed` means that the accuracy is now clearly below that before the cheating.
   const damage = damageOf(rounds, saboteursFrom);
   const question = damage?.isHarmed
     ? 'Could they do even more harm?'
@@ -215,7 +212,6 @@ function defendedLines({ rounds }: TeacherView, saboteursFrom: number): Guide {
       MAKE_HONEST,
     );
   }
-  // `wasHarmed` means that the accuracy had clearly dropped at some time since the cheating began.
   const course = damage.wasHarmed
     ? `Right answers fell to ${percent(damage.lowest)} and are back at ${percent(damage.now)}.`
     : numbers;

@@ -1,9 +1,4 @@
-/**
- * The teacher's screens that open a lesson, from naming the things (the model's classes) until the phones have joined.
- *
- * In a lesson, a school class trains one model on its phones, and the teacher's laptop is the server. `view` is the
- * server's state. Its `addresses` are the URLs at which phones can reach the laptop.
- */
+/** The teacher's screens that open a lesson, from naming the things until the phones have joined. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { quantity } from '../../dashboard/format';
@@ -35,7 +30,6 @@ export function Setup({ view, send, problem, onDone }: Lesson & { onDone: () => 
     const found = problemWith(things);
     setMistake(found);
     if (found !== '') return;
-    // `send` resolves to whether the server has accepted the command.
     if (await send({ type: 'open', things })) onDone();
   };
   const rename = (renamed: number, name: string): void => {
@@ -125,7 +119,7 @@ const Invitation = ({ link }: { link: string }): JSX.Element => (
   </div>
 );
 
-/** The QR code, beside the phones that have joined. Each phone is named after an animal. */
+/** The QR code, beside the phones that have joined. */
 export function Join({ view }: Lesson): JSX.Element {
   const { link, menu } = useLink(view);
   const { phones } = view;

@@ -7,7 +7,6 @@ import { readyPhones } from './readiness';
 import type { Lesson } from './screen';
 
 export function Photos({ view }: Lesson): JSX.Element {
-  // `things` are the names of the classes, and `photos` has the number of photos of each, summed over all phones.
   const { things, photos, phones } = view;
   // A bar is full when each phone has taken the wanted photos, unless some class has even more.
   const fullBar = Math.max(1, WANTED_PHOTOS * phones.length, ...photos);

@@ -1,9 +1,4 @@
-/**
- * Tells the teacher how many of the pupils' phones can train, and what hinders the others.
- *
- * In a lesson, a school class trains one model on its phones. `TeacherView` is the state that the lesson's server
- * reports. Its `problem` is a message that concerns the whole class, or empty.
- */
+/** Tells the teacher how many of the pupils' phones can train, and what hinders the others. */
 import { asSentence, NAMES_IN_A_LINE, shortList } from '../../dashboard/format';
 import type { TeacherView } from '../../schemas/generated/lesson';
 
@@ -13,7 +8,6 @@ export const readyPhones = ({ phones }: TeacherView): number =>
 
 /** Return what keeps phones or the whole class from training, or an empty text. */
 export function obstacleOf({ phones, problem }: TeacherView): string {
-  // Phones are named after animals.
   const blocked = phones.filter(({ state }) => state === 'blocked').map(({ animal }) => animal);
   const advice = 'cannot train: the browser or the Wi-Fi blocks the connection. Try another browser, such as Chrome.';
   const sentences = [];

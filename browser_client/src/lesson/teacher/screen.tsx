@@ -1,4 +1,4 @@
-/** The props and the frame of the teacher's screens in a lesson, in which pupils' phones train a model together. */
+/** The props and the frame of the teacher's screens. */
 import type { ComponentChildren, JSX } from 'preact';
 import { Problem } from '../../dashboard/parts/elements';
 import type { GatewayApi } from '../../gateway/api';

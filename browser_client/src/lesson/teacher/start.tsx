@@ -1,6 +1,6 @@
 /**
- * Starts the teacher's page of a lesson, in which a school class trains one model on its phones. The page is made for a
- * projector, and shows the screen of the lesson's current step.
+ * Starts the teacher's page of a lesson. The page is made for a projector, and shows the screen of the lesson's current
+ * step.
  */
 import { type JSX, render } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
@@ -23,10 +23,6 @@ import './style.css';
 const TOKEN_KEY = 'fedbus.lesson.teacher';
 const UNREACHABLE_TEXT =
   'The lesson does not answer. Is “fedbus lesson” still running on this laptop? This page keeps trying.';
-/**
- * The screen of each step. Pupils `join` with their phones, take `photos`, `train` the model, and `try` it. In `cheat`,
- * the training goes on while some phones sabotage it. The `end` sums up what has left the phones.
- */
 const SCREENS = { join: Join, photos: Photos, train: Training, try: Try, cheat: Training, end: End };
 
 export function start(root: HTMLElement): void {
@@ -39,12 +35,11 @@ export function start(root: HTMLElement): void {
 }
 
 /**
- * Choose the screen. A lesson begins with `Setup`, where the teacher names the things that the model will tell apart.
- * Its steps follow. Ending the lesson deletes its data, and `Receipt` lists them. A new lesson can then be set up.
+ * Choose the screen. A lesson begins with `Setup`, where the teacher names the things. Its steps follow. Ending the
+ * lesson deletes its data, and `Receipt` lists them. A new lesson can then be set up.
  */
 function Page({ api }: { api: GatewayApi }): JSX.Element {
-  // `view` is the lesson's state on the server. `since` is the index in `view.rounds` from which the present saboteurs
-  // take part. The page notes it whenever the cheating is switched on.
+  // The page notes `since` whenever the cheating is switched on.
   const [{ view, since }, setFollowed] = useState({ view: null as TeacherView | null, since: 0 });
   // `failure` says why the state cannot be loaded, and `refusal` why the teacher's last command has failed.
   const [failure, setFailure] = useState<GatewayError | null>(null);
@@ -62,11 +57,9 @@ function Page({ api }: { api: GatewayApi }): JSX.Element {
         return { view: next, since: hasNewSaboteurs ? before.view!.rounds.length : before.since };
       });
     };
-    // `follow` keeps polling the server, and passes each new state to `onView`.
     if (api.token !== '') void follow('lesson', api.token, TeacherView, { onView, onError: setFailure });
   }, []);
 
-  // These codes mean that the server does not accept the token.
   if (api.token === '' || REFUSAL_CODES.includes(failure?.code ?? '')) {
     return (
       <Screen step="locked" title="This page needs the teacher’s link">
@@ -91,7 +84,6 @@ function Page({ api }: { api: GatewayApi }): JSX.Element {
     );
   }
 
-  /** Make a request, and return whether it has succeeded. If not, the page shows the reason. */
   const attempt: Lesson['attempt'] = async (work) => {
     setRefusal('');
     try {
@@ -103,7 +95,6 @@ function Page({ api }: { api: GatewayApi }): JSX.Element {
       return false;
     }
   };
-  /** Send commands ("orders") to the server one after the other, and stop at the first failure. */
   const send: Lesson['send'] = (...orders) =>
     attempt(async () => {
       for (const order of orders) await api.post('lesson/orders', order, anything);
@@ -125,8 +116,6 @@ const sentenceOf = (error: GatewayError): string =>
 function Step(props: Lesson & { onRename: () => void; onEnded: () => void }): JSX.Element {
   const { view, send } = props;
   const { step } = view;
-  // The lesson's script gives the sentence for the teacher to `say`, the main button (`next`) and further buttons. A
-  // button without orders is disabled. `next` is null in the last step, which has buttons of its own.
   const { title, say, next, others } = guideOf(view, props.since);
   const Content = SCREENS[step];
   // The main button is recognised by its label. Its key stays the same, so that it keeps the focus when that changes.

@@ -1,16 +1,12 @@
 /**
  * Reads from the rounds of a lesson how good the model is, and what cheating and the defence did to it.
  *
- * In a lesson, a school class trains a model on its phones. `rounds` has one result for each model, and begins with the
- * untrained one. In a result, `of` is the number of classified photos, and `right` the number of correct ones.
- *
- * Some phones play saboteurs. `quiet` cheating swaps the labels, and `loud` cheating also scales up the update. The
- * defence is a robust aggregation. The teacher can choose new saboteurs. `saboteursFrom` is the first round of the
- * present ones, so earlier cheating is ignored.
+ * The teacher can choose new saboteurs. `saboteursFrom` is the first round of the present ones, so earlier cheating is
+ * ignored.
  */
 import type { RoundResult } from '../../schemas/generated/lesson';
 
-/** A round whose right answers are counted. `share` is their part of all answers, from 0 to 1. */
+/** A round whose right predictions are counted. `share` is their part of all predictions, from 0 to 1. */
 export type CountedRound = RoundResult & { readonly round: number; readonly share: number };
 
 /** The newest round is expected to reach the largest number of photos among this many latest rounds. */
@@ -62,12 +58,12 @@ export function marksOf(rounds: readonly RoundResult[], saboteursFrom: number): 
   return marks.filter(({ round }) => round >= Math.max(1, saboteursFrom)).sort((a, b) => a.round - b.round);
 }
 
-/** The share of right answers that a model must lose before the page calls it harmed. One photo is never enough. */
+/** The share of right predictions that a model must lose before the page calls it harmed. One photo is never enough. */
 const HARMFUL_DROP = 0.1;
 /** Keeps a drop of exactly the limit from counting because of a rounding error. */
 const TOLERANCE = 1e-9;
 
-/** The shares of right answers before the cheating, at their lowest since then, and now. */
+/** The shares of right predictions before the cheating, at their lowest since then, and now. */
 export interface Damage {
   readonly before: number;
   readonly lowest: number;

@@ -1,6 +1,6 @@
 /**
- * The dialog in which the teacher adds test photos. They are the held-out examples of a lesson, in which pupils train a
- * model to tell a few things apart. A `thing` is the index of such a class in `view.things`.
+ * The dialog in which the teacher adds test photos, the held-out examples of a lesson. A `thing` here is an index into
+ * `view.things`.
  */
 import type { JSX } from 'preact';
 import { shortList } from '../../dashboard/format';
@@ -12,7 +12,6 @@ import { shrunk } from '../photos';
 import { DialogButton } from './dialog_button';
 import type { Lesson } from './screen';
 
-/** Show the dialog. `attempt` and `send` catch a GatewayError, whose message then comes back as `problem`. */
 export function TestPhotos({ view, api, attempt, send, problem }: Lesson): JSX.Element {
   /** Upload the readable files at a smaller size. Then throw for the others, so that `attempt` shows their names. */
   const add = async (thing: number, files: readonly File[]): Promise<void> => {

@@ -1,7 +1,4 @@
-/**
- * Examines the names of a lesson's things. In a lesson, a school class trains a model to tell a few everyday things
- * apart, such as a cup and a pen, so the things are the model's classes.
- */
+/** Examines the names of a lesson's things. */
 
 /** Return why a lesson cannot have these things, or an empty text. */
 export function problemWith(things: readonly string[]): string {

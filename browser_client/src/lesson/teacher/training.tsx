@@ -1,12 +1,6 @@
 /**
- * The teacher's screens while a school class trains its model. They also serve the step in which some phones cheat. For
- * the pupils, classes are called things, updates are changes, and the robust aggregation is the middle value.
- *
- * A quiet cheat trains on wrong labels, and a loud one also scales its update up. The defence is the robust
- * aggregation. `view.rounds` has the result of each round at its number, beginning with the untrained model at 0.
- *
- * In a result, `right` of `of` photos were classified correctly, and `guesses` has the predicted class of each of the
- * teacher's test photos. Like a photo's true `thing`, that is an index into `view.things`.
+ * The teacher's screens while the class trains, also in the step "cheat". A round's `guesses` have the predicted class
+ * of each test photo. Like a photo's true `thing`, that is an index into `view.things`.
  */
 import type { JSX } from 'preact';
 import { percent } from '../../dashboard/format';
@@ -18,7 +12,6 @@ import { strangerTo } from './things';
 
 export function Training(lesson: Lesson): JSX.Element {
   const { view } = lesson;
-  // The latest round for which enough photos have been classified.
   const score = countedRounds(view.rounds).at(-1);
   const hasTest = view.test_photos.length > 0;
   const isCheating = view.step === 'cheat';
@@ -68,7 +61,7 @@ const SPOKEN_SCORES = 5;
 const GRID_SHAPE = 1.25;
 const FLAT_GRID_SHAPE = 2.4;
 
-/** The share of right answers by round. From round `since` on, marks show where cheating or defence began. */
+/** The share of right predictions by round. From round `since` on, marks show where cheating or defence began. */
 function Curve({ view, since }: Lesson): JSX.Element {
   const marks = marksOf(view.rounds, since);
   const lastUnmarkedRound = (marks[0]?.round ?? 0) - 1;
@@ -126,7 +119,7 @@ function Curve({ view, since }: Lesson): JSX.Element {
   );
 }
 
-/** The teacher's test photos, each with the newest model's answer. */
+/** The teacher's test photos, each with the newest model's prediction. */
 function Guesses({ view: { test_photos, rounds, things, step } }: Lesson): JSX.Element {
   const photos = test_photos.map((photo, index) => ({ ...photo, guess: rounds.at(-1)?.guesses[index] }));
   const shape = step === 'cheat' ? FLAT_GRID_SHAPE : GRID_SHAPE;

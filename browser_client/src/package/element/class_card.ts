@@ -1,6 +1,6 @@
 /**
  * The card of `<fedbus-client>` in which a visitor collects the examples of one class, to train a model on them in the
- * browser (teaching.ts). `h(tag, part, properties, ...children)` creates an element, which styles select by its part.
+ * browser (teaching.ts).
  */
 import type { About, Example, FedbusError } from '../client';
 import type { TEACHING } from '../words/english';
@@ -82,7 +82,6 @@ export function picturesCard(name: string, camera: Camera, wording: CardWording,
 
   const chooser = photoChooser(node, text('choosePhotos'), true, add);
   const preview = h('div', 'preview');
-  // The callback runs once the camera shows a picture in `preview`. The signal `closed` aborts when the camera closes.
   const opener = camera.button(preview, (closed) => {
     const shutter = camera.shutter((picture) => add([picture]), closed);
     preview.append(shutter);

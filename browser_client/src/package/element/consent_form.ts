@@ -1,8 +1,6 @@
 /**
  * The form in `<fedbus-client>` that asks a visitor for consent. It shows a few sentences, a link to the website's
  * privacy policy, and the details behind a click.
- *
- * `Host` gives access to the element's attributes and words. The second argument of `h` is a node's CSS part.
  */
 import type { ConsentFacts } from '../api';
 import { CONSENT_WORDS, consentOf } from '../words/consent';
@@ -33,7 +31,6 @@ export class ConsentForm {
 
   /** Show the form, and return whether the visitor agrees. `facts` say what the page would send, and to whom. */
   ask(facts: ConsentFacts): Promise<boolean> {
-    // `CORRECTING` has the English words of the surrounding view, in which visitors correct predictions.
     const wording = wordingFor(this.host, { ...CORRECTING, ...CONSENT_WORDS });
     const { text } = wording;
     const consent = consentOf(facts, this.host.attribute('owner') ?? location.hostname, wording);

@@ -1,10 +1,10 @@
 /**
- * The view of `<fedbus-client>` for a run that learns from a website's visitors: the visitor asks the run's model,
- * corrects it, and sees the next model.
+ * The view of `<fedbus-client>` for a run with visitors: the visitor asks the run's model, corrects it, and sees the
+ * next model.
  *
  * 1. The visitor enters an example in the `Front`, the input area that is already on the screen.
  * 2. `use` loads the `Model`, and a `Question` shows the example with its prediction.
- * 3. The visitor gives it a label, which is called an "answer". `#teach` passes that to the `Client`, which asks for
+ * 3. The visitor gives it a label. `#teach` passes this answer to the `Client`, which asks for
  *    consent if necessary, stores the answer in the browser, and sends updates from it.
  * 4. When the run has a new model, the example is predicted again.
  */
@@ -51,7 +51,6 @@ class Correcting {
   /** The answers that the client has not stored yet. `isOffline` marks one that waits because the server is down. */
   readonly #pending = new Set<{ isOffline: boolean }>();
 
-  // `h(tag, part, properties, ...children)` creates a node, which styles select by its CSS part.
   readonly #download = h('div', 'download');
   readonly #card = h('div', 'card');
   readonly #status = h('p', 'status news', { role: 'status' });
@@ -106,7 +105,6 @@ class Correcting {
         this.#loading ??= this.#load();
         await this.#loading;
       }
-      // `state.visitor` is null until the client has reached the run. Its `examples` are the stored answers.
       const latest = this.#client.state.visitor?.examples.at(-1);
       if (this.#question === null && latest) this.#showQuestion(latest.example, latest.label);
       await this.#predict();
@@ -130,10 +128,7 @@ class Correcting {
     }
   }
 
-  /**
-   * Load the model, retrying while the server is down, and show the fields for its examples. Without an argument, the
-   * front's `showNotice` and `showSize` hide the notice and the size of the download.
-   */
+  /** Load the model, retrying while the server is down, and show the fields for its examples. */
   async #load(): Promise<void> {
     const { front } = this;
     try {
@@ -189,7 +184,6 @@ class Correcting {
 
   /** Put another example on the screen. That declines a consent which is still open for the previous one. */
   #showQuestion(example: Example, label?: Label): void {
-    // Through `teacher`, the question checks whether the run still takes answers, and hands over the visitor's one.
     const teacher = {
       isOpen: () => this.#client.state.visitor?.open ?? true,
       isDeclined: () => this.#consent.isDeclined,
@@ -199,7 +193,6 @@ class Correcting {
     const question = new Question(this.#wording, teacher, example, label);
     this.#consent.decide(/* agrees */ false);
     this.#question = question;
-    // These nodes show the example, the prediction, and the controls for answering.
     this.#card.replaceChildren(question.subject, question.result, question.step);
   }
 
@@ -274,12 +267,11 @@ class Correcting {
     this.#render();
   }
 
-  /** Bring all nodes up to date, and report the state to the page. `say` hides a node whose text is empty. */
+  /** Bring all nodes up to date, and report the state to the page. */
   #render(): void {
     if (this.host.signal.aborted) return;
     const { text } = this.#wording;
     const { state } = this.#client;
-    // These are the round that has made the loaded model, and the number of all visitors' answers in it.
     const { round, answers: learnedAnswers } = this.#model?.about ?? {};
     // An outage ends by itself, and the notice or the status mentions it.
     const clientProblem = isOutage(state.error) ? null : state.error;

@@ -1,8 +1,6 @@
 /**
  * The top of `<fedbus-client>` for a website's visitors: a title, a question, and the field for an example to predict.
  * It works before the model is downloaded.
- *
- * The second argument of `h` is a node's CSS part. `say` sets a node's text, and hides the node if that is empty.
  */
 import type { Example } from '../api';
 import { button, form, h, photoChooser, say } from './dom';

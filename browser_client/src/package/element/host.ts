@@ -1,6 +1,4 @@
-/**
- * Declares what `<fedbus-client>` gives to the view that it shows. The "owner" is whoever has put it on their website.
- */
+/** Declares what `<fedbus-client>` gives to the view that it shows. */
 import type { FRONT } from '../words/english';
 import type { Wording } from '../words/wording';
 import type { ResultDetails } from './events';
@@ -9,7 +7,7 @@ export interface Host<State> {
   readonly root: ShadowRoot;
   /** The node that the view fills. */
   readonly box: HTMLElement;
-  /** Returns texts by their key, in the owner's words or in English. `FRONT` has those needed before any download. */
+  /** Returns texts by their key, in the page's words or in English. `FRONT` has those needed before any download. */
   readonly wording: Wording<keyof typeof FRONT>;
   /** The attribute `gateway`, or else the gateway that has served the script. */
   readonly gateway: string | undefined;
@@ -23,5 +21,5 @@ export interface Host<State> {
   readonly signal: AbortSignal;
 }
 
-/** Tell the page's owner about a mistake, which visitors could do nothing about. */
+/** Tell the page's developer about a mistake, which visitors could do nothing about. */
 export const tellDeveloper = (hint: string): void => console.warn(`<fedbus-client>: ${hint}`);

@@ -1,8 +1,6 @@
 /**
  * The view of `<fedbus-client>` in which a visitor lends their device to a run that trains on the server's examples. It
  * shows the offer, and after the consent the phase and progress of a `Client`.
- *
- * The offer is the text that says what the device would download and send, and what is not protected.
  */
 import { Client, type ClientState, type Device, FedbusError, type Offer, type Phase } from '../client';
 import { CORRECTING, ERRORS, JOINING } from '../words/english';
@@ -52,7 +50,6 @@ const KEYS: Readonly<Record<Phase, Keys>> = {
  */
 export function joining(host: Host<ClientState>, onVisitors: () => void): void {
   const { box, gateway, attribute, report, signal } = host;
-  // `text(key, values)` returns a phrase, in the website's own words or in English.
   const { text } = wordingFor(host, WORDS);
   const token = attribute('token') ?? '';
   /** Resolves the pending consent with the visitor's decision. It is null unless the offer is being shown. */
@@ -69,7 +66,6 @@ export function joining(host: Host<ClientState>, onVisitors: () => void): void {
     const lines = (key: Key, items: readonly string[]): string[] => text(key, { text: items.join('\n') }).split('\n');
     // The whole text contains the sentence on downloads verbatim. Cut it out, because it gets its own line.
     const summary = text('offer', { text: whole.replace(downloads, '') });
-    // `h(tag, part, properties, ...children)` creates a node, which styles select by its CSS part.
     offer.replaceChildren(
       h('p', 'text', {}, summary, ' ', ...policyLink(host, text('policy'))),
       h('small', 'text', {}, text('offerDownloads', { text: downloads })),
@@ -99,7 +95,6 @@ export function joining(host: Host<ClientState>, onVisitors: () => void): void {
   /** Handle the main button, which agrees to the offer, pauses, or starts, depending on the state. */
   const onMainButton = (): void => {
     if (resolveConsent) return resolveConsent(true);
-    // The button pauses a working client. In any other state, it starts or continues the client.
     isPausing = keysFor(client.state.phase) === TAKING_PART;
     if (isPausing) client.pause();
     else start();
@@ -138,7 +133,6 @@ export function joining(host: Host<ClientState>, onVisitors: () => void): void {
 
   /** Bring all nodes up to date and report the state to the page, or hand over to the other view. */
   function render(): void {
-    // The client has a `visitor` state only in a run that learns from the visitors' own examples.
     if (client.state.visitor !== null) {
       unsubscribe();
       client.stop();
@@ -147,7 +141,6 @@ export function joining(host: Host<ClientState>, onVisitors: () => void): void {
     const state: ClientState = setupError ? { ...client.state, phase: 'failed', error: setupError } : client.state;
     const { phase, error } = state;
     const keys = keysFor(phase);
-    // `say` sets a node's text, or hides the node if there is none.
     say(status, keys.status && text(keys.status));
     say(main, keys.main && text(keys.main));
     say(stop, keys.stop && text(keys.stop));
@@ -175,7 +168,7 @@ export function joining(host: Host<ClientState>, onVisitors: () => void): void {
     const parts = [];
     if (isTakingPart && activity) parts.push(text(activity, { count: round ?? '…' }));
     if (updates > 0) parts.push(text('contributed', { count: updates }));
-    // The page's owner may have replaced a phrase by an empty one.
+    // The page's developer may have replaced a phrase by an empty one.
     return parts.filter(Boolean).join(' · ');
   }
 

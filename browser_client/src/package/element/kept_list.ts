@@ -1,7 +1,4 @@
-/**
- * The list in `<fedbus-client>` of the labelled examples that a visitor's browser keeps for training. Each row shows
- * the example, its label (the visitor's "answer"), and whether the gateway has accepted an update with it (`counted`).
- */
+/** The list in `<fedbus-client>` of the answers that a visitor's browser keeps, and whether each has counted. */
 import type { KeptExample } from '../api';
 import type { CORRECTING } from '../words/english';
 import type { Wording } from '../words/wording';

@@ -1,14 +1,14 @@
 /**
  * Opens the view of `<fedbus-client>` that fits its attributes:
  * - `teaching` trains a model that the page itself provides.
- * - `correcting` lets the website's visitors try a run's model and correct it. Their labelled examples are "answers".
+ * - `correcting` lets the website's visitors try a run's model and correct it.
  * - `joining` lets the device train for any other run.
  *
  * The views are a second script. For `correcting`, only the small `Front` with the input field is shown at first, and
  * that script loads when somebody uses it.
  *
- * `Host` is the element, whose `report` sends a state to the page. Here, the phase is `asking` until the gateway has
- * named the run, `failed` during an outage, and `idle` while the front waits for its first use.
+ * The reported phase is `asking` until the gateway has named the run, `failed` during an outage, and `idle` while the
+ * front waits for its first use.
  */
 import { gatewayBase } from '../../gateway/address';
 import { isFullAddress, reachableUrl } from '../address';
@@ -118,15 +118,14 @@ async function askPatiently<T>(
   watchPolicy(document, [gateway], () => (isBlocked = true), host.signal);
   const onOutage = (reason: unknown): void => {
     const error = reason as FedbusError;
-    // The technical details go to the console, for the website's owner. Visitors get only a short notice.
+    // The technical details go to the console, for the page's developer. Visitors get only a short notice.
     tellDeveloper(`${error.message} ${error.hint}`);
     host.box.hidden = false;
     front.showNotice(error.code === 'local_network' ? 'localNetwork' : 'unavailable');
     host.report({ ...IDLE, phase: 'failed', error });
   };
-  // `despiteOutage` repeats the request after each failure. Once the policy has blocked one, null ends the repetition.
+  // Once the policy has blocked a request, null ends the repetition.
   const response = await despiteOutage(async () => (isBlocked ? null : ask(gateway)), onOutage, host.signal);
-  // Without a reason, this removes the notice.
   front.showNotice();
   return response;
 }

@@ -5,9 +5,7 @@
 import { receive } from '../../objects/stalls';
 import type { About, Model } from '../client';
 
-/**
- * What a model takes, and the classes that it can be taught. A regression model, which estimates a quantity, has none.
- */
+/** What a model takes, and the classes that it can be taught. A regression has none. */
 export type Outline = Pick<About, 'input' | 'classes'>;
 
 /** Read the outline from the model's manifest. Return null if only `Model.load` can tell, as for a ZIP file. */

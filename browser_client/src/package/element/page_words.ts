@@ -1,5 +1,5 @@
 /**
- * Reads the words with which the owner of a website replaces the English phrases of `<fedbus-client>`. They are a JSON
+ * Reads the words with which a page's developer replaces the English phrases of `<fedbus-client>`. They are a JSON
  * object with a phrase for each key. An invalid entry is skipped, and `tellDeveloper` warns about it in the console.
  */
 import type { Words } from '../api';

@@ -15,7 +15,7 @@ import type { RunLine } from '../run_line';
 import type { Ledger } from '../visitor/kept';
 
 const SILENCE_MS = 15_000;
-/** Where visitor/kept.ts stores a ledger for each run, which lists the examples that the visitor has labelled. */
+/** Where visitor/kept.ts stores a ledger for each run. */
 const DATABASE = 'fedbus-visitor';
 const STORE = 'kept';
 
@@ -33,7 +33,7 @@ export interface Preview {
   readonly gateway: string;
   readonly input: About['input'] | undefined;
   readonly bytes: number | undefined;
-  /** True if this browser has stored answers for the run, which are examples that the visitor has labelled. */
+  /** True if this browser has stored answers for the run. */
   readonly hasAnswers: boolean;
 }
 

@@ -1,4 +1,4 @@
-/** Shows visitors what an error means for them. What the page's owner can do about it goes to the console. */
+/** Shows visitors what an error means for them. What the page's developer can do about it goes to the console. */
 import { FedbusError } from '../client';
 import { ERRORS, FRONT } from '../words/english';
 import { h } from './dom';
@@ -8,20 +8,14 @@ import { wordingFor } from './word_hints';
 const WORDS = { ...FRONT, ...ERRORS };
 /** Patterns for error codes, each with the key of the sentence that visitors read. The first match counts. */
 const MEANINGS: readonly (readonly [RegExp, keyof typeof WORDS])[] = [
-  // The server does not respond, or fails with a status of 5xx.
   [/unreachable|^status_5/, 'errorServer'],
-  // The model cannot take the entered example or its label.
   [/^(examples|labels)$/, 'errorExample'],
   [/^storage$/, 'errorStorage'],
-  // The browser has denied the page access to the local network.
   [/^local_network$/, 'localNetwork'],
-  // One of the package's own scripts or runtime files did not load.
   [/^files$/, 'reload'],
-  // The run is missing or over, or its privacy protection is unacceptable.
   [/^(no_run|run_refused)$/, 'errorClosed'],
-  // This browser or device cannot run the model.
   [/^(engine_unavailable|model_too_large|platform)$/, 'errorDevice'],
-  // The page or the server is set up wrongly, which only the website's owner can correct.
+  // The page or the server is set up wrongly, which only the page's developer can correct.
   [
     /^(token|role|options|origin_refused|host|version|mixed_content|content_policy|model_invalid|object_)/,
     'errorSetup',

@@ -2,11 +2,7 @@
  * One example in the view for a run with visitors (correcting.ts). It has three nodes: `subject` shows the example,
  * `result` what the model says, and `step` the controls with which the visitor confirms or corrects that.
  *
- * The visitor's answer is the label that they give the example. The page always gets it. The run trains on it only
- * if the visitor shares it.
- *
- * `h(tag, part, properties, ...children)` creates a node, which styles select by its part. `wording.text` returns a
- * phrase by its key, and `wording.name` the website's word for a class.
+ * The page always gets the visitor's answer. The run trains on it only if the visitor shares it.
  */
 import type { About, Example, Prediction } from '../api';
 import type { CORRECTING, FORMS } from '../words/english';

@@ -43,14 +43,12 @@ interface LoadedModel {
 export function teaching(host: Host<ModelState>): void {
   const { box, attribute, report, signal } = host;
   const wording = wordingFor(host, { ...FRONT, ...CORRECTING, ...FORMS, ...ERRORS, ...TEACHING });
-  // `text(key)` returns a phrase, in the website's own words or in English.
   const { text } = wording;
   const address = attribute('model') ?? '';
   // The website can name classes of its own, which replace those of the model. Undefined if it names none.
   const namedClasses = attribute('classes')
     ?.split(/\s*,\s*/)
     .filter(Boolean);
-  // `share` is the finished fraction of the download or of the training.
   let state: ModelState = { phase: 'idle', examples: {}, share: 0, loss: null, predictions: [], error: null };
   /** Null until the model's classes are known. Empty if the model can only be tested. */
   let cards: ClassCard[] | null = null;
@@ -71,7 +69,6 @@ export function teaching(host: Host<ModelState>): void {
     problem.scrollIntoView({ block: 'nearest' });
   };
   const camera = new Camera(wording, signal, fail);
-  // `h(tag, part, properties, ...children)` creates a node, which styles select by its CSS part.
   const status = h('p', 'status', { role: 'status' });
   const progress = h('progress', 'progress', { ariaLabel: text('progress') });
   const figures = h('small', 'figures');
@@ -103,7 +100,7 @@ export function teaching(host: Host<ModelState>): void {
     }
   }
 
-  /** Apply changes to the state, redraw the view, and report the state to the page. `say` hides a node without text. */
+  /** Apply changes to the state, redraw the view, and report the state to the page. */
   function set(changes: Partial<ModelState>): void {
     const examples = Object.fromEntries((cards ?? []).map((card) => [card.name, card.count()]));
     state = Object.freeze({ ...state, ...changes, examples });
@@ -154,8 +151,8 @@ export function teaching(host: Host<ModelState>): void {
   }
 
   /**
-   * Handle a change of a card's examples. The first change starts the download. The card passes an error to show, null
-   * to clear the shown one, or nothing to leave it. The error of a failed download always stays.
+   * Handle a change of a card's examples. The first change starts the download. The error of a failed download always
+   * stays.
    */
   function onExamples(error?: FedbusError | null): void {
     isStale = true;
@@ -224,8 +221,7 @@ export function teaching(host: Host<ModelState>): void {
     // Order the bars like the cards instead of by probability, so that they do not jump between tests.
     const cardIndex = ({ label }: Prediction): number => cards!.findIndex(({ name }) => name === label);
     const rowOf = (prediction: Prediction): Node => {
-      // Only the prediction of a regression model has a `value`. A class gets a bar, which is marked if it is the most
-      // probable one, the first in `predictions`.
+      // Only the prediction of a regression model has a `value`.
       if (prediction.value === undefined) return bar(prediction, prediction === predictions[0], wording);
       return h('strong', 'value', {}, text('estimate', { value: predictionText(prediction, wording) }));
     };
@@ -321,9 +317,8 @@ export function teaching(host: Host<ModelState>): void {
     box.append(input === 'images' ? pictureTestCard() : lineTestCard(input));
   }
 
-  // Start with the outline, the model's type of input and its classes, which the manifest gives without a large
-  // download. A ZIP file has no outline before it is loaded. For any other address, a missing outline points to a
-  // mistake.
+  // Start with the outline, which the manifest gives without a large download. A ZIP file has no outline before it is
+  // loaded. For any other address, a missing outline points to a mistake.
   box.hidden = true;
   void fetchOutline(address, signal).then((outline) => {
     // A classifier needs at least two classes, so naming only one is a mistake too.

@@ -8,8 +8,8 @@ import type { PredictionDetail } from './events';
 /** Below this probability, a prediction is shown as a guess. The better of two classes always reaches 0.5. */
 const SURE_SCORE = 0.6;
 /**
- * A model is new while it has learned from fewer answers (examples that visitors have labelled) per class than this.
- * Its probabilities are then less reliable, so a prediction has to reach `SURE_SCORE_IF_NEW`.
+ * A model is new while it has learned from fewer answers per class than this. Its probabilities are then less reliable,
+ * so a prediction has to reach `SURE_SCORE_IF_NEW`.
  */
 const FEW_ANSWERS = 5;
 const SURE_SCORE_IF_NEW = 0.8;
@@ -30,10 +30,7 @@ export function bar({ label, score }: Prediction, isBest: boolean, wording: Name
   return h('div', `prediction ${isBest ? 'best' : ''}`, {}, name, meter, percent);
 }
 
-/**
- * Return the key of the phrase that marks a prediction as doubtful, or null if it is not. `answers` counts the
- * visitors' examples that the model has learned from, and is undefined for a model that does not learn from visitors.
- */
+/** Return the key of the phrase that marks a prediction as doubtful, or null if it is not. */
 export function doubtAbout(
   { score, value }: Prediction,
   { classes, answers }: Pick<About, 'classes' | 'answers'>,

@@ -1,8 +1,4 @@
-/**
- * The entry of the script `client-views.js`, which `<fedbus-client>` loads only when it needs one of its views. In
- * `correcting`, a visitor tries a run's model and corrects it. In `joining`, they lend their device to a run. In
- * `teaching`, they train a model on their own examples, in the browser alone.
- */
+/** The entry of the script `client-views.js`, which `<fedbus-client>` loads only when it needs one of its views. */
 import { addStyle } from './dom';
 import type { Host } from './host';
 import STYLE from './views.css?inline';

@@ -1,7 +1,4 @@
-/**
- * Checks the texts with which a page's author replaces the English ones of `<fedbus-client>`. These are the `own`
- * words. `tellDeveloper` warns in the console about any that visitors would see broken or untranslated.
- */
+/** Warns in the console about the page's `own` words that visitors would see broken or untranslated. */
 import type { Phrase, Words } from '../api';
 import { CONSENT_WORDS } from '../words/consent';
 import * as ENGLISH from '../words/english';

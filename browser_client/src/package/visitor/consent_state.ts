@@ -1,9 +1,7 @@
 /**
  * Decides whether the stored consent of a website's visitor covers the next example that they add for training.
- * `Visitor.add` asks them unless the state is `given`.
  *
- * The consent is part of the ledger, the browser's stored record for a run (kept.ts), and `contents` are the stored
- * examples. A refusal is not stored, so it leaves the state as it was.
+ * A refusal is not stored, so it leaves the state as it was.
  */
 import type { Agreement } from '../offer';
 import type { Kept } from './kept';

@@ -1,9 +1,7 @@
 /**
- * Decides when a website visitor's answers (labelled examples) are sent in a run with class sums: at once, and so that
- * each counts only once.
+ * Decides when answers are sent in a run with class sums: at once, and so that each counts only once.
  *
- * In such a run, an update contains the sum of the examples' features for each class, so an answer that counted twice
- * would weigh double for ever. The ledger, the browser's stored record, therefore follows each update:
+ * An answer that counted twice would weigh double for ever. The ledger therefore follows each update:
  *
  * 1. `noteSent` adds it to `ledger.unsettled`, just before it leaves.
  * 2. `noteAccepted` marks it once the gateway has confirmed the upload. It may still not count.
@@ -19,7 +17,6 @@ import type { Receipt, SharedModel } from '../../schemas/generated/gateway';
 import { type Entry, isSameAnswer, type Ledger, type Unsettled } from './kept';
 import type { Edit, Need, Round, Rule, Update } from './rule';
 
-/** `Visitor` (visitor.ts) asks this rule what to send after each change of the ledger and each poll of the run. */
 export class CountOnce implements Rule {
   readonly sendsClassSums = true;
   /** The model stays open so long for another answer, because opening it takes longer than computing and sending. */
@@ -36,10 +33,7 @@ export class CountOnce implements Rule {
   /** Do nothing, because this rule stores nothing outside the ledger. */
   async refresh(): Promise<void> {}
 
-  /**
-   * Return whether the visitor needs a task `now`, in a `later` round, or `none`. `polled` is the open round according
-   * to the last poll of the gateway: its number, and the most examples in one update.
-   */
+  /** `polled` is the open round according to the last poll of the gateway. */
   need(ledger: Ledger, polled: Round): Need {
     const round = newestRound(ledger, polled);
     const sent = this.#replaceable(ledger, round.round);
@@ -55,12 +49,10 @@ export class CountOnce implements Rule {
     return ledger.entries.some(isWaiting) ? 'later' : 'none';
   }
 
-  /** Return the answers for the next update. */
   batch(ledger: Ledger, polled: Round): Entry[] {
     const { round, max_examples } = newestRound(ledger, polled);
     const open = ledger.entries.filter((entry) => this.maySend(ledger, entry, round));
     // The new update replaces the earlier one. Answers that were in that come first, so the limit never cuts them off.
-    // An entry's `rounds` are those in which it was sent. ledger_edits.ts records them.
     const sent = open.filter(({ rounds }) => rounds.includes(round));
     const unsent = open.filter(({ rounds }) => !rounds.includes(round));
     return [...sent, ...unsent].slice(0, max_examples);
@@ -84,7 +76,6 @@ export class CountOnce implements Rule {
     ledger.unsettled = [...unsettled(ledger), { ...update, token: this.token, isAccepted: false }];
   }
 
-  /** Record that the gateway has confirmed the upload of an update. */
   noteAccepted(ledger: Ledger, { place, sha256 }: Update): void {
     for (const update of unsettled(ledger)) {
       if (update.place === place && update.sha256 === sha256) update.isAccepted = true;
@@ -114,13 +105,11 @@ export class CountOnce implements Rule {
     return entry.inModel?.[entry.index] ?? counting?.round ?? null;
   }
 
-  /** Return whether an answer will not be sent again. */
   isFinished(ledger: Ledger, entry: Entry): boolean {
-    // `index` is the example's current class, and `inModel` maps a class to the round that has counted the example with
-    // it. So an example with a changed label is a new answer.
+    // An example with a changed label is a new answer.
     if (entry.inModel?.[entry.index] !== undefined) return true;
-    // `agreement` is the visitor's stored consent. One from an earlier version does not cover class sums. Nothing is
-    // then sent until the visitor gives another answer, and is asked again.
+    // A consent from an earlier version does not cover class sums. Nothing is then sent until the visitor gives another
+    // answer, and is asked again.
     if (!ledger.agreement.offer.facts?.hasClassSums) return true;
     // Give up after a few rounds, once no update with the answer is unsettled. This protects secure aggregation, in
     // which the server sees only each round's total. A hostile server could claim in every receipt that the answer has
@@ -128,7 +117,6 @@ export class CountOnce implements Rule {
     return entry.rounds.length >= VISITOR_ROUNDS && updatesWith(ledger, entry).length === 0;
   }
 
-  /** Return the entries that may be deleted to make room for new ones. */
   dispensable(ledger: Ledger): Entry[] {
     return ledger.entries.filter((entry) => this.isFinished(ledger, entry));
   }
@@ -155,7 +143,6 @@ function newestRound(ledger: Ledger, polled: Round): Round {
 
 /** Mark the answers that a round has counted, and free its other ones for the next round. */
 function settle(ledger: Ledger, round: number, receipt: Receipt): void {
-  // A place is the name of the task that an update has filled. The receipt has the counted update's digest for each.
   const counted = unsettled(ledger).filter(({ place, sha256 }) => receipt.counted[place] === sha256);
   for (const { id, index } of counted.flatMap(({ answers }) => answers)) {
     const entry = ledger.entries.find((kept) => kept.id === id);

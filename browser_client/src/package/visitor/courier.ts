@@ -1,11 +1,9 @@
 /**
- * Computes updates from the examples of a website's visitor, and delivers them to the gateway one at a time. Each
- * update needs a "place": one of a round's tasks, which the gateway assigns to any visitor who asks.
+ * Computes updates from a visitor's answers, and delivers them to the gateway one at a time.
  *
- * `Visitor` tells the courier when to ask. The courier then goes from `resting` or `warm` through `asking`, `computing`
- * and `uploading` back to `resting`. It owns a `Visit`, the training client. That has the connection to the gateway,
- * and a worker with the runtime that computes (the engine). The ledger is the browser's stored record of the examples
- * and sent updates, which all its tabs share.
+ * `Visitor` tells the courier when to ask for a place. The courier then goes from `resting` or `warm` through `asking`,
+ * `computing` and `uploading` back to `resting`. It owns a `Visit`, the training client. That has the connection to the
+ * gateway, and a worker with the engine.
  */
 import type { ActiveTask } from '../../gateway/client';
 import type { Ref } from '../../schemas/generated/protocol';
@@ -164,7 +162,7 @@ export class Courier {
     const computing = this.#state;
     if (computing.name !== 'computing') return false;
     const { load } = computing;
-    // An answer is an example's id with the index of its class. A place's name is in the task's field `user`.
+    // A place's name is in the task's field `user`.
     const answers = load.entries.map(({ id, index }) => ({ id, index }));
     const update = { round: task.round, place: task.user, sha256, answers };
     const isRecorded = await this.sender.record(update, load, predictions);

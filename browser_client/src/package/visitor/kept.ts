@@ -1,8 +1,8 @@
 /**
  * Keeps a visitor's examples for one run in IndexedDB, whose transactions take turns across tabs.
  *
- * One record, the ledger, contains the consent and an entry for each example: its label, and the rounds that it was
- * sent in. The content of each example has a record of its own, under the key `[key of the ledger, id]`.
+ * One record is the ledger. The content of each example has a record of its own, under the key `[key of the ledger,
+ * id]`.
  */
 import { inStore, resultOf } from '../../objects/database';
 import type { Agreement } from '../offer';
@@ -31,14 +31,11 @@ export type Answer = Pick<Entry, 'id' | 'index'>;
 
 /**
  * An update that may have left the browser, and of which it is not known yet whether it counts. Only runs with class
- * sums need this. They add up the features of each class over all rounds, so an example must count only once.
- *
- * The update is stored before it is sent, and accepted when the gateway confirms the upload. It is settled by the
- * round's receipt, which lists the updates that counted.
+ * sums need this, as count_once.ts explains.
  */
 export interface Unsettled {
   readonly round: number;
-  /** The name of the round's task that the visitor has filled. The receipt lists the update's digest under it. */
+  /** The receipt lists the update's digest under this name. */
   readonly place: string;
   readonly sha256: string;
   /** The page's public token at that time. With another token, the gateway takes this browser for another visitor. */

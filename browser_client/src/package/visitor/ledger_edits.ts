@@ -1,10 +1,4 @@
-/**
- * Edits the ledger, the browser's stored record of a visitor's examples (kept.ts), in the ways that every kind of run
- * needs. `Visitor` calls these functions within a transaction, and they change the ledger in place.
- *
- * An entry's `id` is the digest of its example, and its `index` is the class of its label. `rounds` lists the rounds in
- * which it was sent, and `countedIn` is the first of them that has accepted it.
- */
+/** The edits of the ledger that every kind of run needs. They change it in place, within a transaction. */
 import type { Keepable } from '../worker/messages';
 import { type Entry, isSameAnswer, type Ledger } from './kept';
 

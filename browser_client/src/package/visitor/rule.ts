@@ -1,11 +1,4 @@
-/**
- * The interface of the rules that decide when the examples that a website's visitor has labelled (answers) are sent.
- * `TrainRepeatedly` trains on each in several rounds. `CountOnce` is for runs with class sums, whose updates are sums
- * of the examples' features for each class, and must count each example only once.
- *
- * A rule works on the ledger, the browser's stored record with an entry for each example (kept.ts). To send an update,
- * the visitor needs a place: one of a round's tasks, which the server (the gateway) assigns to any visitor who asks.
- */
+/** The interface of the rules that decide when answers are sent. */
 import type { Places, SharedModel } from '../../schemas/generated/gateway';
 import type { Answer, Entry, Ledger } from './kept';
 
@@ -18,7 +11,6 @@ export type Need = 'now' | 'later' | 'none';
 /** An update that is about to leave the browser. */
 export interface Update {
   readonly round: number;
-  /** The name of the task that the update fills. */
   readonly place: string;
   readonly sha256: string;
   /** The id and the class index of each example from which the update was computed. */
@@ -37,7 +29,6 @@ export type Edit = (ledger: Ledger) => void;
  * 4. It uploads the update, and calls `noteAccepted` if the gateway confirms it.
  */
 export interface Rule {
-  /** True if updates are sums of features by class, and false if they are changes of the weights. */
   readonly sendsClassSums: boolean;
   /** Milliseconds for which the model and the connection stay open, in case the visitor gives another answer. */
   readonly lingerMs: number;

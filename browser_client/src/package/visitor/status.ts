@@ -1,9 +1,8 @@
 /**
  * Describes what has become of a visitor's answers, as the page reads it in `client.state.visitor`.
  *
- * An answer is an example that the visitor has labelled, and the ledger is the browser's stored list of them. Answers
- * are first `queued`, `sending` or `offline`, or wait for the `nextRound`. They have `arrived` once the gateway has
- * accepted an update with them, and are `lost` if that can no longer happen. After arrival, the status follows the
+ * Answers are first `queued`, `sending` or `offline`, or wait for the `nextRound`. They have `arrived` once the gateway
+ * has accepted an update with them, and are `lost` if that can no longer happen. After arrival, the status follows the
  * model that will include them, from `waiting` through `coming` to `here`.
  */
 import type { SharedModel } from '../../schemas/generated/gateway';
@@ -18,13 +17,8 @@ import { textOf } from './words';
  */
 export type Activity = 'offline' | 'sending' | 'queued';
 
-/**
- * Return the state for the page. `kept` holds the ledger, if there is one, and the examples' contents. `rule` decides
- * when answers are sent. `model` is the gateway's description of the run's current model.
- */
 export function describe(kept: Kept, rule: Rule, model: SharedModel, activity: Activity): VisitorState {
   const { ledger } = kept;
-  // `places` counts the visitors that the current round needs (`count`) and has (`taken`). It is null if none follows.
   const { places } = model;
   const entries = ledger?.entries ?? [];
   const arrivalRounds = entries.map((entry) => rule.arrivedIn(ledger!, entry));
@@ -65,7 +59,6 @@ function fateOf(
   // Answers are lost if no round follows, if this browser's privacy budget is spent, or if none will be sent again.
   const areGivenUp = underway.every((entry) => rule.isFinished(ledger, entry));
   if (places === null || rule.isSpent || areGivenUp) return 'lost';
-  // `isFull` means that the current round takes nothing more from this visitor.
   if (activity === 'queued' && rule.isFull(ledger, places)) return 'nextRound';
   return activity;
 }

@@ -1,10 +1,7 @@
 /**
  * The `Rule` of runs in which visitors train by gradient steps: a visitor sends one update in a round, and uses each
- * example in up to three rounds. A protected run, which masks updates, also limits the rounds of one browser, to bound
- * its loss of privacy. That limit is one of the run's `Terms`, its signed privacy settings.
- *
- * `Visitor` (visitor.ts) asks its rule what to send and when. The ledger is the browser's stored record, with an entry
- * for each example that the website's visitor has labelled. An entry's `rounds` are those in which it was sent.
+ * example in up to three rounds. The terms of a protected run also limit the rounds of one browser, to bound its loss
+ * of privacy.
  */
 import { type Claim, decideClaim, usedRounds } from '../../privacy/own_rounds';
 import type { Terms } from '../../privacy/policy';
@@ -13,7 +10,6 @@ import { entriesOf, type Entry, type Ledger } from './kept';
 import type { Edit, Need, Round, Rule, Update } from './rule';
 
 export class TrainRepeatedly implements Rule {
-  /** Updates are changes of the weights. The other rule, `CountOnce`, sends sums of features by class instead. */
   readonly sendsClassSums = false;
   /** Engine and connection do not wait for further examples, because the round would take no second update. */
   readonly lingerMs = 0;
@@ -26,7 +22,6 @@ export class TrainRepeatedly implements Rule {
    */
   constructor(private terms: Terms | null) {}
 
-  /** Whether this browser has used all the rounds that a protected run allows. */
   get isSpent(): boolean {
     // `spent` depends only on how many rounds were used, so it does not matter which round is asked about.
     return this.#claim(0) === 'spent';
@@ -83,25 +78,20 @@ export class TrainRepeatedly implements Rule {
     return [];
   }
 
-  /** Return the first round in which the gateway has accepted an update with this example, or null. */
   arrivedIn(_: Ledger, entry: Entry): number | null {
     return entry.countedIn;
   }
 
-  /** Return whether an example has used up its rounds, and will not be sent again. */
   isFinished(_: Ledger, entry: Entry): boolean {
     return entry.rounds.length >= VISITOR_ROUNDS;
   }
 
-  /** Return the examples that may be deleted to make room for new ones. This rule gives up none. */
+  /** This rule gives up no example to make room for new ones. */
   dispensable(): Entry[] {
     return [];
   }
 
-  /**
-   * Return whether the terms allow training in this round, without recording anything. The claim is `granted`, `spent`
-   * if no round is left, or `too_close` if the update could end up in the same sum as an earlier one of this browser.
-   */
+  /** Return whether the terms allow training in this round, without recording anything. */
   #claim(round: number): Claim {
     return this.terms ? decideClaim(this.#claimed, round, this.terms) : 'granted';
   }

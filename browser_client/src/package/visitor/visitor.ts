@@ -1,15 +1,13 @@
 /**
- * Steers a page in a run with visitors, in which the people who use a website teach its model with their own answers.
- * `Client` loads this module as `client-visitor.js`. An answer is an example with a label, and takes these steps:
+ * Steers a page in a run with visitors. `Client` loads this module as `client-visitor.js`. An answer takes these steps:
  *
  * 1. `add` asks for consent, unless its state is `given` (consent_state.ts).
- * 2. The answer goes into the ledger, the record in IndexedDB that all tabs of the browser share (kept.ts).
+ * 2. The answer goes into the ledger (kept.ts).
  * 3. After each change of the ledger and each poll of the run, the run's `Rule` decides whether the visitor needs a
- *    place. A place is one of the tasks of a round, for which visitors queue at the gateway.
+ *    place.
  * 4. The `Courier` asks for the place, computes an update, and uploads it once `#record` has noted it in the ledger.
  *
- * The courier rests, asks for a place, computes, uploads and rests again. Before the consent, it can be "warm": it has
- * opened the model, but has not connected. A `Visitor` outlives the client's sessions, each of which calls `start`.
+ * A `Visitor` outlives the client's sessions, each of which calls `start`.
  */
 import { sleep } from '../../objects/requests';
 import { offerOf, readStatement } from '../../privacy/offer';
@@ -56,14 +54,9 @@ interface Parent {
   fail(error: unknown): void;
 }
 
-/**
- * Choose when answers are sent. In a run with class sums, the server adds up the features of each class, so an answer
- * must count exactly once. Otherwise an answer trains in several rounds, as far as the run's terms of privacy allow.
- */
 function ruleOf(line: RunLine, gateway: Gateway): Rule {
   if (line.has_class_sums) return new CountOnce(gateway.token, (round) => gateway.receipt(line.run, round));
-  // The privacy terms, such as the noise, are known once they are signed (`open`). Otherwise the rule later takes them
-  // from the consent.
+  // The terms are known once they are signed. Otherwise the rule later takes them from the consent.
   const signing = offerOf(line, readStatement);
   return new TrainRepeatedly(signing.state === 'open' ? signing.terms : null);
 }
@@ -77,10 +70,6 @@ export class Visitor {
   readonly #newName = secretName();
   /** The run's entry in the gateway's list. `run` is its name, and `started_at` tells runs with one name apart. */
   readonly #run: RunLine;
-  /**
-   * This tab's copy of the stored data. Its `ledger` has an entry for each example, and is null before the first one.
-   * Its `contents` map the id of each example to its tensors (a `shard`).
-   */
   readonly #kept: Kept;
   readonly #rule: Rule;
   readonly #courier: Courier;
@@ -98,9 +87,8 @@ export class Visitor {
   #shown: VisitorState | null = null;
 
   /**
-   * `survey` is what the gateway has reported about the token's runs. The caller has checked that there is just one,
-   * `survey.only`. `state` is that run's state as of the last poll. Its `artifacts` refer to the model's manifest. Its
-   * `places` give the number of the open round and the most examples in an update, and are null after the run's end.
+   * The caller has checked that the token has just one run, `survey.only`. `state` is that run's state as of the last
+   * poll. Its `places` are null after the run's end.
    */
   constructor(
     private readonly parent: Parent,
@@ -172,17 +160,13 @@ export class Visitor {
 
   // The consent
 
-  /**
-   * Return what the visitor has to agree to: a text (`offer`), the least privacy that tasks must have (`policy`), and
-   * the run that gets the examples (`own`). Throws FedbusError if the run takes no answers now.
-   */
+  /** Return what the visitor has to agree to. Throws FedbusError if the run takes no answers now. */
   async #agreement(noun: string, open: readonly RunLine[]): Promise<Agreement> {
     const { gateway, FedbusError } = this.parent;
     const { run, started_at } = this.#run;
     const line = open.find((line) => line.run === run && line.started_at === started_at);
     if (line === undefined) throw new FedbusError('no_run', `the run ${run} is over`);
     const asked = await gateway.agreement([line], { run, noun });
-    // A run with masked updates has no terms until its helpers, which unmask the sums, have signed them.
     if (asked === null) throw new FedbusError('no_run', `the run ${run} waits for its helpers`);
     return { ...asked, offer: offerFor(asked, this.#rule.sendsClassSums) };
   }
@@ -191,8 +175,8 @@ export class Visitor {
   async #askForConsent(agreement: Agreement): Promise<boolean> {
     const { artifacts } = this.state;
     const { lingerMs } = this.#rule;
-    // `lingerMs` is how long the engine, the runtime that computes the model, stays open while idle. Open it only for a
-    // model that the page already has, because no large download may begin before the consent.
+    // Open the engine only for a model that the page already has, because no large download may begin before the
+    // consent.
     if (lingerMs > 0 && this.parent.downloadedArtifacts.has(artifacts.sha256)) {
       const name = this.#kept.ledger?.name ?? this.#newName;
       this.#courier.warmUp({ name, agreement }, artifacts, lingerMs);
@@ -206,7 +190,6 @@ export class Visitor {
 
   /** Return the ledger with the new examples and their consent. Throws FedbusError if there is no room for them. */
   #withExamples(before: Ledger | null, agreement: Agreement, examples: readonly Keepable[]): Ledger {
-    // `judged` counts the examples that a model has predicted, and `corrected` those that it got wrong.
     const empty = { runStart: this.#run.started_at, name: this.#newName, entries: [], judged: 0, corrected: 0 };
     const ledger: Ledger = { ...(before ?? empty), agreement, tab: this.#tabId };
     addEntries(ledger, examples);
@@ -293,7 +276,6 @@ export class Visitor {
     this.#steer();
   }
 
-  /** Whether the visitor needs a place in this round (`now`), in a `later` one, or `none`. */
   get #need(): Need {
     const { ledger } = this.#kept;
     const { places } = this.state;
@@ -307,7 +289,7 @@ export class Visitor {
     const { ledger } = this.#kept;
     const isInCharge = ledger?.tab === this.#tabId && ledger.entries.length > 0 && !this.#session.aborted;
     if (isInCharge) {
-      // `load` has the examples of the courier's place, and is null without a place. Closing gives the place back.
+      // Closing gives the place back.
       if (isOutdated(courier.load, ledger)) courier.close();
       if (courier.load === null) this.#askOrRest(ledger);
     } else if (!courier.isWarm) {
@@ -321,20 +303,18 @@ export class Visitor {
   #askOrRest(ledger: Ledger): void {
     switch (this.#need) {
       case 'now':
-        // The open round can take answers that have not been sent. The ledger has the name and consent to connect with.
         return this.#courier.ask(ledger);
       case 'later':
         // Answers wait for a later round, so stay ready for however long that takes.
         return this.#courier.rest(Infinity);
       case 'none':
-        // Nothing is left to send, but the visitor may soon give another answer.
         return this.#courier.rest(this.#rule.lingerMs);
     }
   }
 
   // The courier calls the first of these methods when it has no `Visit`, and the others in order for each place
 
-  /** Create the courier's `Visit`, which contains engine and connection. It refuses tasks that break the agreement. */
+  /** Create the courier's `Visit`, which refuses tasks that break the agreement. */
   #openVisit({ name, agreement }: Identity, listeners: VisitListeners): Visit {
     const { gateway } = this.parent;
     // A client normally measures the device's speed first. That would take longer than the sums of a few examples.
@@ -353,12 +333,10 @@ export class Visitor {
     // Copy the entries, so that `isOutdated` can later compare them with a ledger that is edited in place.
     const entries = structuredClone(this.#rule.batch(ledger, { ...places, round }));
     if (entries.length === 0) return null;
-    // An entry's `index` is its class, and `wasWrong` says whether the model's first prediction for it was wrong.
     const { judged, corrected } = ledger;
     const own = {
       ...ledger.agreement.own!,
-      // Anybody can read a page's token. This flag makes the worker refuse runs that store state for each user, since
-      // strangers could download that state.
+      // Anybody can read a page's token.
       isPublic: true,
       sendsClassSums: this.#rule.sendsClassSums,
       shard: joinShards(entries.map(({ id }) => contents.get(id)!.shard)),
@@ -378,7 +356,6 @@ export class Visitor {
       if (ledger.tab !== this.#tabId || isOutdated(load, ledger)) return;
       isAllowed = entriesOf(ledger, load.entries).every((entry) => this.#rule.maySend(ledger, entry, update.round));
       if (!isAllowed) return;
-      // Add the round to each entry, and count the first prediction of an example as right or wrong.
       noteUse(ledger, load.entries, update.round, predictions);
       this.#rule.noteSent(ledger, update);
     });
@@ -420,7 +397,6 @@ export class Visitor {
   /** Report the status to the page. A stopped client keeps the phase that `Client` has set. */
   #show(): void {
     const display = describe(this.#kept, this.#rule, this.state, this.#activity);
-    // `status.model` is the news about the next model, such as that it waits for more visitors, or null without any.
     const isModelStatusStale = this.#awaitedPolls > 0 && display.status.model !== null;
     if (isModelStatusStale) return;
     // The client compares by identity, so an equal state must remain the same object.

@@ -18,12 +18,8 @@ const EXAMPLES: Readonly<Record<string, ConsentFacts['examples']>> = { images: '
  */
 const SENSITIVITY = 2;
 
-/**
- * Return the offer for a visitor's examples. Its text has several paragraphs: the summary, and then all details. With
- * `hasClassSums`, the page sends the sum of its examples' features for each class, instead of a change of the weights.
- */
+/** Return the offer for a visitor's examples. Its text has several paragraphs: the summary, and then all details. */
 export function offerFor({ offer, own }: Agreement, hasClassSums: boolean): Offer {
-  // `own` describes the visitor's examples. `terms` are the run's privacy settings, or null if it masks no updates.
   const { noun, terms } = own!;
   const { host, hostname } = new URL(offer.gateway);
   const facts = { examples: EXAMPLES[noun] ?? 'entries', server: host, hasClassSums, masks: terms && masksOf(terms) };
@@ -33,8 +29,8 @@ export function offerFor({ offer, own }: Agreement, hasClassSums: boolean): Offe
 }
 
 /**
- * Summarise how updates are masked. Helpers hold the keys of the masks. Only those that the server's operator does not
- * run are named, because only they protect a visitor from the operator.
+ * Summarise how updates are masked. Only outside helpers are named, because only they protect a visitor from the
+ * operator.
  */
 function masksOf(terms: Terms): ConsentFacts['masks'] {
   return {

@@ -1,10 +1,4 @@
-/**
- * Selects the sentences of a visitor's consent that are true for a run. english.ts has the sentences.
- *
- * Two facts decide. With class sums, the device sends sums of its examples' features instead of a change of the
- * weights. With masks, the server can open only totals of several visitors, unless all helpers, who hold the keys,
- * collude with it.
- */
+/** Selects the sentences of a visitor's consent that are true for a run. They depend on class sums and on masks. */
 import { DEFAULT_DELTA, LARGEST_USEFUL_EPSILON, VISITOR_ROUNDS } from '../../schemas/generated/constants';
 import type { ConsentFacts } from '../api';
 import { CONSENT, CONSENT_TO_TRAIN, CONSENT_WITH_MASKS } from './english';
@@ -49,7 +43,8 @@ export function consentOf(facts: ConsentFacts, owner: string, wording: Wording<K
 }
 
 function summaryOf({ hasClassSums, masks }: ConsentFacts): Key {
-  // `helpers` omits the server's own helper. If it is empty, the owner holds all keys, so the summary omits the masks.
+  // `helpers` omits the server's own helper. If it is empty, the website's owner holds all keys, so the summary omits
+  // the masks.
   const isHiddenFromOwner = masks !== null && masks.helpers.length > 0;
   if (hasClassSums) return isHiddenFromOwner ? 'consentMasked' : 'consentSums';
   // `epsilon` is null without noise. The only summary for masked weights promises noise, so the plain one applies then.
@@ -81,7 +76,6 @@ function valuesOf({ server, masks }: ConsentFacts, wording: Wording<Key>): Value
   if (masks === null) return common;
   return {
     ...common,
-    // These are the fewest visitors in a total, and the most rounds in which one browser takes part.
     visitors: masks.visitors,
     rounds: masks.rounds,
     helpers: new Intl.ListFormat(wording.language).format(masks.helpers),

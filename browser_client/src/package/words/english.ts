@@ -2,8 +2,8 @@
  * The English texts of `<fedbus-client>`. They are in groups, so that each script bundles only those that it shows.
  *
  * A website can replace any phrase by its key, so the keys are public, and the package's README lists them. `{name}` is
- * a placeholder, and `count` selects between the plural forms `one` and `other`. A visitor's answer is the label that
- * they give an example. The build reads this file, so it imports nothing.
+ * a placeholder, and `count` selects between the plural forms `one` and `other`. The build reads this file, so it
+ * imports nothing.
  */
 
 /** What the element shows before anybody uses it. */
@@ -86,9 +86,8 @@ export const STATUS = {
 };
 
 /**
- * The consent in a run with class sums, where a device sends the sum of its examples' features for each class.
- * `{owner}` is who runs the website, and `{examples}` is one of the first three words. Change this and the next two
- * groups only together with docs/privacy.md.
+ * The consent in a run with class sums. `{owner}` is who runs the website, and `{examples}` is one of the first three
+ * words. Change this and the next two groups only together with docs/privacy.md.
  */
 export const CONSENT = {
   texts: 'texts',

@@ -1,4 +1,4 @@
-/** Turns a key into a sentence, in the words of the page's owner or else in English. */
+/** Turns a key into a sentence, in the page's own words or else in English. */
 import type { Phrase, Words } from '../api';
 
 /** What fills the placeholders of a phrase, such as `{count}`. */

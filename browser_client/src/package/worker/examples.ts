@@ -1,6 +1,5 @@
 /**
  * Converts the examples and labels that a page gives into what a model trains on, and refuses those that do not fit.
- * Examples become a shard: a safetensors file in the format in which a gateway serves the examples of a task.
  */
 import { CheckError } from '../../schemas/checks';
 import type { Manifest } from '../../schemas/generated/manifest';
@@ -51,7 +50,6 @@ export class Converter {
     });
     const size = sizeOf(inputShape(model));
     this.#check(examples, size);
-    // A model for vectors states its number of `values`, and one for texts its `tokens`. Any other takes images.
     if ('values' in model) {
       const data = joinVectors(examples as ArrayLike<number>[], size);
       return writeVectors({ count: examples.length, size, data });
@@ -97,7 +95,7 @@ export class Converter {
     return this.#classIndices(labels);
   }
 
-  /** Convert the labels of a model that estimates a number (a quantity). Its classes are named after fixed levels. */
+  /** Convert the labels of a regression, whose classes are named after its levels. */
   #nearestLevels(labels: Labels): number[] {
     const levels = this.classes.map(Number);
     return labels.map((label, position) => {

@@ -1,7 +1,6 @@
 /**
  * Writes the ZIP file of `Model.export`: a folder like that of `fedbus artifacts build`, with the newly trained
- * weights. Its manifest lists the files by their roles, such as `trainable` for those weights. It also lists the roles
- * that each engine needs. An engine is a runtime that can train the model, such as onnxruntime's training API.
+ * weights.
  */
 import { zipSync } from 'fflate';
 import { sha256Hex } from '../../objects/digest';

@@ -1,9 +1,6 @@
 /**
- * Carries out `Model.fit` in the worker. An engine, such as onnxruntime on the GPU or on the CPU, does the computing.
- *
- * All examples first pass through the model's frozen layers, once. The epochs then train the remaining layers on the
- * results, which are called features. The `FitPlan` divides the indices of the examples into `trained` and `heldOut`,
- * and gives the batches of each epoch.
+ * Carries out `Model.fit` in the worker. All examples first pass through the model's frozen layers, once. The epochs
+ * then train the remaining layers on these features.
  */
 import type { Engine } from '../../training/engine';
 import { Features } from '../../training/features';
@@ -19,27 +16,19 @@ import { InputError } from './problems';
 /** 2 GiB for the results of the frozen layers, which `fit` computes once for all examples. */
 const MAX_FEATURE_BYTES = 2 ** 31;
 
-/** Encoded examples (`shard`) with their class indices or numeric labels (`truths`), and with their features. */
 interface Prepared extends Data {
   readonly features: Features;
 }
 
-/**
- * Train, update `model.parameters`, and return the result of each epoch. `call.emit` calls one of the page's callbacks.
- * Throws InputError.
- */
+/** Train, update `model.parameters`, and return the result of each epoch. Throws InputError. */
 export async function fit(model: Loaded, request: FitRequest, call: Call): Promise<EpochResult[]> {
-  // The `job` describes the model to open, and the `pool` chooses and opens an engine for it. In the model's manifest,
-  // `step.features` is the shape of one example's features.
   const { pool, job } = model;
   const { manifest } = job;
   const plan = planFit(request, manifest.optimizer.learning_rate, model.trainedEpochs);
-  // `validation` is either a set of labelled examples, or the share of the training examples to hold out.
   const sets = [request.training, request.validation].filter(isLabelled);
   const count = sets.reduce((sum, { examples }) => sum + examples.length, 0);
   const featuresPerExample = sizeOf(manifest.step!.features);
   const most = Math.floor(MAX_FEATURE_BYTES / Float32Array.BYTES_PER_ELEMENT / featuresPerExample);
-  // The manifest calls the graph of the frozen layers `prefix`.
   const hasFrozenLayers = Boolean(manifest.files.prefix);
   if (hasFrozenLayers && count > most) {
     throw new InputError('examples', `this model trains on at most ${most} examples at a time`, 'Give them in parts.');
@@ -49,7 +38,6 @@ export async function fit(model: Loaded, request: FitRequest, call: Call): Promi
   const data = [await dataOf(model, request.training, call)];
   if (isLabelled(request.validation)) data.push(await dataOf(model, request.validation, call).catch(aboutValidation));
   const training = new Training(model, plan, data, call);
-  // If an engine fails, the pool calls back again with the next one. `model.results` caches features between calls.
   await pool.use(job, model.results, (engine, layers) => training.continueWith(engine, layers));
   return training.results;
 }
@@ -131,7 +119,6 @@ class Training {
       model.trainedEpochs += 1;
     };
     for (const [step, indices] of batches.entries()) {
-      // `proceed` throws if the page has cancelled the call.
       await call.proceed().catch(async (interrupted: unknown) => {
         if (step > 0) await keepParameters();
         throw interrupted;
@@ -150,8 +137,6 @@ class Training {
   #step(engine: Engine, { shard, truths, features }: Prepared, indices: readonly number[]): Promise<number> {
     const { scores, classes } = this.model;
     const inputs = features.ofExamples(indices);
-    // Only a regression model has a `quantity`. It has an output for each of several fixed values, and `targetsOf`
-    // expresses a true value as weights of these outputs.
     if (scores.quantity !== null) {
       const quantities = indices.map((index) => truths[index]!);
       return engine.trainTowards!(inputs, scores.targetsOf(quantities));
@@ -165,7 +150,6 @@ class Training {
     return engine.trainStep(inputs, targets);
   }
 
-  /** Return the loss and the accuracy of the engine's current parameters on the examples at these indices. */
   async #validate(engine: Engine, data: Prepared, indices: readonly number[]): Promise<Evaluation> {
     const { model } = this;
     const truths = indices.map((index) => data.truths[index]!);
@@ -173,7 +157,7 @@ class Training {
     await inPasses(model, indices.length, this.call, async (start, end) => {
       const features = data.features.ofExamples(indices.slice(start, end));
       const outputs = await logitsFor(model, engine, features, end - start);
-      // `compare` scores one example. `results.length` is that example's index in `truths`, across all batches.
+      // `results.length` is the example's index in `truths`, across all batches.
       for (const logits of outputs) results.push(model.scores.compare(logits, truths[results.length]!));
     });
     return model.scores.combine(results, truths);

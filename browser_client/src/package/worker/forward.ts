@@ -1,8 +1,6 @@
 /**
  * Passes a page's examples through a loaded model without training, for `predict`, `evaluate` and the validation of
- * `fit`. A shard holds the converted examples, and features are what the model's frozen layers make of them.
- *
- * `call` is the page's running request. `call.proceed` throws if the page has cancelled it.
+ * `fit`.
  */
 import type { Engine } from '../../training/engine';
 import type { Shard } from '../../training/kind';
@@ -25,7 +23,7 @@ export async function shardOf(model: Loaded, examples: readonly SentExample[], c
 /** Check and convert labelled examples. Throws InputError. */
 export async function dataOf(model: Loaded, request: Labelled, call: Call): Promise<Data> {
   const labels = await model.converter.labels(request);
-  // For a numeric label (a quantity), `labels` has only the nearest of a few levels, which would distort the scores.
+  // For a quantity, `labels` has only the nearest of a few levels, which would distort the scores.
   const truths = model.scores.quantity === null ? labels : (request.labels as readonly number[]);
   return { shard: await shardOf(model, request.examples, call), truths };
 }
@@ -65,9 +63,6 @@ export function forward<T>(
   read: (logits: Float32Array, index: number) => T,
 ): Promise<T[]> {
   const { pool, job } = model;
-  // The pool opens the model (`job`) in an engine, a runtime such as onnxruntime on the GPU, and repeats the work with
-  // another engine if that fails. `layers` computes the same features as the engine, but caches them in
-  // `model.results`. It is null if that is not worthwhile.
   return pool.use(job, model.results, async (engine, layers) => {
     // `begin` loads the parameters. It requires a learning rate, although no step follows.
     await engine.begin(model.parameters, job.manifest.optimizer.learning_rate);

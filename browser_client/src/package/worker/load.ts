@@ -1,10 +1,4 @@
-/**
- * Carries out `Model.load` in the worker: opens a model's files with the first engine that works on this device.
- *
- * An engine is a runtime, such as onnxruntime on the GPU. The model's manifest has named sets of files (`offered`), and
- * each engine's `maker` names the set that it `opens`. The `EnginePool` chooses among the engines, and replaces one
- * that fails. A shared model is the current model of a federated run, whose gateway has the files.
- */
+/** Carries out `Model.load` in the worker: opens a model's files with the first engine that works on this device. */
 import { MemoryFeatures } from '../../objects/feature_cache';
 import { withRetries } from '../../objects/requests';
 import { TOKENIZER } from '../../schemas/generated/constants';
@@ -39,15 +33,11 @@ export interface Loaded {
   /** Identifies the model to `pool`, which keeps a working engine open for it. */
   readonly job: Job;
   readonly pool: EnginePool;
-  /** Decodes converted examples for this kind of model, such as an image classifier. */
   readonly taskType: TaskType;
   /** The `names` of the classes that the page uses, and the index of the model's output for each (`outputs`). */
   readonly classes: Classes;
-  /** Turns the page's examples into the model's inputs. */
   readonly converter: Converter;
-  /** Turns the model's outputs into predictions and evaluations. */
   readonly scores: Scores;
-  /** Reads and writes the files of `Model.restore` and `Model.save`. */
   readonly weightFiles: WeightFiles;
   /** What the frozen layers computed in earlier calls. It is never written to the device. */
   readonly results: MemoryFeatures;
@@ -74,7 +64,6 @@ export async function load(
     onProgress(bytes);
   });
   const { manifest } = files;
-  // The source is a URL, a list of files, or a run.
   const runSource = typeof request.source !== 'string' && 'run' in request.source ? request.source : null;
   // If the run trains on a table, the page can give rows by their column names.
   const table = runSource && Table.of(runSource);
@@ -96,7 +85,6 @@ export async function load(
       throw error;
     });
   const pool = new EnginePool({ ...poolOptions(settings, engines), retry }, files, (event) => {
-    // The pool sends `ready` whenever it has settled on an engine.
     if (event.type !== 'ready') return;
     const usesGpu = event.engine.includes('webgpu');
     const isLimitedToOneThread = !usesGpu && !crossOriginIsolated;
@@ -151,7 +139,7 @@ export async function load(
     pool,
     taskType,
     classes,
-    // The tokenizer is the only file that a converter reads. `quantityOf` is null unless the model is a regression.
+    // The tokenizer is the only file that a converter reads.
     converter: new Converter(manifest, classes.names, async () => tokenizer!, table),
     scores: new Scores(classes.names, quantityOf(manifest), classes.outputs),
     weightFiles: new WeightFiles(manifest, classes, base ?? {}),

@@ -1,10 +1,6 @@
 /**
  * The worker's side of the public class `Model`: each method here answers the method of the same name in ../model.ts.
- * `Client` also calls `convert` and `convertEach`, which turn examples into a shard, the file that a task trains on.
- *
- * The `Loaded` model (load.ts) has the trained `parameters` as one vector, `weightFiles` to read and write them, and
- * `scores`, which turns logits into predictions and evaluations. If it comes from a federated run, its `run` has that
- * run's name, and as `shared` the loaded version: a round and a reference to its weights.
+ * `Client` also calls `convert` and `convertEach`.
  */
 import { sha256Hex } from '../../objects/digest';
 import type { SharedModel } from '../../schemas/generated/gateway';
@@ -54,7 +50,6 @@ export class LocalModel {
 
   async load(request: LoadRequest, call: Call): Promise<void> {
     const { source, settings } = request;
-    // `renamed` maps the package's own files, such as the engines' binaries, to their URLs.
     const urls = Object.values(settings.renamed ?? {});
     if (typeof source === 'string') urls.push(source);
     this.page.watch(urls);
@@ -63,8 +58,8 @@ export class LocalModel {
   }
 
   /**
-   * Send the model's description to the page. For a run's model, add its round and the number of visitors' examples
-   * (`answers`) in it. This is first called during `load`, before `#model` is set.
+   * Send the model's description to the page. For a run's model, add its round and its number of `answers`. This is
+   * first called during `load`, before `#model` is set.
    */
   #describe(about = this.#about): void {
     const shared = this.#model?.run?.shared;
@@ -77,7 +72,6 @@ export class LocalModel {
   async update(shared: SharedModel): Promise<boolean> {
     const model = this.#model;
     const source = model.run!;
-    // The artifacts are the model's graphs and frozen weights, which stay the same in all rounds of a run.
     if (shared.artifacts.sha256 !== source.artifacts.sha256) {
       throw new InputError('weights', 'the run was started again with another model', 'Load the model again.');
     }
@@ -127,9 +121,8 @@ export class LocalModel {
   }
 
   /**
-   * Convert a visitor's examples for the model of a run at a gateway. In the result, `labels` are class indices.
-   * `names` are the labels for display: class names, or for a regression model the numbers as they were given.
-   * `noun` is the word for the examples in the text of the consent.
+   * Convert a visitor's examples for the model of a run. The result's `names` are the labels for display: class names,
+   * or for a regression the numbers as they were given.
    */
   async convert(request: ConvertRequest, call: Call): Promise<Converted & { names: Labelled['labels'] }> {
     const { files, converter } = await this.#converterFor(request);

@@ -14,8 +14,7 @@ import type { Call, Reply, ToWorker } from './messages';
 import { checkOptionNames } from './options';
 import { problemOf } from './problems';
 
-// An engine is a runtime that computes a model, such as onnxruntime on the GPU. Bundle all but `ort-training`, which
-// would add 3 MB although only models built by early versions need it.
+// Bundle all engines but `ort-training`, which would add 3 MB although only models built by early versions need it.
 const engines = byPreference(
   import.meta.glob<EngineMaker>(['../../training/engines/*.ts', '!**/ort_training.ts'], {
     eager: true,
@@ -24,15 +23,7 @@ const engines = byPreference(
 );
 const reply = (message: Reply): void => self.postMessage(message);
 
-/**
- * Answer the calls of the page's `Model`, which sends one at a time. A `call` names a method of `LocalModel`, and
- * `interrupt` cancels the running one. The worker sends these replies:
- *
- * - `result` or `error` ends a call.
- * - `event` invokes one of the page's callbacks during a call, such as `onProgress`.
- * - `about` describes the model, after loading and whenever another engine takes over.
- * - `blocked` says that the page's Content-Security-Policy forbids a URL that the model needs.
- */
+/** Answer the calls of the page's `Model`, which sends one at a time. messages.ts describes them. */
 function serveModel(): void {
   const model = new LocalModel(engines, {
     watch: (urls) => watchPolicy(self, urls, (message) => reply({ type: 'blocked', message })),
@@ -41,7 +32,6 @@ function serveModel(): void {
   let isInterrupted = false;
   const call: Call = {
     emit: (name, value) => reply({ type: 'event', name, value }),
-    // Long methods await this between their steps, so that a message `interrupt` can arrive and end them.
     async proceed() {
       await yieldToEvents();
       if (isInterrupted) throw new Interrupted();

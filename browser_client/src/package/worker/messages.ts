@@ -1,17 +1,14 @@
 /**
  * The messages between a web page and the worker in which its `Model` predicts and trains. The page sends a `call`,
  * receives any number of events, and then one `result` or `error`. The worker runs one call at a time.
- *
- * A shard is a safetensors file with examples in the form that the model takes.
  */
 import type { SharedModel } from '../../schemas/generated/gateway';
 import type { Ref } from '../../schemas/generated/protocol';
 import type { About, Row } from '../api';
 
 /**
- * Where the worker finds the model of a federated run. `url` and `token` give access to the gateway, fedbus's server.
- * `artifacts` refers to the manifest that lists the model's files. For a run on a table, `dataset` has the columns and
- * the scaling of their values. Its type is unknown, because the page passes it on unchecked for the worker to validate.
+ * Where the worker finds the model of a federated run. For a run on a table, `dataset` has the columns and the scaling
+ * of their values. Its type is unknown, because the page passes it on unchecked for the worker to validate.
  */
 export interface RunSource {
   readonly url: string;
@@ -34,8 +31,8 @@ export interface Labelled {
 }
 
 /**
- * The examples of a website's visitor, converted for a run's model. `labels` are class indices. `noun` is the word for
- * the examples, such as "images", in the text that asks the visitor for consent.
+ * A visitor's examples, converted for a run's model. `labels` are class indices. `noun` is the consent's word for the
+ * examples, such as "images".
  */
 export interface Converted {
   readonly noun: string;

@@ -1,9 +1,6 @@
 /**
  * Gives the worker the files of a model's folder, whether that is at an address, in a run, in a ZIP file or in chosen
  * files. The folder's manifest lists each file with its digest, and an `ObjectStore` verifies what is read.
- *
- * A store takes, in this order: the files' addresses, a cache or null, a callback for progress, a fetch function, and
- * the function that pauses before a retry. `cacheBytes` limits the size of the browser's cache.
  */
 import { openObjectCache } from '../../objects/cache';
 import { authorizedFetch, sleep } from '../../objects/requests';
@@ -51,7 +48,6 @@ export class ModelFiles {
       for (const [role, file] of Object.entries(parseJson(json, Paths, 'manifest').files)) {
         if (file !== null) this.#paths.set(this.manifest.files[role]!.sha256, file.path);
       }
-      // Each trained parameter is a float32 of 4 bytes.
       if (this.manifest.files[TRAINABLE]?.size !== 4 * this.manifest.trainable_count) {
         throw new CheckError('it has no trained parameters');
       }
@@ -193,7 +189,7 @@ export class ModelFiles {
     return result;
   }
 
-  /** Record how many bytes of a file have arrived. The store calls this during a download. */
+  /** Record how many bytes of a file have arrived. */
   readonly #count = ({ sha256 }: Ref, loaded: number): void => {
     this.#loaded.set(sha256, loaded);
     this.#onLoaded();

@@ -2,7 +2,7 @@
 import type { Manifest, QuantitySpec } from '../../schemas/generated/manifest';
 import type { About } from '../api';
 
-/** Return the type of a model's input. A spec gives the length of a vector as `values`, and of a text as `tokens`. */
+/** Return the type of a model's input. */
 export function inputOf({ model }: Manifest): About['input'] {
   if ('values' in model) return 'vectors';
   if ('tokens' in model) return 'texts';

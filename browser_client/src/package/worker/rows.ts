@@ -45,7 +45,7 @@ export class Table {
   vectorOf(row: Row, index: number): Float32Array {
     const cells = this.schema.columns.map((column) => {
       const cell = String(row[column.name] ?? '');
-      // A gap (a missing value) is wrong only in a required column. Any other cell encodes as NaN if it is unreadable.
+      // A gap is wrong only in a required column. Any other cell encodes as NaN if it is unreadable.
       const isWrong = isGap(column, cell) ? isRequired(column) : encodeCell(column, cell).some(Number.isNaN);
       // Even an optional column must be present, so that a misspelt name does not pass as a missing value.
       if (Object.hasOwn(row, column.name) && !isWrong) return cell;

@@ -1,9 +1,8 @@
 /**
  * Reads a model's outputs as predictions and scores, as agents/core/learning/task_types does.
  *
- * A regression model, which estimates a numeric quantity, has the form of a classifier. Its classes are levels:
- * ascending values of the quantity, written as class names. The output for a level is -((estimate - level) /
- * deviation)², with the quantity's standard deviation.
+ * A regression has the form of a classifier. Its classes are levels: ascending values of the quantity, written as class
+ * names. The output for a level is -((estimate - level) / deviation)², with the quantity's standard deviation.
  */
 import type { QuantitySpec } from '../../schemas/generated/manifest';
 import { nearest } from '../../training/levels';

@@ -1,11 +1,8 @@
 /**
  * The engine `ort-training`: training sessions of onnxruntime-web 1.19, in WebAssembly on the CPU.
  *
- * For each task, the caller sets the parameters with `begin`, and passes the examples through the frozen layers with
- * `features`. It then predicts and trains on those features, and reads the result with `parameters`.
- *
- * A model can be split into its frozen first layers, the "prefix", and the trained rest, the "suffix". Then
- * `manifest.prefix` has the names of the prefix's `input` and `output`, and the `shape` of one example's output.
+ * For a split model, `manifest.prefix` has the names of the prefix's `input` and `output`, and the `shape` of one
+ * example's output.
  */
 import type * as Ort from 'onnxruntime-web-training/training';
 import { CHUNK_MS, within } from '../../objects/stalls';
@@ -24,9 +21,7 @@ const TRAINABLE_ONLY = true;
 
 export const ENGINE: EngineMaker = {
   opens: ORT_TRAINING,
-  // This is the lowest preference, so any other engine that can train the model is chosen first.
   preference: 0,
-  // `onCpu` builds the other members from a loader of the runtime, the name of its binary, and a way to open a model.
   ...onCpu(
     () => within(CHUNK_MS, import('onnxruntime-web-training/training')),
     'ort-training-wasm-simd-threaded',

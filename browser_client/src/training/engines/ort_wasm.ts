@@ -10,7 +10,7 @@ const BINARY = 'ort-wasm-simd-threaded';
 
 /**
  * Return the methods of an engine that runs on this build of onnxruntime-web, whose script and WebAssembly binary are
- * named here. `open` gets the loaded runtime and opens a model. The engine for Vision Transformers passes its own.
+ * named here. `open` gets the loaded runtime and opens a model.
  */
 export const withOrtWasm = (open: Opener<typeof Ort>): ReturnType<typeof onCpu> =>
   onCpu((options) => importFile<typeof Ort>(SCRIPT, options), BINARY, open);
@@ -28,11 +28,8 @@ export async function onOneThread(ort: typeof Ort, options: EngineOptions): Prom
   return second;
 }
 
-/** The worker finds each engine by this export in the modules of this folder. */
 export const ENGINE: EngineMaker = {
-  // The name under which a model's manifest lists the files for this engine.
   opens: STEP,
-  // Of the engines that a device can use, the one with the largest number is preferred.
   preference: 1,
   ...withOrtWasm((ort, manifest, files) => openStepEngine(ort, 'wasm', manifest, files)),
 };

@@ -6,10 +6,6 @@ import { importFile, loadBinary } from '../ort_binary';
 import { measureGflops } from '../speed';
 import { openStepEngine } from '../step_engine';
 
-/**
- * `choose` in choice.ts takes the engine with the highest `preference` whose two `whyNot` methods return null, and for
- * which the model has the set of files that `opens` names. The worker then calls `open` for each model.
- */
 export const ENGINE: EngineMaker = {
   opens: STEP,
   preference: 2,

@@ -5,11 +5,9 @@ import { ENGINE as FLOAT32_ENGINE } from './ort_webgpu';
 
 export const ENGINE: EngineMaker = {
   ...FLOAT32_ENGINE,
-  // The name under which a model's manifest lists its float16 files.
   opens: STEP_HALF,
-  // The usable engine with the largest number is chosen, and `ort-webgpu` has 2.
+  // This engine ranks above `ort-webgpu` (2).
   preference: 3,
-  /** Return why the engine cannot run in this browser, or null if it can. */
   async whyNot() {
     const obstacle = await FLOAT32_ENGINE.whyNot();
     if (obstacle !== null) return obstacle;

@@ -1,6 +1,6 @@
 /**
- * The training engine `vit-wasm`. It computes the frozen layers of a Vision Transformer (its "prefix") with fedbus's
- * own WebAssembly kernels, and trains the head with onnxruntime-web.
+ * The training engine `vit-wasm`. It computes the frozen layers of a Vision Transformer with fedbus's own WebAssembly
+ * kernels, and trains the head with onnxruntime-web.
  */
 import { STEP_VIT, VIT_PREFIX } from '../../schemas/generated/constants';
 import { type EngineMaker, fileOf } from '../engine';
@@ -11,13 +11,10 @@ import { openVit } from '../vit/threads';
 import { ENGINE as ORT_WASM, onOneThread, withOrtWasm } from './ort_wasm';
 
 export const ENGINE: EngineMaker = {
-  // A model's manifest lists the files for this engine under this name.
   opens: STEP_VIT,
-  // The usable engine with the largest number is chosen. This one ranks between `ort-wasm` (1) and `ort-webgpu` (2).
+  // This engine ranks between `ort-wasm` (1) and `ort-webgpu` (2).
   preference: 1.5,
-  // Few models have such files, so the explanation of the chosen engine does not mention this one for other models.
   isSpecialised: true,
-  // `withOrtWasm` supplies the methods that load and measure onnxruntime-web, and calls this function to open a model.
   ...withOrtWasm(async (ort, manifest, files, options) => {
     const { threads } = options;
     // Threads share memory, which browsers allow only in a cross-origin isolated page.
@@ -34,7 +31,6 @@ export const ENGINE: EngineMaker = {
       throw error;
     }
   }),
-  /** Return why the engine cannot run in this browser, or null if it can. */
   async whyNot() {
     const obstacle = await ORT_WASM.whyNot();
     if (obstacle !== null) return obstacle;

@@ -2,12 +2,6 @@
  * The task type for image classification. It turns a user's images into the model's standardised inputs, and into the
  * batches of an epoch. There are two ways to train. Without a `batch_size` in the spec, each step takes one image and
  * its augmented copies. With one, each step takes so many different images, without copies.
- *
- * A task has the labels of one user, and its spec has the settings of the round. `chosen` are the indices of the images
- * to train on, such as the misclassified ones.
- *
- * A `Batch` names the user's images by their `indices`, and adds the copies as `generatedInputs`. Its `targets` are the
- * labels of both, in this order.
  */
 import { CheckError } from '../../schemas/checks';
 import { FROM_IMAGES, SHORTCUTS } from '../../schemas/generated/constants';
@@ -23,12 +17,7 @@ import type { Thinning } from '../vit/encoder';
 /** What each thinning adds to the key of cached copies. */
 const IN_RECIPE = { 1: [], 2: ['thinned'], 4: ['thinned to a quarter'] };
 
-/**
- * Open this task type for a model. kind.ts finds the function by its name. `decode` reads the file with a user's
- * images, and `exhibit` is the form in which a page shows them.
- */
 export const openKind: OpenKind = (model) => {
-  // Only the description of an image model has a mean and a standard deviation for each channel.
   if (!('mean' in model)) throw new CheckError('manifest.model: not an image model');
   const table = pixelTable(model.mean, model.std);
   return {

@@ -6,7 +6,6 @@ import { argmax, predictBatchSize } from '../logits';
 import { plainBatches } from '../selection';
 import { readTokens } from '../shards';
 
-/** Return the task type for a model. Its `decode` reads a shard, the bytes with the examples of one user. */
 export const openKind: OpenKind = (model) => {
   // A text classifier also has `tokens`, but unlike this model it names a `vocabulary`.
   if (!('tokens' in model) || 'vocabulary' in model) throw new CheckError('manifest.model: not a text model');
@@ -25,7 +24,6 @@ export const openKind: OpenKind = (model) => {
       const targets = (index: number, label: number): number[] => [...windowAt(index).slice(1), label];
       return {
         count,
-        /** The examples as the dashboard shows them. */
         get exhibit(): Exhibit {
           const texts = Array.from({ length: count }, (_, index) => textOf(windowAt(index).map((id) => classes[id]!)));
           return { type: 'windows', texts };
@@ -36,7 +34,6 @@ export const openKind: OpenKind = (model) => {
           plainBatches(chosen, task, spec, (index) => targets(index, task.labels[index]!)),
       };
     },
-    // `argmax` reads the last logits of each example. Only at that position has the model seen the whole window.
     predictions: (outputs, count) => argmax(outputs, count, classes.length),
   };
 };

@@ -7,8 +7,6 @@ import { plainBatches } from '../selection';
 import { readTokens } from '../shards';
 
 /**
- * Return the task type for a model, which decodes a shard (the file with a user's examples) and reads predictions.
- *
  * Each text has `tokens` ids, which are below `vocabulary`. A shard fills up shorter texts with `PADDING` (-1), which
  * `inputs` replaces by the model's own id `padding`.
  */
@@ -25,7 +23,6 @@ export const openKind: OpenKind = (model) => {
       }
       return {
         count,
-        /** The examples as the page shows them. */
         get exhibit(): Exhibit {
           const texts = Array.from({ length: count }, (_, index) =>
             [...data.subarray(index * tokens, (index + 1) * tokens)].filter((id) => id !== PADDING),

@@ -5,10 +5,6 @@ import { argmax, predictBatchSize } from '../logits';
 import { plainBatches } from '../selection';
 import { type Images, readVectors, type Rows } from '../shards';
 
-/**
- * Open this task type for a model. kind.ts finds the function by its name. `model.values` is the length of a vector,
- * and `decode` reads a shard, the file with one user's examples.
- */
 export const openKind: OpenKind = (model) => {
   if (!('values' in model)) throw new CheckError('manifest.model: not a vector model');
   return {
@@ -21,7 +17,7 @@ export const openKind: OpenKind = (model) => {
       if (!vectors.data.every(Number.isFinite)) throw new CheckError('shard: a vector has a NaN or an infinity');
       return {
         count: vectors.count,
-        // The examples as the page shows them. As a getter, it makes pictures only if they are needed.
+        // A getter makes pictures only if they are needed.
         get exhibit(): Exhibit {
           return isImage(vectors.size)
             ? { type: 'vectors', pictures: toImages(vectors), rows: vectors }

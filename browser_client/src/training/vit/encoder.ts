@@ -4,27 +4,8 @@
  * The tokens of all images are the rows of one matrix. An image's result depends neither on the other images nor on the
  * number of threads.
  *
- * This module only computes addresses, in bytes, and calls the WebAssembly kernels. They multiply a tile (4 rows) by a
- * panel (16 columns), and quantize in blocks of 128 values. layout.ts places the arrays: all threads use those in
- * `shared`, and each has its own `scratch`. threads.ts distributes the parts of each stage.
- *
- * In the methods, `first` and `count` select rows. `width` is the number of values in a token, and `patch` the side of
- * a patch in pixels. `Rows` are the address of a first row and the bytes from one row to the next (the stride).
- *
- * In `shared`, `tokens` and `attended` (the output of the attention) are `Rows`, as is `scratch.classToken`. The shared
- * `queries`, `keys` and `values` have `Rows` for each attention head.
- * A `Linear` has the addresses of its `panels` and `bias`, and the numbers of its `outputs` and of its input `blocks`.
- * Every other number in `shared`, `scratch` and `weights` is an address. The kernels take these arguments, in which
- * `bytes` is the size of one row:
- * - `copyRows(from, fromStride, count, bytes, to, toStride)` copies rows.
- * - `addRows(from, count, bytes, to, toStride)` adds one row to `count` others.
- * - `normalize(from, bytes, parameters, epsilon, to)` writes the layer norm of one row.
- * - `quantize(from, blocks, to, toStride)` turns consecutive blocks into int8, and writes them `toStride` apart.
- * - `transposeToPanels(from, fromStride, count, bytes, to)` makes rows the columns of panels.
- * - `exponentials(rows, count, bytes, usedValues, scale, factors)` and `gelu(values, totalBytes)` work in place.
- * - `scaleRows(from, factors, count, bytes, to, toStride)` copies rows, each multiplied by its factor.
- * - The product of integers `(rows, tiles, blocks, panel, to, toStride, bias)` and that of floats
- *   `(rows, stride, tiles, inputs, panel, to, toStride)` overwrite their output. With `NO_BIAS`, the first adds to it.
+ * This module only computes addresses, in bytes, and calls the kernels that kernels.ts describes. In the methods,
+ * `first` and `count` select rows. The plain numbers in `shared`, `scratch` and `weights` are addresses.
  */
 import { BLOCK, type Kernels, NO_BIAS, PANEL, PANEL_BLOCK, type Products, ROW_BLOCK, TILE } from './kernels';
 import { type Layout, type Linear, MAX_QUERIES, MAX_ROWS, roundedUp, type Rows } from './layout';
@@ -238,10 +219,7 @@ export class Encoder {
     }
   }
 
-  /**
-   * Add the results of a layer's attention and of its MLP to the tokens of the rows from `first` on. `out` projects the
-   * result of the attention, and `up` and `down` are the two linear layers of the MLP.
-   */
+  /** Add the results of a layer's attention and of its MLP to the tokens of the rows from `first` on. */
   #finishLayer({ out, mlpNorm, up, down }: Layer, first: number, count: number, tokens: Rows): void {
     const { quantized, hiddenBlock, hidden } = this.#scratch;
     this.#quantize(rowsFrom(this.layout.shared.attended, first), count, /* norm */ null);

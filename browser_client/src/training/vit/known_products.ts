@@ -1,11 +1,10 @@
 /**
  * Finds the variants of the WebAssembly kernels for matrix products that this browser computes correctly. It compares
- * the product of one tile (`TILE` rows) and one panel (`PANEL` columns of weights) with the same product in JavaScript.
- * "Inputs" are the dimension that the product sums over. Each row here is one block: `BLOCK` values that share a scale
- * when they are quantized.
+ * the product of one tile and one panel with the same product in JavaScript. "Inputs" are the dimension that the
+ * product sums over. Each row here is one block.
  *
- * The baseline compiler of V8 11.3 to 11.8 gives wrong sums for the variants that add in 32 bits.
- * A kernel's first call is the one to check, because it is not optimized yet.
+ * The baseline compiler of V8 11.3 to 11.8 gives wrong sums for the variants that add in 32 bits. A kernel's first call
+ * is the one to check, because it is not optimized yet.
  */
 import {
   BLOCK,

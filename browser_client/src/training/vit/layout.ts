@@ -1,7 +1,6 @@
 /**
- * Places the weights and activations of a Vision Transformer in one WebAssembly memory, for encoder.ts. Addresses and
- * sizes are in bytes. Arrays are padded to the units in which the kernels work: tiles of 4 rows, panels of 16 columns,
- * and blocks of 128 quantized values.
+ * Places the weights and activations of a Vision Transformer in one WebAssembly memory. Addresses and sizes are in
+ * bytes. Arrays are padded to whole tiles, panels and blocks.
  *
  * The memory contains, in this order: room for timing the kernels, the file of `weights` as it is, the activations that
  * all threads use (`shared`), the `scratch` of each thread, and the threads' `counters`.
@@ -40,10 +39,7 @@ const Config = record({
 
 export const roundedUp = (count: number, unit: number): number => Math.ceil(count / unit) * unit;
 
-/**
- * A quantized matrix, with the addresses of its panels and its bias. Its inputs are divided into `blocks` blocks. One
- * block takes `PANEL_BLOCK` bytes in a panel and `ROW_BLOCK` bytes in a row of activations, including its scales.
- */
+/** A quantized matrix, with the addresses of its panels and its bias. Its inputs are divided into `blocks` blocks. */
 export interface Linear {
   readonly outputs: number;
   readonly blocks: number;
@@ -97,7 +93,6 @@ export function planMemory(manifest: Manifest, file: Uint8Array<ArrayBuffer>, th
     return start;
   };
 
-  // `offsetOf` finds a tensor in the file, and checks that it has the given type and shape.
   const { contents, offsetOf } = locateTensors(file);
   const address = reserve(contents.length);
   const addressOfFloats = (name: string, ...shape: number[]): number => address + offsetOf(name, 'F32', shape);
@@ -144,7 +139,6 @@ export function planMemory(manifest: Manifest, file: Uint8Array<ArrayBuffer>, th
     attended: rows(width),
     features: reserve(FLOAT_BYTES * images * width),
   };
-  // Each thread has its own room for intermediate results.
   const scratch = Array.from({ length: threads }, () => ({
     // The last layer finishes only the class token, in a tile of its own.
     classToken: { address: reserve(FLOAT_BYTES * TILE * width), stride: FLOAT_BYTES * width },
@@ -163,7 +157,6 @@ export function planMemory(manifest: Manifest, file: Uint8Array<ArrayBuffer>, th
     factors: reserve(FLOAT_BYTES * MAX_QUERIES),
     mixed: reserve(MAX_QUERIES * headBytes),
   }));
-  // Threads share out the work through atomic counters at this address (threads.ts).
   const counters = reserve(LINE);
   return { layout: { sizes, weights, shared, scratch, counters, bytes: end }, contents };
 }

@@ -16,8 +16,8 @@ const TIMED_PASSES = 8;
 const CALLS_PER_CLOCK_READING = 16;
 
 /**
- * The size of the timed products. A tile is 4 rows, and a block is 128 quantized inputs. Both factors are the zeros at
- * address 0. The result goes behind them, within `TIMER_BYTES`, in rows of 16 float32. Strides are in bytes.
+ * The size of the timed products. Both factors are the zeros at address 0. The result goes behind them, within
+ * `TIMER_BYTES`, in rows of 16 float32. Strides are in bytes.
  */
 const TILES = 8;
 const INTEGER_BLOCKS = 2;

@@ -62,7 +62,7 @@ function waitUntilDone(counters: Int32Array, parts: number): void {
   }
 }
 
-/** Send a message to a thread, and wait for its answer. */
+/** Send a message to a thread, and wait for its reply. */
 function ask(worker: Worker, message: Setup | Pass): Promise<void> {
   return new Promise((resolve, reject) => {
     worker.onmessage = () => resolve();
@@ -100,7 +100,6 @@ export async function openVit(manifest: Manifest, file: Uint8Array<ArrayBuffer>,
   new Uint8Array(memory.buffer).set(contents, layout.weights.address);
   const kernels = await loadKernels(memory);
   const counters = new Int32Array(memory.buffer, layout.counters, COUNTER_COUNT);
-  // The timer picks the fastest kernels for matrix products, among those that compute correctly on this device.
   const timer = new ProductTimer(kernels, correctVariants(kernels, memory));
   // A thread joins when it has loaded. If it never does, the others do its work.
   const ready: Worker[] = [];
@@ -110,7 +109,6 @@ export async function openVit(manifest: Manifest, file: Uint8Array<ArrayBuffer>,
     return worker;
   });
   return {
-    /** Return the features of so many images. A thinned pass skips patches, to save time. */
     async run(pixels, images, thinning) {
       new Float32Array(memory.buffer, layout.shared.pixels).set(pixels);
       counters.fill(0);
