@@ -212,7 +212,7 @@ class RowBudget:
             self._reserved[key] = cost
             return True
 
-    def release(self, key: str) -> None:
+    def free(self, key: str) -> None:
         """Free the part of a reservation that was not spent."""
         with self.lock:
             self._reserved.pop(key, None)

@@ -77,7 +77,7 @@ class Releases:
 
     def close(self) -> None:
         """Free what the study has not spent."""
-        self._budget.release(self._key)
+        self._budget.free(self._key)
 
     def of_training(self, question: str, share: float, version: str, sums: Floats) -> Integers:
         """Return sums over the training rows with noise, and pay the fraction ``share`` of the study's cost.
