@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import shutil
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from watchfiles import awatch
@@ -14,14 +14,24 @@ from fedbus.agents.runtime.bundled_files import PACKAGES
 from fedbus.tools.system import AGENTS
 from fedbus.tools.system.local_system import System, role_of
 
-PYTHON_FOLDERS = ("bus", "agents", "artifacts", "data")
+TOOLS = Path(__file__).resolve().parents[2]
+USED_BY: dict[Path, Sequence[str]] = {
+    **{PACKAGES / name: AGENTS for name in ("bus", "agents", "artifacts", "data")},
+    **{PACKAGES / "agents" / agent: [agent] for agent in AGENTS},
+    PACKAGES / "agents" / "client": [],
+    PACKAGES / "agents" / "helper": [],
+    # The gateway serves the dashboard, which uses the other tools.
+    TOOLS: ["gateway"],
+    TOOLS / "cli": [],
+}
+"""The agents that run the Python files of each folder. The innermost folder counts."""
 DASHBOARD_FOLDER = PACKAGES / "browser_client"
 log = logging.getLogger(__name__)
 
 
 async def reload_on_change(system: System) -> None:
     """Restart agents and rebuild the dashboard after changes of their sources, until cancelled."""
-    folders = [PACKAGES / name for name in PYTHON_FOLDERS]
+    folders = [folder for folder in USED_BY if folder.parent not in USED_BY]
     sources = DASHBOARD_FOLDER / "src"
     if sources.is_dir():
         folders.append(sources)
@@ -39,20 +49,12 @@ async def reload_on_change(system: System) -> None:
 
 
 def agents_to_restart(changed: Iterable[Path]) -> list[str]:
-    """Return the roles of the agents to restart after these files changed.
-
-    A file in an agent's own package concerns only this agent. The packages ``tools``, ``client`` and ``helper``
-    concern no agent, and any other Python file concerns all.
-    """
+    """Return the roles of the agents to restart after these files changed."""
     names: set[str] = set()
     for path in changed:
-        if path.suffix != ".py" or not path.is_relative_to(PACKAGES):
-            continue
-        parts = path.relative_to(PACKAGES).parts
-        if parts[:2] in (("fedbus", "tools"), ("agents", "client"), ("agents", "helper")):
-            continue
-        package = Path(parts[1]).stem if parts[0] == "agents" and len(parts) > 1 else ""
-        names |= {package} if package in AGENTS else set(AGENTS)
+        folder = next((folder for folder in path.parents if folder in USED_BY), None)
+        if folder and path.suffix == ".py":
+            names.update(USED_BY[folder])
     return sorted(names)
 
 

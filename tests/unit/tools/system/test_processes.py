@@ -91,6 +91,7 @@ async def test_a_process_gets_its_environment(tmp_path: Path) -> None:
         ("agents/dispatcher/service.py", ["dispatcher"]),
         ("agents/core/rounds/state.py", sorted(AGENTS)),
         ("bus/client.py", sorted(AGENTS)),
+        ("fedbus/tools/run_control/run_setup.py", ["gateway"]),
         ("fedbus/tools/cli/main.py", []),
         ("agents/client/engine.py", []),
         ("bus/notes.txt", []),
