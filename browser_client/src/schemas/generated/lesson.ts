@@ -20,7 +20,7 @@ export const CODE_DIGITS = 6;
 /** Seconds for which a request waits for another view. */
 export const POLL_S = 4;
 
-/** The answer to `Joining`. */
+/** The response to `Joining`. */
 export const Seat = record({ token: text() });
 export type Seat = Checked<typeof Seat>;
 
