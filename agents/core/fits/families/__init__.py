@@ -1,7 +1,6 @@
-"""The families of regression. Each is one object with all that depends on the kind of the outcome.
+"""The families of regression. Each is one object with what an exact fit needs to know about the outcome.
 
-``family.py`` has the interface, and ``least_squares.py`` is the shortest example. A new family needs such a file, a
-case in ``family_named``, and its name and columns in ``data/tables/schema.py``.
+``family.py`` has the interface, and ``least_squares.py`` is the shortest example.
 """
 
 from __future__ import annotations

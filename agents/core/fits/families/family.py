@@ -54,6 +54,9 @@ class FamilyRefusal(NamedTuple):
     hint: str
 
 
+_WITHOUT_NOISE = FamilyRefusal("this kind of regression has no fit with noise", "omit `row_epsilon`")
+
+
 @dataclass(frozen=True, kw_only=True)
 class Family(ABC):
     """A likelihood with its outcome columns, rules, scores, words and export.
@@ -61,19 +64,21 @@ class Family(ABC):
     Attributes:
         outcomes: the role of each outcome column, with any test for impossible values, which then do not fit.
         role_of_events: the outcome that must be above 0 in ``--min-count`` rows. Classes always need so many each.
-        against_curves, against_noise: None if the family has an additive model, or a fit with noise.
+        against_curves: None if the family has an additive model.
+        against_noise: None only if ``noisy/`` has bounded sums for the family. It never calls ``derivatives``.
         task_type, criterion: which scores its runs have, and the one that displays show first.
         name: what the method of an additive model calls it.
         scale: what an estimate changes, such as "the log-odds".
         ratio: what reports call the exponential of an estimate; empty if that has no meaning.
-        is_least_squares: whether one step is exact, and the residuals decide the standard errors.
+        is_least_squares: whether one step is exact, and the residuals decide the standard errors. All other families
+            get those of a dispersion of 1, which is wrong for a likelihood with a free scale, such as gamma.
         is_stratified: whether rows are compared within their site, so that they depend on each other.
     """
 
     outcomes: Mapping[str, Callable[[Floats], NDArray[np.bool]] | None]
     role_of_events: str | None
     against_curves: FamilyRefusal | None
-    against_noise: FamilyRefusal | None
+    against_noise: FamilyRefusal | None = _WITHOUT_NOISE
     task_type: str
     criterion: str
     name: str
