@@ -10,9 +10,9 @@ event. Start there to follow a round through the code. ``fedbus.agents.core.sche
 3.  ``round.started``: an operator requests the first round, and the dispatcher each further one.
     ``fedbus.tools.run_control.run_commands.begin_round``, ``fedbus.agents.core.rounds.plan.RunState.decide``
 4.  ``round.planned``: the dispatcher selects users, and sets the quorum and the deadline.
-    ``fedbus.agents.core.rounds.plan.RunState.decide``
+    ``fedbus.agents.core.rounds.plan.RunState._plan``
 5.  ``task.assigned``: the dispatcher creates a training task for each selected user.
-    ``fedbus.agents.core.rounds.plan.RunState.decide``
+    ``fedbus.agents.core.rounds.plan.RunState._continue_round``
 6.  ``update.submitted`` or ``update.rejected``: the gateway gave the task to a client, and has checked its update.
     ``fedbus.agents.core.client_protocol.upload_rules.validate_upload``
 7.  ``round.closed``: the aggregator has enough updates and accepts no more.
@@ -27,16 +27,19 @@ publishes ``run.finished``.
 
 Between steps 5 and 7, a task travels to a browser, and its update into the round's sum:
 
-a.  ``fedbus.agents.core.client_protocol.task_scheduler.TaskScheduler.choose`` selects a client, and
-    ``fedbus.agents.gateway.driver.core_driver.CoreDriver`` sends it the task over a WebSocket.
+a.  ``fedbus.agents.core.client_protocol.task_scheduler.TaskScheduler.choose`` selects a client. The gateway's core
+    does no I/O, so it queues an *effect*. ``fedbus.agents.gateway.driver.core_driver.CoreDriver._start_effect``
+    performs that, and sends the task over a WebSocket.
 b.  ``browser_client/src/gateway/client.ts`` takes the task, and
     ``browser_client/src/training/worker_trainer.ts`` passes it to a Web Worker.
 c.  There, ``browser_client/src/training/runner.ts`` gets the model and the examples, and
     ``browser_client/src/training/task.ts`` trains.
 d.  ``browser_client/src/gateway/upload.ts`` sends the update to
-    ``fedbus.agents.core.client_protocol.gateway_core.GatewayCore.frame_received``.
-e.  ``fedbus.agents.gateway.driver.commit_pipeline.CommitPipeline.commit`` checks and stores it, and publishes step 6.
-f.  ``fedbus.agents.aggregator.service.Aggregator.decide`` fetches it, and passes it through
+    ``fedbus.agents.core.client_protocol.gateway_core.GatewayCore.frame_received``, which queues the effect
+    ``fedbus.agents.core.client_protocol.effects.CommitUpdate``.
+e.  ``fedbus.agents.gateway.driver.commit_pipeline.CommitPipeline.commit`` checks and stores the update, and publishes
+    step 6.
+f.  ``fedbus.agents.aggregator.service.Aggregator.decide`` fetches it, and passes it through the inherited
     ``fedbus.agents.runtime.driver.Driver.add_batch`` to ``fedbus.agents.core.rounds.round_sum.RoundSum.add_all``.
 
 In a protected run, clients hide their updates under random masks. They encrypt the seed of each mask, as a *seal*, for

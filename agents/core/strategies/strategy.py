@@ -250,7 +250,7 @@ class Strategy(Frozen, Generic[G]):
     NEEDS_LAYERS: ClassVar[bool] = False
     """Whether only some models suit the strategy. See ``conflict_with_model``. Own code hides its layers."""
     WHY_NO_MASKS: ClassVar[str] = "looks at single updates, and a protected run has only their sum"
-    """Why a protected run refuses the strategy, which it does unless the accumulator is a ``RunningMean``."""
+    """The reason that a protected run gives for refusing any accumulator other than ``RunningMean`` itself."""
 
     def __init_subclass__(cls, **kwargs: Any) -> None:
         """Make ``gather`` and ``new_accumulator`` the same method, so that a class needs to define only one of them."""

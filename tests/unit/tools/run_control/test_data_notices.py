@@ -146,7 +146,7 @@ async def test_stored_data_get_no_wrong_labels_unless_an_earlier_run_had_them(si
         == 0
     )
     for started, expected in ((at_edge, [SEEN_BY_EDGES, NOISE]), (await start("sample"), [])):
-        file = (await successor_of(bus, started, 0, {})).file
+        file = (await successor_of(bus, started, 0, {})).prepared
         assert [notice.text for notice in await start_notices(file, bus.objects)] == expected
 
 
