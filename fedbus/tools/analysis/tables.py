@@ -206,10 +206,11 @@ def classes_table(view: RunView, rounds: Iterable[int]) -> ResultTable:
 
 def user_rows(view: RunView) -> list[UserRow]:
     """Return a row for each task, sorted by round and then by assignment."""
+    # The names of the columns are public, so they keep the word "images".
+    field_by_column = {column: column.replace("images", "examples") for column in UserRow._fields if column != "round"}
 
     def row(number: int, task: TaskView) -> UserRow:
-        fields_of_task = [name for name in UserRow._fields if name != "round"]
-        full = UserRow(number, **{name: getattr(task, name.replace("images", "examples")) for name in fields_of_task})
+        full = UserRow(number, **{column: getattr(task, field) for column, field in field_by_column.items()})
         # If clients do not predict before they train, only the number of assigned examples is known.
         return full if view.has.predictions else full._replace(images=task.assigned_examples, mismatched_images=None)
 
