@@ -13,7 +13,7 @@ from importlib.metadata import distributions
 from pathlib import Path
 
 CPU_INDEX = "https://download.pytorch.org/whl/cpu"
-ANSWER_S = 15
+REPLY_S = 15
 """Seconds for the index to list its versions. Behind a firewall that drops packets, pip would try for minutes."""
 PIP = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--no-input"]
 OWN_SOURCE = re.compile(r"^\S+\.(index-url|extra-index-url|find-links|no-index)=", re.MULTILINE)
@@ -52,7 +52,7 @@ def offers(index: str, build: str) -> bool:
     """Return whether the index answers in time, and has this build for this Python and processor."""
     question = [*PIP, "index", "versions", "--retries=0", f"--index-url={index}", "torch"]
     try:
-        answer = subprocess.run(question, capture_output=True, text=True, timeout=ANSWER_S)
+        answer = subprocess.run(question, capture_output=True, text=True, timeout=REPLY_S)
     except subprocess.TimeoutExpired:
         return False
     return build in answer.stdout
@@ -60,7 +60,7 @@ def offers(index: str, build: str) -> bool:
 
 def install(index: str, build: str) -> bool:
     """Install only torch from the index, and return whether that has worked."""
-    options = ["--quiet", "--no-deps", "--retries=0", f"--timeout={ANSWER_S}", f"--index-url={index}"]
+    options = ["--quiet", "--no-deps", "--retries=0", f"--timeout={REPLY_S}", f"--index-url={index}"]
     return subprocess.run([*PIP, "install", *options, f"torch=={build}"], capture_output=True).returncode == 0
 
 

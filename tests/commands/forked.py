@@ -32,7 +32,7 @@ sys.path.append({str(ROOT)!r})
 gc.disable()
 import tests.warm_python.with_fedbus
 gc.enable()
-from fedbus.tools.system import fork_server
+from fedbus.agents.tools.system import fork_server  # Released versions have only this name.
 fork_server.main()
 """
 """The checkout is last on the import path, so the server runs another version of fedbus if its Python finds one."""

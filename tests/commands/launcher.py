@@ -4,7 +4,7 @@ Such a server talks through a socket instead of two pipes, and ends when the soc
 ``python -m tests.commands.launcher PATH`` runs one that connects to this path.
 
 This module imports nothing of the tests, because they change environment variables. It also runs with released
-versions of fedbus.
+versions of fedbus, so it imports modules by their old names.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ import sys
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 
+from fedbus.agents.tools.system import fork_server, local_system, processes
 from fedbus.bus.process.tasks import background
-from fedbus.tools.system import fork_server, local_system, processes
 
 try:
-    from fedbus.tools.system import launching
+    from fedbus.agents.tools.system import launching
 except ImportError:
     # The upgrade tests run this module with released versions, which have these names in ``processes``.
     launching = processes

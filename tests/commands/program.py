@@ -9,7 +9,8 @@ import sys
 
 from tests.warm_python.server import forget_variables
 
-COMMAND = "fedbus.tools.cli"
+COMMAND = "fedbus.agents.tools.cli"
+"""The name of the command line that released versions also have."""
 WITH_CHILDREN = (["up"], ["demo"], ["client"])
 """First arguments of the commands that start agents or clients."""
 
