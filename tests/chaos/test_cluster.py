@@ -97,6 +97,8 @@ async def kill_leaders(both: Doubled) -> None:
         lambda: until(RoundClosed),
         lambda: until(ModelPublished),
     ]
+    # The leaders of further streams die right after the last moment.
+    moments += [moments[-1]] * (len(STREAMS) - len(moments))
     for stream, moment in zip(STREAMS, moments, strict=True):
         await moment()
         await both.torn.kill(await leader_of(bus, stream.name or ""))
