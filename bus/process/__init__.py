@@ -1,7 +1,6 @@
 """What every process needs: logs, safe writing of files, asyncio tasks, optional packages and crash points.
 
-A *crash point* does nothing, unless a test asks to kill the process there. Start with ``tasks``, through which fedbus
-starts and stops its asyncio tasks.
+Start with ``tasks``, through which fedbus starts and stops its asyncio tasks.
 
 - Files: ``files``, ``outputs``, ``file_locks``, ``file_names``, ``temporary_folders``, ``digests`` and ``disks``.
 - The process: ``logs``, ``throttled_log``, ``crash_points``, ``children``, ``garbage`` and ``free_memory``.

@@ -4,10 +4,9 @@ The rules are state machines: ``fold`` applies an event, and ``decide`` returns 
 out, and the resulting events come back through ``fold``. Start with ``plan``, the dispatcher's rules, which lists the
 steps of a round. Then read ``state`` and ``aggregation``, the aggregator's rules.
 
-In an *asynchronous* run, a task can outlive its round, and the *staleness* of its update is the number of rounds since
-then. A *fork* continues another run from one of its rounds. A *straggler* is a user that the run simulates as slow. A
-*removal* is a round without tasks that takes the answers of some rounds or visitors out of the class sums. In the
-events of a run with visitors, ``user`` names the place, and ``client`` the visitor.
+A *straggler* is a user that the run simulates as slow. A *removal* is a round without tasks that takes the answers of
+some rounds or visitors out of the class sums. In the events of a run with visitors, ``user`` names the place, and
+``client`` the visitor.
 
 The main files by subject:
 

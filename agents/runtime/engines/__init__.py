@@ -2,9 +2,6 @@
 
 To add an engine, add a module with an ``ENGINE``, which is an ``EngineMaker``. The module's name is that of the engine,
 with ``_`` for ``-``. It should import its libraries only when it opens a model, so that listing the engines stays fast.
-
-A file's key in the manifest is also called its *role*. The *prefix* of a model is its frozen layers before the trained
-ones.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Check that a protected run has kept to the privacy that it reports. This needs no key and no object.
 
-The *terms* are the run's privacy settings, such as the noise and the fewest users in a sum. In each round, a helper
-gives two replies: first which seals it can open, and then the noisy sum of the masks.
+In each round, a helper gives two replies: first which seals it can open, and then the noisy sum of the masks.
 
 Without the helpers' keys, a replay cannot repeat their replies. It checks their signed statements, and that each sum
 keeps to them. It cannot check that a helper opened the seals or drew its noise honestly.

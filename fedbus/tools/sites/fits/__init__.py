@@ -1,7 +1,6 @@
 """Do a site's work in a fit: read its rows, apply its rules, send sums, and score the models.
 
-A *small cell* is a group of fewer than ``--min-count`` rows that the sums would describe. A linear fit is exact or
-refused, and an additive fit merges rare values instead.
+A linear fit is exact or refused, and an additive fit merges rare values instead.
 
 Open ``learner.py`` first. The rows go from ``reading.py`` through ``admission.py`` to ``contributor.py``.
 """
