@@ -1,0 +1,79 @@
+"""Hold the results that describe the patients. A count is None if it is hidden."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+from fedbus.agents.core.studies.results.inference import Described, Estimate, Significance
+from fedbus.bus.schemas.values import Frozen
+
+
+class FlowStep(Frozen):
+    """The rows that are left after a criterion."""
+
+    label: str
+    left: int
+
+
+class FlowResult(Described):
+    """The rows of all sites, and those after each criterion."""
+
+    kind: Literal["flow"] = "flow"
+    rows: int
+    steps: tuple[FlowStep, ...]
+
+
+class BaselineCell(Frozen):
+    """A group's rows in a line. A hidden count that is not small would have revealed a small one."""
+
+    rows: int | None
+    is_small: bool = False
+    percent: float | None = None
+    mean: float | None = None
+    deviation: float | None = None
+
+
+class BaselineLine(Frozen):
+    """A line of the table, with a cell for each group."""
+
+    kind: Literal["rows", "number", "level", "missing"]
+    variable: str = ""
+    label: str = ""
+    level: str = ""
+    cells: tuple[BaselineCell, ...]
+
+
+class BaselineResult(Described):
+    """The table of the patients. Its last group has all of them."""
+
+    kind: Literal["baseline"] = "baseline"
+    groups: tuple[str, ...]
+    lines: tuple[BaselineLine, ...]
+
+
+class CurvePoint(Frozen):
+    """A time of the grid, with the rows whose own time is at least as long, and the events since the last one."""
+
+    time: float
+    at_risk: int
+    events: int
+    survival: Estimate
+
+
+class SurvivalCurve(Frozen):
+    """The curve of one group, from the time 0."""
+
+    group: str
+    rows: int
+    events: int
+    points: tuple[CurvePoint, ...]
+
+
+class CurvesResult(Described):
+    """Survival curves with their log-rank tests. The estimator is Kaplan and Meier's, or else the life table."""
+
+    kind: Literal["curves"] = "curves"
+    is_kaplan_meier: bool
+    incomplete: int
+    curves: tuple[SurvivalCurve, ...]
+    tests: tuple[Significance, ...]

@@ -1,0 +1,52 @@
+"""Hold the result of a regression."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+from fedbus.agents.core.studies.results.inference import Described, Estimate, Significance
+from fedbus.bus.schemas.values import Frozen
+
+
+class Coefficient(Frozen):
+    """A coefficient on the scale of the linear predictor, for one unit of its column.
+
+    Attributes:
+        name, term: as R prints them, such as "armB:age" and "arm:age". Both are "(Intercept)" for the intercept.
+        label, level, reference: the term, its levels, and those with which they are compared, for readers.
+        usual_step: for a slope, a power of ten near the standard deviation of its column.
+        crude: the estimate on the same rows without the other terms.
+    """
+
+    name: str
+    term: str
+    label: str
+    level: str = ""
+    reference: str = ""
+    usual_step: float = 1.0
+    estimate: Estimate
+    crude: Estimate | None = None
+
+
+class ModelResult(Described):
+    """A fitted model.
+
+    Attributes:
+        ratio: the name of a coefficient's exponential, such as "odds ratio". It is empty for least squares.
+        incomplete: the selected rows that are left out for a missing value.
+        term_tests, hazard_tests: their subject is a term, or "site", or "GLOBAL" for all terms.
+    """
+
+    kind: Literal["model"] = "model"
+    ratio: str
+    rows: int
+    incomplete: int
+    events: int | None = None
+    clusters: int | None = None
+    coefficients: tuple[Coefficient, ...]
+    deviance: float | None = None
+    residual_freedom: int | None = None
+    log_likelihood: float
+    aic: float
+    term_tests: tuple[Significance, ...]
+    hazard_tests: tuple[Significance, ...] = ()
