@@ -111,38 +111,6 @@ def _log_risks(predictors: Floats, highest: float) -> Floats:
     return np.clip(predictors - highest, _LOWEST_LOG_RISK, -_LOWEST_LOG_RISK)
 
 
-def concordance(rows: Rows, predictors: Floats) -> float | None:
-    """Return Harrell's C: the share of pairs in which the row with the earlier event has the higher risk.
-
-    Equal risks count half. Return None if no row outlives an event.
-    """
-    has_event = rows.outcome(EVENT) > 0
-    # ``ends`` orders the rows by time. A row that is censored at the time of an event has outlived it, so it gets +1.
-    _, time_ranks = np.unique(rows.labels, return_inverse=True)
-    ends = 2 * time_ranks + ~has_event
-    _, risk_ranks = np.unique(predictors, return_inverse=True)
-    pairs = 0
-    concordant = 0.0
-    # Comparing all pairs would take quadratic time. Instead, each pair is counted at the highest bit in which its two
-    # ends differ. Rows with the same higher bits form a group, in which those with this bit set end later. The keys
-    # sort by group and then by risk, so binary searches count each event's later rows with a lower risk.
-    for bit in range(int(ends.max()).bit_length()):
-        is_later = (ends >> bit) % 2 == 1
-        is_earlier = has_event & ~is_later
-        # Each group has its own range of ``len(rows)`` keys.
-        lowest_keys = (ends >> (bit + 1)) * len(rows)
-        keys = lowest_keys + risk_ranks
-        later_keys = np.sort(keys[is_later])
-        group_starts = later_keys.searchsorted(lowest_keys[is_earlier])
-        group_stops = later_keys.searchsorted(lowest_keys[is_earlier] + len(rows))
-        lower = later_keys.searchsorted(keys[is_earlier]) - group_starts
-        lower_or_equal = later_keys.searchsorted(keys[is_earlier], "right") - group_starts
-        pairs += int((group_stops - group_starts).sum())
-        # A lower risk is in both counts and an equal one only in the second, so halving gives them 1 and 0.5.
-        concordant += float((lower + lower_or_equal).sum()) / 2
-    return concordant / pairs if pairs else None
-
-
 def horizon_of(formula: Formula) -> float:
     """Return the *horizon*, the time at which predicted and observed probabilities of an event are compared.
 

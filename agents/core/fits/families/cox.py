@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from fedbus.agents.core.fits import survival
 from fedbus.agents.core.fits.calibration import calibration_groups
+from fedbus.agents.core.fits.concordance import concordance
 from fedbus.agents.core.fits.description import Description
 from fedbus.agents.core.fits.families.family import WALD_TESTS, ExportedOutput, Family, FamilyRefusal, Titles
 from fedbus.agents.core.fits.formula import LABEL, Formula, Rows
@@ -26,7 +27,7 @@ class _Cox(Family):
         return model.predictors(rows).ravel()
 
     def score_sums(self, manifest: FitManifest, model: TableModel, rows: Rows) -> ScoreSums | None:
-        share = survival.concordance(rows, self.predictions(model, rows))
+        share = concordance(rows.labels, rows.outcome(EVENT), self.predictions(model, rows))
         return None if share is None else ScoreSums(examples=len(rows), means={CONCORDANCE: share})
 
     def calibration(self, model: TableModel, rows: Rows, training: Rows, min_count: int) -> Iterator[CalibrationGroup]:

@@ -10,6 +10,7 @@ import pytest
 
 from fedbus.agents.core.fits import algebra, basis, survival
 from fedbus.agents.core.fits.calibration import pooled_calibration
+from fedbus.agents.core.fits.concordance import concordance
 from fedbus.agents.core.fits.families import family_of
 from fedbus.agents.core.fits.formula import Formula, Rows, Variable
 from fedbus.agents.core.fits.interface import UNIT, FitFailedError, SumsTooLargeError, as_integers
@@ -188,7 +189,7 @@ def test_the_concordance_counts_each_comparable_pair():
         for first, second in permutations(range(80), 2)
         if events[first] and (times[first], False) < (times[second], not events[second])
     ]
-    assert survival.concordance(rows, risks) == pytest.approx(np.mean(points))
+    assert concordance(times, events, risks) == pytest.approx(np.mean(points))
 
 
 @pytest.mark.parametrize("family", FAMILIES)
