@@ -1,0 +1,132 @@
+"""Find the analyses of a plan whose sets of rows are nearly equal.
+
+The difference of two sums describes the rows that only one of them has. Two sets are *close* if there are such rows,
+but fewer than the minimum. Of two analyses with close sets, the later one is refused.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from functools import lru_cache
+from itertools import chain, islice, zip_longest
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.studies.analysis import Analysis, Part
+from fedbus.agents.core.studies.expressions import Frame, Mask
+from fedbus.agents.core.studies.refusals import Refusal
+
+MAX_SHARED_SUBSETS = 1_000
+"""Most sets that are compared in the total of all sites. Their pairs then take 4 MB of an update."""
+_CACHED_PLANS = 4
+
+
+class Subset(NamedTuple):
+    """The index of an analysis, and a key of its ``Part.subsets``."""
+
+    analysis: int
+    phrase: str
+
+
+class ClosePair(NamedTuple):
+    """Two sets, and the number of rows that only one of them has."""
+
+    own: Subset
+    other: Subset
+    rows: int
+
+
+class SiteSubsets:
+    """Sets of one site's rows, with a bit for each row."""
+
+    def __init__(self, masks: Mapping[Subset, Mask], minimum: int) -> None:
+        self._subsets = [*masks]
+        self._owners = np.array([subset.analysis for subset in masks], int)
+        self._bits = np.array([np.packbits(mask) for mask in masks.values()])
+        self._sizes = np.array([np.count_nonzero(mask) for mask in masks.values()])
+        self._minimum = minimum
+
+    def differences(self, position: int) -> Floats:
+        """Return by how many rows one set differs from each set, counting only up to the minimum."""
+        differences = np.full(len(self._subsets), float(self._minimum))
+        has_near_size = np.abs(self._sizes - self._sizes[position]) < self._minimum
+        rows = np.bitwise_count(self._bits[has_near_size] ^ self._bits[position]).sum(axis=1)
+        differences[has_near_size] = np.minimum(rows, self._minimum)
+        return differences
+
+    def close_pair(self, analysis: int, others: Collection[int]) -> ClosePair | None:
+        """Return the first set of an analysis that is close to one of its own or of these others, if there is one."""
+        is_compared = np.isin(self._owners, [analysis, *others])
+        for position in np.flatnonzero(self._owners == analysis).tolist():
+            differences = self.differences(position)
+            is_close = is_compared & are_close(differences, self._minimum)
+            if is_close.any():
+                other = int(is_close.argmax())
+                return ClosePair(self._subsets[position], self._subsets[other], int(differences[other]))
+        return None
+
+
+class SharedSubsets:
+    """Compares the sets in the total of all sites. The plan alone decides which sets there are."""
+
+    def __init__(self, analyses: Sequence[Analysis[Any, Any]]) -> None:
+        self._plan = analyses[0].plan
+        no_rows = Frame({column.name: np.zeros(0) for column in self._plan.columns}, rows=0, site=0)
+        by_analysis = [
+            [Subset(index, phrase) for phrase in analysis.part_of(no_rows).subsets()]
+            for index, analysis in enumerate(analyses)
+        ]
+        # The analyses take turns, so that the limit drops only the last sets of those with the most.
+        in_turns = filter(None, chain.from_iterable(zip_longest(*by_analysis)))
+        self._subsets: list[Subset] = [*islice(in_turns, MAX_SHARED_SUBSETS)]
+        self._pairs = np.tril_indices(len(self._subsets), -1)
+        self.length = len(self._pairs[0])
+
+    def differences(self, parts: Sequence[Part[Any] | None], rows: int, minimum: int) -> Floats:
+        """Return ``length`` counts for a site with so many rows. None stands for an analysis that it refuses."""
+        if not self.length:
+            return np.zeros(0)
+        masks = masks_of(parts)
+        empty = np.zeros(rows, bool)
+        own = SiteSubsets({subset: masks.get(subset, empty) for subset in self._subsets}, minimum)
+        differences = np.array([*map(own.differences, range(len(self._subsets)))])
+        is_refused = np.array([parts[subset.analysis] is None for subset in self._subsets])
+        differences[is_refused] = 0
+        differences[:, is_refused] = 0
+        return differences[self._pairs]
+
+    def refusals(self, total: Floats, still_open: Collection[int], minimum: int) -> dict[int, Refusal]:
+        """Return the refusals among the open analyses by index. Each names the other analysis of its pair."""
+        owners = np.array([subset.analysis for subset in self._subsets], int)
+        is_close = are_close(total, minimum)
+        first, second = (owners[positions[is_close]] for positions in self._pairs)
+        pairs = zip(np.maximum(first, second).tolist(), np.minimum(first, second).tolist(), strict=True)
+        remaining = {*still_open}
+        refusals = {}
+        for later, earlier in sorted({*pairs}):
+            if {later, earlier} <= remaining:
+                remaining.remove(later)
+                refusals[later] = Refusal(kind="close_subsets", subject=self._plan.entries[earlier].name)
+        return refusals
+
+
+@lru_cache(_CACHED_PLANS)
+def shared_subsets(analyses: tuple[Analysis[Any, Any], ...]) -> SharedSubsets:
+    """Return the sets of a plan's analyses."""
+    return SharedSubsets(analyses)
+
+
+def masks_of(parts: Sequence[Part[Any] | None]) -> dict[Subset, Mask]:
+    """Return the sets of a site's parts, without the empty ones."""
+    masks = {}
+    for index, part in enumerate(parts):
+        if part is not None:
+            masks |= {Subset(index, phrase): mask for phrase, mask in part.subsets().items() if mask.any()}
+    return masks
+
+
+def are_close(differences: Floats, minimum: int) -> Mask:
+    """Return which numbers of differing rows are too small."""
+    return (differences > 0) & (differences < minimum)
