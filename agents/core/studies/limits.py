@@ -14,9 +14,19 @@ MAX_OPERANDS = MAX_MODEL_COEFFICIENTS + 2
 MAX_LEVELS = 500
 MAX_LISTED_VALUES = 1_000
 MAX_NESTING = 32
+MAX_NODES = 100_000
+"""Most operations, names and listed values in all expressions. A derived variable counts wherever it is used."""
 MAX_NAME = 200
 """Most characters of a name, a level or a label."""
 MAX_TEXT = 10_000
 """Most characters of a formula or a criterion."""
 MAX_STUDY_ROUNDS = 25
 """Each round reveals more about a site's rows, so sites enforce this too. Most plans need fewer than half as many."""
+MAX_GROUPS = 50
+"""Most levels by which a baseline table or curves are divided."""
+MAX_BASELINE_COUNTS = 10_000
+MAX_BASELINE_MEANS = 500
+MAX_CURVE_STEPS = 20_000
+"""Most steps of all groups' curves together."""
+MAX_OPEN_STEPS = 2_000
+"""Most steps of a curve without ``until``. Sites send all of them, because the longest time is unknown."""

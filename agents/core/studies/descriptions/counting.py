@@ -8,14 +8,36 @@ from collections.abc import Sequence
 import numpy as np
 
 from fedbus.agents.core.fits.interface import Floats, Integers
-from fedbus.agents.core.studies.expressions import Mask
+from fedbus.agents.core.studies.expressions import Frame, Mask, values_of
+from fedbus.agents.core.studies.plan import PlanVariable
 from fedbus.agents.core.studies.refusals import AnalysisRefusedError
+from fedbus.data.wording import quoted
 
 ALL_ROWS = "Overall"
 """The name of the group that has all rows."""
 COUNT_REASONS = {
     "impossible_counts": "the sites' counts contradict each other. Check that no site changes its file, and run again",
 }
+
+
+def group_names(by: PlanVariable | None) -> tuple[str, ...]:
+    """Return the names of the groups. Without ``by``, all rows are one group."""
+    return by.levels if by else (ALL_ROWS,)
+
+
+def group_indices(by: PlanVariable | None, frame: Frame) -> Integers:
+    """Return the group of each row. All rows must have one."""
+    return values_of(by.expression, frame).astype(np.int64) if by else np.zeros(frame.rows, np.int64)
+
+
+def group_subsets(by: PlanVariable | None, frame: Frame, is_used: Mask) -> dict[str, Mask]:
+    """Return the used rows and those of each group, for ``Part.subsets``."""
+    subsets = {"": is_used}
+    if by:
+        groups = values_of(by.expression, frame)
+        for index, name in enumerate(by.levels):
+            subsets[f"in group {index + 1} ({quoted(name)})"] = is_used & (groups == index)
+    return subsets
 
 
 def cross_table(indices: Sequence[Integers], shape: tuple[int, ...]) -> Integers:

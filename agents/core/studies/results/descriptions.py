@@ -24,13 +24,20 @@ class FlowResult(Described):
 
 
 class BaselineCell(Frozen):
-    """A group's rows in a line. A hidden count that is not small would have revealed a small one."""
+    """A group's rows in a line.
+
+    Attributes:
+        is_small: whether a hidden count may be printed as below the minimum. Nothing may be said about the others.
+        percent: of the rows that have a value.
+        decimals: those to which percent, mean and deviation are rounded, if more would reveal a hidden count.
+    """
 
     rows: int | None
     is_small: bool = False
     percent: float | None = None
     mean: float | None = None
     deviation: float | None = None
+    decimals: int | None = None
 
 
 class BaselineLine(Frozen):
