@@ -14,7 +14,8 @@ step whose sums would rest on so few rows that they reveal them.
 The files by subject:
 
 - The model: ``formula.py``, ``basis.py``, ``model.py``, and the likelihoods in ``families/``.
-- The sums: ``contributor.py``, ``description.py``, ``derivatives.py``, ``row_support.py``.
+- The sums: ``contributor.py``, ``description.py``, ``derivatives.py``, ``row_terms.py``, ``risk_sets.py``,
+  ``row_support.py``.
 - Solving: ``linear.py``, ``additive.py``, ``newton.py``, ``knots.py``, ``smoothing.py``, ``algebra.py``.
 - The result: ``effects.py``, ``notes.py``, ``failures.py``, and for a site's scores ``local.py``.
 - A minimum of rows for the total: ``shared_minimum.py``, ``total_counts.py``, ``merging_additive.py``.

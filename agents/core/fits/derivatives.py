@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import lru_cache
 
 import numpy as np
 
@@ -45,6 +46,7 @@ def packed_length(size: int) -> int:
     return 1 + size + size * (size + 1) // 2
 
 
+@lru_cache(maxsize=32)
 def _triangle(size: int) -> np.typing.NDArray[np.bool]:
     """Return the mask of a square matrix's upper triangle, including the diagonal."""
     return ~np.tri(size, k=-1, dtype=bool)

@@ -169,9 +169,13 @@ def _of_slope(term: Slope, column: int, variable: Variable, *, is_flag: bool) ->
     weights = {column: 1 / term.spread}
     if is_flag:
         return _Contrast(weights, "level", variable, variable.text(1), variable.text(0))
-    # Round the spread to the nearest power of ten: 0.32 to 3.2 gives 1.
-    exponent = Decimal(term.spread * math.sqrt(10)).adjusted()
-    return _Contrast(weights, "slope", variable, usual_step=float(f"1e{exponent}"))
+    return _Contrast(weights, "slope", variable, usual_step=usual_step(term.spread))
+
+
+def usual_step(spread: float) -> float:
+    """Round a standard deviation to the nearest power of ten: 0.32 to 3.2 gives 1."""
+    exponent = Decimal(spread * math.sqrt(10)).adjusted()
+    return float(f"1e{exponent}")
 
 
 def _of_levels(term: Levels, first: int, variable: Variable) -> Iterator[_Contrast]:

@@ -92,7 +92,7 @@ def singular(model: TableModel, sums: Derivatives, index: int) -> FitFailedError
         # them. Instead, the model predicts some rows so surely that their weights in the Hessian have vanished.
         return diverging(model, strongest_column(model, model.vector))
     names = _column_names(model)
-    partners = [names[partner] for partner in _partners(sums.hessian, index) if names[partner]]
+    partners = [names[partner] for partner in partners_of(sums.hessian, index) if names[partner]]
     if family_of(model.formula).is_stratified and not partners:
         # The model compares rows only within a site, so a column that is constant there has no information.
         return FitFailedError(
@@ -105,7 +105,7 @@ def singular(model: TableModel, sums: Derivatives, index: int) -> FitFailedError
     )
 
 
-def _partners(hessian: Floats, index: int) -> list[int]:
+def partners_of(hessian: Floats, index: int) -> list[int]:
     """Return the earlier columns of which column ``index`` is a linear combination."""
     if index == 0 or hessian[index, index] < _NO_INFORMATION:
         return []

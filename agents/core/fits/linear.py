@@ -64,11 +64,7 @@ class LinearFit(TableFit):
         return terms
 
     def _allowance(self, step: NewtonStep) -> Floats:
-        """Return the root of each coefficient's variance inflation factor.
-
-        Correlated columns need long moves, which cancel out in the predictions.
-        """
-        return np.sqrt(step.hessian.diagonal() * step.covariance.diagonal())
+        return step.inflation
 
     def _stepped_back(self, model: TableModel, origin: StepOrigin) -> TableModel:
         return model.halfway_to(origin)

@@ -40,6 +40,11 @@ class NewtonStep(NamedTuple):
         """The expected fall of the penalised deviance. No estimate moves by more than √gain standard errors."""
         return dot(self.gradient, self.change)
 
+    @property
+    def inflation(self) -> Floats:
+        """The root of each variance inflation factor. Correlated columns need long moves, which cancel out."""
+        return np.sqrt(self.hessian.diagonal() * self.covariance.diagonal())
+
     def residual_variance(self, rows: int) -> float:
         """Return the variance of the errors of least squares."""
         return max(0.0, self.deviance) / max(1.0, rows - self.freedom)

@@ -14,7 +14,7 @@ from fedbus.agents.core.fits.interface import Floats
 from fedbus.data.wording import quoted, some_of
 
 
-class _Spread(NamedTuple):
+class Spread(NamedTuple):
     """Counts of a number's values: on each side of the schema's centre, and those unlike their site's usual value."""
 
     below: float
@@ -35,7 +35,7 @@ class TotalCounts:
 
     Attributes:
         unlisted: the rows whose class the schema does not list.
-        of_variables: for each variable, the rows of each level, or a number's ``_Spread``.
+        of_variables: for each variable, the rows of each level, or a number's ``Spread``.
     """
 
     formula: Formula
@@ -64,7 +64,7 @@ class TotalCounts:
         formula = self.formula
         role = family_of(formula).role_of_events
         # A yes/no column has the centre 0. For a count, the rows above the centre are a lower limit.
-        if role and _Spread(*self.of_variables[formula.index_of(role)]).above < minimum:
+        if role and Spread(*self.of_variables[formula.index_of(role)]).above < minimum:
             yield f"{quoted(formula.outcomes[role].name)} has fewer than {minimum} events"
         name = quoted(formula.label.name)
         if rare := _rare(formula.label.levels, self.of_variables[formula.index_of(LABEL)], minimum):
@@ -78,7 +78,7 @@ class TotalCounts:
         for variable, counts in zip(self.formula.inputs, self.of_variables, strict=False):
             name = quoted(variable.name)
             if not variable.levels:
-                if _Spread(*counts).differing < minimum:
+                if Spread(*counts).differing < minimum:
                     yield f"{name} differs from its usual value in fewer than {minimum} rows"
             elif rare := _rare(variable.levels[:-1], counts, minimum):
                 yield f"{name} has fewer than {minimum} rows of {rare}"
@@ -98,7 +98,7 @@ def unusual_count(numbers: Floats) -> int:
 
 
 def _length(variable: Variable) -> int:
-    return len(variable.levels) or len(_Spread._fields)
+    return len(variable.levels) or len(Spread._fields)
 
 
 def _counts(variable: Variable, values: Floats) -> Floats:

@@ -14,6 +14,7 @@ from fedbus.agents.core.fits.formula import LABEL, Formula, Rows
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.fits.row_support import Support
+from fedbus.agents.core.fits.row_terms import least_squares_terms
 from fedbus.artifacts.graph_names import QUANTITY
 from fedbus.artifacts.task_type_names import REGRESSION
 from fedbus.data.tables.schema import TableSchema
@@ -24,10 +25,10 @@ class _LeastSquares(Family):
     def derivatives(self, rows: Rows, basis: Basis, coefficients: Floats, support: Support) -> Derivatives:
         total = Derivatives.zeros(len(coefficients))
         for block, design in basis.blocks(rows):
-            residuals = rows.formula.label.standardised(block.labels) - coefficients @ design
+            terms = least_squares_terms(coefficients @ design, rows.formula.label.standardised(block.labels))
             # Each row has the weight 1, whatever the coefficients are. Predictors of 0 report that no row is extreme.
-            support.add(np.ones((1, len(block))), np.zeros((1, len(block))))
-            total += Derivatives(float(residuals @ residuals), design @ residuals, design @ design.T)
+            support.add(terms.weights[None], np.zeros((1, len(block))))
+            total += Derivatives(terms.deviance, design @ terms.residuals, design @ design.T)
         return total
 
     def predictions(self, model: TableModel, rows: Rows) -> Floats:

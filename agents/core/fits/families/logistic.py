@@ -17,32 +17,11 @@ from fedbus.agents.core.fits.formula import LABEL, Formula, Rows
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.fits.row_support import Support
+from fedbus.agents.core.fits.row_terms import log_probabilities, logistic_terms, logits_of, weighted_squares
 from fedbus.agents.core.schemas.fits import CalibrationGroup
 from fedbus.artifacts.graph_names import LOGITS
 from fedbus.data.tables.schema import ClassLabel, TableSchema
 from fedbus.data.wording import number_of, quoted
-
-
-def _logits_of(predictors: Floats) -> Floats:
-    """Return the logits [classes, n] from the linear predictors [classes - 1, n].
-
-    The first class is the reference. It has no predictor, and its logits are 0.
-    """
-    return np.vstack([np.zeros(predictors.shape[1]), predictors])
-
-
-def log_probabilities(predictors: Floats) -> Floats:
-    """Return the logarithm of each class's probability [classes, n]."""
-    logits = _logits_of(predictors)
-    logits -= logits.max(axis=0)
-    return np.asarray(logits - np.log(np.exp(logits).sum(axis=0)))
-
-
-def _weighted_squares(design: Floats, weights: Floats) -> Floats:
-    """Return ``design @ diag(weights) @ design.T``."""
-    # numpy computes only one triangle if it multiplies a matrix by its own transpose.
-    weighted = design * np.sqrt(weights)
-    return weighted @ weighted.T
 
 
 class _Logistic(Family):
@@ -53,20 +32,17 @@ class _Logistic(Family):
         by_classes = total.hessian.reshape(outputs, basis.width, outputs, basis.width)
         for block, design in basis.blocks(rows):
             predictors = coefficients.reshape(outputs, -1) @ design
-            logs = log_probabilities(predictors)
-            is_label = np.arange(outputs + 1)[:, None] == block.labels
-            probabilities = np.exp(logs[1:])
-            variances = probabilities * (1 - probabilities)
+            deviance, probabilities, residuals, variances = logistic_terms(predictors, block.labels)
             support.add(variances, predictors)
-            total.deviance -= 2 * float((logs * is_label).sum())
-            total.gradient += ((is_label[1:] - probabilities) @ design.T).ravel()
+            total.deviance += deviance
+            total.gradient += (residuals @ design.T).ravel()
             # A row's weight is p(1 - p) in the block of one class, and -p q in that of two classes with p and q.
             for first, second in combinations_with_replacement(range(outputs), 2):
                 if first == second:
-                    by_classes[first, :, first] += _weighted_squares(design, variances[first])
+                    by_classes[first, :, first] += weighted_squares(design, variances[first])
                 else:
                     weights = probabilities[first] * probabilities[second]
-                    by_classes[first, :, second] -= _weighted_squares(design, weights)
+                    by_classes[first, :, second] -= weighted_squares(design, weights)
                     by_classes[second, :, first] = by_classes[first, :, second]
         return total
 
@@ -77,7 +53,7 @@ class _Logistic(Family):
         return [float(Decimal((count + 0.5) / (counts[0] + 0.5)).ln()) for count in counts[1:]]
 
     def predictions(self, model: TableModel, rows: Rows) -> Floats:
-        return _logits_of(model.predictors(rows))
+        return logits_of(model.predictors(rows))
 
     def calibration(self, model: TableModel, rows: Rows, training: Rows, min_count: int) -> Iterator[CalibrationGroup]:
         probabilities = np.exp(log_probabilities(model.predictors(rows)))

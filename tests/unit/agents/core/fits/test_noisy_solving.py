@@ -9,12 +9,12 @@ import pytest
 
 from benchmarks.fits.coverage import LABELS, SITES, Case, drawn_rows, measure, truth_of
 from fedbus.agents.core.fits.algebra import positive_part
-from fedbus.agents.core.fits.families.logistic import log_probabilities
 from fedbus.agents.core.fits.formula import Rows
 from fedbus.agents.core.fits.interface import FitFailedError, Solved
 from fedbus.agents.core.fits.model import read_model
 from fedbus.agents.core.fits.noisy.bounded_sums import features_of, outputs_of, probabilities_of
 from fedbus.agents.core.fits.noisy_plan import SHARES
+from fedbus.agents.core.fits.row_terms import log_probabilities
 
 
 def solved(case: Case, rows: Rows, absent_in: range = range(0)) -> Solved:

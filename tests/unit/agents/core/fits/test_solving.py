@@ -8,7 +8,7 @@ from itertools import permutations
 import numpy as np
 import pytest
 
-from fedbus.agents.core.fits import algebra, basis, survival
+from fedbus.agents.core.fits import algebra, basis, risk_sets
 from fedbus.agents.core.fits.calibration import pooled_calibration
 from fedbus.agents.core.fits.concordance import concordance
 from fedbus.agents.core.fits.families import family_of
@@ -99,7 +99,7 @@ def test_the_division_of_the_rows_does_not_change_the_model(name):
 def test_the_size_of_the_blocks_does_not_change_the_model(family, monkeypatch):
     whole = solve("linear", [rows_of(0, family)])[1]
     monkeypatch.setattr(basis, "BLOCK_ROWS", 17)
-    monkeypatch.setattr(survival, "BLOCK_ROWS", 17)
+    monkeypatch.setattr(risk_sets, "BLOCK_ROWS", 17)
 
     np.testing.assert_allclose(solve("linear", [rows_of(0, family)])[1].numbers()[1], whole.numbers()[1], atol=1e-9)
 
