@@ -10,10 +10,10 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from fedbus.artifacts.fit_manifest import FitManifest
+from fedbus.artifacts.fit_manifest import FitManifest, StudyManifest
 from fedbus.artifacts.manifest import MAX_NAME_LENGTH, ArtifactFile, ArtifactManifest, TrainableTensor
 from fedbus.artifacts.model_specs import ManifestPart
-from fedbus.artifacts.task_type_names import OWN_CODE
+from fedbus.artifacts.task_type_names import OWN_CODE, STUDY
 
 
 class CodeTensor(TrainableTensor):
@@ -34,7 +34,7 @@ class CodeManifest(ManifestPart):
     files: dict[str, ArtifactFile]
 
 
-AnyManifest = ArtifactManifest | CodeManifest | FitManifest
+AnyManifest = ArtifactManifest | CodeManifest | FitManifest | StudyManifest
 
 
 def parse_manifest(kind: str, content: bytes, fit: str | None = None) -> AnyManifest:
@@ -44,6 +44,8 @@ def parse_manifest(kind: str, content: bytes, fit: str | None = None) -> AnyMani
         kind: the run's task type, which is `OWN_CODE` if the participants' program defines the model.
         fit: the name of the statistical model, such as "linear", if the run solves one instead of training weights.
     """
+    if kind == STUDY:
+        return StudyManifest.model_validate_json(content)
     if fit:
         return FitManifest.model_validate_json(content)
     if kind == OWN_CODE:

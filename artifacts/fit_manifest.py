@@ -29,3 +29,20 @@ class FitManifest(ManifestPart):
     # The data can add coefficients later, such as those for the knots of an additive model's curves.
     trainable_count: Annotated[int, Field(gt=0)]
     files: dict[str, ArtifactFile]
+
+
+class StudyManifest(ManifestPart):
+    """The manifest of a plan. Its only file has the role `trainable`, and is the base model, which contains the plan.
+
+    Attributes:
+        analyses: their number. Sites that know no plans reject this field, and then ask for an upgrade.
+    """
+
+    version: Literal[1] = 1
+    name: Annotated[str, Field(max_length=MAX_NAME_LENGTH)]
+    kind: Literal["study"] = "study"
+    analyses: Annotated[int, Field(gt=0)]
+    trainable: tuple[TrainableTensor, ...] = ()
+    # Events demand at least one parameter. Each round names its own number of sums.
+    trainable_count: Literal[1] = 1
+    files: dict[str, ArtifactFile]

@@ -85,8 +85,9 @@ def prepared_run(
         yield PreparedRun(chosen, RunSources())
         return
     request = request_of(chosen, data, model) if isinstance(chosen, Mapping) else RunRequest.from_file(Path(chosen))
-    # Log progress and notes only for raw data. Their conversion is slow, and involves guesses that the caller must see.
-    listener = PreparationListener(_log) if is_raw(request.source(fields.DATA)) else None
+    # Log progress and notes only for raw data and plans. Both involve guesses that the caller must see.
+    has_guesses = is_raw(request.source(fields.DATA)) or request.draft.is_on(fields.PLAN_FILE)
+    listener = PreparationListener(_log) if has_guesses else None
     with closing(RunPreparer(listener)) as preparer:
         yield preparer.prepare(find_sites(request))
 

@@ -31,11 +31,12 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.bus.schemas.subjects import events_of, events_of_type, valid_token
 from fedbus.recordings import Recording, load_recording
-from fedbus.results import Event, Report, RunFailedError, public_event, report_of
+from fedbus.results import Event, Report, RunFailedError, public_event, report_of, study_html
 from fedbus.run_settings import Settings, config_or_settings, prepared_run, warn_of
 from fedbus.tools.analysis.report import read_details
 from fedbus.tools.analysis.report.details import note_fit_result
 from fedbus.tools.analysis.result_table import as_frame
+from fedbus.tools.analysis.saved_report import save_report
 from fedbus.tools.analysis.tables import TableName, TableUnknownError, table_of
 from fedbus.tools.run_control.from_run import successor_of
 from fedbus.tools.run_control.resolving import PreparedRun
@@ -106,6 +107,7 @@ class Fedbus:
 
         Settings have the names that ``fedbus run start --config`` knows: ``start(users=10, rounds=3)``. All are
         optional. ``start(sites="all", like="schema.json")`` trains at invited sites, and ``code=`` names their code.
+        ``start(sites="all", plan="plan.toml")`` computes all analyses of a study.
         ``start(visitors=5, model=NAME, classes=[…])`` learns from the visitors of a page.
 
         Args:
@@ -283,10 +285,23 @@ class Run:
         details = await read_details(self._bus, self.view)
         return report_of(self.view, details, await events_so_far(self._bus, self.name))
 
+    async def save_report(self, folder: str | os.PathLike[str]) -> list[Path]:
+        """Write the files of ``fedbus report`` into a folder, and return their paths.
+
+        Raises:
+            OutputTakenError: One of the files exists, and fedbus did not write it.
+        """
+        saved = await save_report(self._bus, self.name, Path(folder))
+        return list(saved.paths)
+
+    def _repr_html_(self) -> str | None:
+        return study_html(self.view)
+
     def table(self, name: TableName) -> DataFrame:
         """Return a table as a data frame of pandas: ``rounds``, ``users`` (one row per task) or ``clients``.
 
         A finished linear or additive model also has ``coefficients``, with its notes in ``attrs["notes"]``.
+        A finished study has a table for each CSV file of its report.
 
         Raises:
             TableUnknownError: There is no table with this name.

@@ -9,6 +9,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Unpack
 
+from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.bus.recording import files
@@ -16,7 +17,7 @@ from fedbus.bus.recording.lines import Include
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import valid_token
 from fedbus.recordings import Recording
-from fedbus.results import Event, Report, RunFailedError, public_event
+from fedbus.results import Event, Report, RunFailedError, public_event, study_html
 from fedbus.run_settings import Settings, WrongArgumentError, log_doubts, prepared_run, warn_of
 from fedbus.tools.analysis.replay import Replay
 from fedbus.tools.analysis.result_table import as_frame
@@ -35,7 +36,7 @@ from fedbus.tools.simulation.custom_training import TrainUser
 from fedbus.tools.simulation.fleet import Fleet
 from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions
 from fedbus.tools.simulation.simulate import simulate as simulate_run
-from fedbus.tools.sites.rehearsal import rehearse
+from fedbus.tools.sites.rehearsal import rehearse, summaries_of
 from fedbus.tools.starting.request import RunRequest
 
 if TYPE_CHECKING:
@@ -83,6 +84,17 @@ class Simulation:
         """Return the run's report."""
         return self.recording.report()
 
+    def save_report(self, folder: str | os.PathLike[str]) -> list[Path]:
+        """Write the files of ``fedbus report`` into a folder, and return their paths.
+
+        Raises:
+            OutputTakenError: One of the files exists, and fedbus did not write it.
+        """
+        return self.recording.save_report(folder)
+
+    def _repr_html_(self) -> str | None:
+        return study_html(self.recording.view) if self.view.has.study else None
+
     def table(self, name: TableName) -> DataFrame:
         """Return a table as a data frame of pandas.
 
@@ -90,6 +102,7 @@ class Simulation:
             name: ``rounds``, ``users`` (one row per task), ``clients``, ``classes`` (precision, recall, F1 and
                 AUC for each round and class), ``user_results`` (the accuracy for each user before and after), or
                 ``coefficients`` (the estimates of a linear or additive model, with its notes in ``attrs["notes"]``).
+                A study has a table for each CSV file of its report, such as ``baseline``, ``curves`` or ``refusals``.
 
         Raises:
             NoUserResultsError: The accuracy for each user cannot be computed. The message has the reason.
@@ -160,9 +173,9 @@ def simulate(
         name: Name of the run. By default it is derived from the current time.
         data: The users' data, as for ``Fedbus.start``. By default, the run trains on the sample data.
         model: The model to train, as for ``Fedbus.start``.
-        sites: The data of each site by its name, to rehearse a run at sites. Add ``like``, ``code`` or both, as for
-            ``Fedbus.start``. The sites take turns, and ``python`` is their interpreter too.
-        approve_small_cells: In a linear or additive model, each of these sites acts as after ``fedbus site approve
+        sites: The data of each site by its name, to rehearse a run at sites. Add ``plan``, ``like`` or ``code``, as
+            for ``Fedbus.start``. The sites take turns, and ``python`` is their interpreter too.
+        approve_small_cells: In a plan, a linear or an additive model, each site acts as after ``fedbus site approve
             --small-cells``. For the other way to the exact model, pass ``masked=True, share_min_count=10``.
         workers: Largest number of worker processes. By default, there is one for each core.
         cluster: A Dask cluster whose workers train the users: the address of its scheduler, a cluster or a client.
@@ -200,6 +213,8 @@ def simulate(
             return request
         if not (isinstance(sites, Mapping) and sites):
             raise WrongArgumentError("a simulation needs the data of each site", hint='sites={"lyon": "lyon.csv"}')
+        if request.draft.is_on(fields.PLAN_FILE):
+            request = replace(request, summaries=summaries_of({site: Path(sites[site]) for site in sorted(sites)}))
         return replace(request, draft=with_sites(request.draft, tuple(sorted(sites))), knows_sites=True)
 
     options = SimulationOptions(
@@ -233,11 +248,16 @@ def simulate(
         else:
             simulated = simulate_run(run, prepared.config, prepared.sources, options)
     simulation = Simulation(simulated, has_updates=updates)
+    study = simulation.recording.view.study_result if prepared.config.is_study else None
+    refusals = study.refusals if study else []
     if simulated.finished.status == "failed":
-        failure = RunFailedError(f"run {run} failed: {simulated.finished.reason}", hint="error.run has its events")
+        reasons = "\n".join([simulated.finished.reason, *refusals])
+        failure = RunFailedError(f"run {run} failed: {reasons}", hint="error.run has its events")
         failure.run = simulation
         raise failure
-    if not own_data:
+    if study:
+        log_doubts([*study.warnings, *(f"no result for {line}" for line in refusals)])
+    elif not own_data:
         # Warn if the model is no better than guessing, or if faults in the data make its scores doubtful.
         models = run_to_end(find_models(simulated.bus, simulated.started))
         judged_round = models.result_round or simulated.finished.rounds

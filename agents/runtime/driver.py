@@ -33,7 +33,7 @@ from fedbus.agents.core.rounds.submissions import PendingUpdate
 from fedbus.agents.core.rounds.task_specs import task_spec
 from fedbus.agents.core.rounds.unmasking import UnusableSumError
 from fedbus.agents.core.schemas.events import ModelPublished, TaskAssigned
-from fedbus.agents.core.schemas.fits import FitProgress, FitResult
+from fedbus.agents.core.schemas.fits import FitProgress, StudyEnd
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.strategies.strategy import StrategyBrokenError
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError
@@ -41,7 +41,7 @@ from fedbus.bus.interface import DEFAULT_TYPE, Objects, put_document
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.schemas.envelope import Event
 from fedbus.bus.schemas.payload import Payload
-from fedbus.bus.schemas.values import Ref
+from fedbus.bus.schemas.values import Frozen, Ref
 
 T = TypeVar("T")
 LOST_OBJECT = (ObjectMissingError, ObjectCorruptError)
@@ -108,8 +108,8 @@ class Driver(ABC):
         """
         return await put_document(self.objects, spec)
 
-    async def store_result(self, result: FitResult) -> Ref:
-        """Store the estimates of a fit once it has converged."""
+    async def store_result(self, result: Frozen) -> Ref:
+        """Store the result of a fit or of a study once it has ended."""
         return await put_document(self.objects, result)
 
     async def store(self, content: NDArray[np.float32] | bytes, media_type: str) -> Ref:
@@ -264,11 +264,17 @@ class Driver(ABC):
         model = await self.store(made.model, plan.base_model.media_type)
         self.reached("aggregator.model_put")
         if isinstance(made, Solved):
-            result = await self.store_result(made.result) if made.result else None
-            progress = FitProgress(sums=made.sums, result=result, begins_again=made.begins_again)
-            return aggregation.published(model, None, fit=progress)
+            return aggregation.published(model, None, fit=await self._store_progress(made))
         state = None if made.server_state is None else await self.store(made.server_state, DEFAULT_TYPE)
         return aggregation.published(model, state, made.negative_variances, head=made.head)
+
+    async def _store_progress(self, solved: Solved) -> FitProgress:
+        if study := solved.study:
+            stored = await self.store_result(study)
+            end = StudyEnd(result=stored, analyses=len(study.results), refused=len(study.refused))
+            return FitProgress(sums=0, study=end)
+        result = await self.store_result(solved.result) if solved.result else None
+        return FitProgress(sums=solved.sums, result=result, begins_again=solved.begins_again)
 
     def _fail(self, aggregation: RoundAggregation, error: RoundError) -> None:
         self.report(aggregation, error)

@@ -66,6 +66,9 @@ async def test_a_result_that_a_released_site_may_have_changed_says_so_first(shel
 
     await shell.run("run", "start", "--name", "total", "--from", "odds", "--masked", "--share-min-count", "10")
     await federation.until("total", UserJoined, user="lyon", problem="outdated")
+    (shell.folder / "plan.toml").write_text('[models.odds]\nformula = "ill ~ exposed"\nfamily = "binomial"')
+    await federation.start("planned", "--plan", "plan.toml")
+    await federation.until("planned", UserJoined, user="lyon", problem="outdated")
     await federation.start("curves", "--like", "schema.json", "--model", "additive")
     assert (await federation.until("curves"))[-1].status == "completed"
     await lyon.says("curves/model")

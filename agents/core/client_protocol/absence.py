@@ -64,6 +64,8 @@ class Attendance:
         self._await_scores(0, started.base_model.sha256)
 
     def _await_scores(self, number: int, model: str) -> None:
+        if not self._config.learning.has_scores:
+            return
         sites = self._config.sites
         self._scores[number, model] = _Awaited(quorum_of(self._config.quorum.fraction, len(sites)), set(sites))
 

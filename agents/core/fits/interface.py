@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Sequence
-from typing import NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -11,6 +12,9 @@ from numpy.typing import NDArray
 from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.core.strategies.strategy import StrategyBrokenError
 from fedbus.bus.errors import FedbusError
+
+if TYPE_CHECKING:
+    from fedbus.agents.core.studies.results import StudyResult
 
 Floats = NDArray[np.float64]
 Integers = NDArray[np.int64]
@@ -51,12 +55,14 @@ class Solved(NamedTuple):
         sums: how many numbers each contributor has to send for that model, if the fit goes on.
         result: the final estimates, once the fit has ended.
         begins_again: whether the contributors' rows have changed, so that the earlier steps are void.
+        study: the results of a plan, in place of ``result``.
     """
 
     model: bytes
     sums: int = 0
     result: FitResult | None = None
     begins_again: bool = False
+    study: StudyResult | None = None
 
 
 class Fit(Protocol[Examples]):
@@ -82,3 +88,13 @@ def as_integers(sums: Floats, contributors: int) -> Integers:
     if not (np.abs(sums) <= LARGEST_TOTAL / contributors).all():
         raise SumsTooLargeError("a sum over the rows is too large", hint="look for a huge number, such as 99999999")
     return np.rint(sums * UNIT).astype(np.int64)
+
+
+def random_sums(length: int, contributors: int) -> Floats:
+    """Return random numbers in place of refused sums, which make their total useless.
+
+    With zeros, secure aggregation would reveal a total of fewer sites than the others were promised.
+    """
+    # The fractions are uniform from -1 to 1. They are scaled to the most that one site may add without an overflow.
+    fractions = np.frombuffer(secrets.token_bytes(8 * length), np.int64) / 2.0**63
+    return np.asarray(fractions * (LARGEST_TOTAL / contributors))

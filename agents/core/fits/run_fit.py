@@ -11,5 +11,5 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 
 def fit_of(config: RunConfig) -> NoisyFit | SharedMinimumFit | TableFit:
     """Return the fit with noise, with a minimum for the total, or else the plain one."""
-    assert config.fit is not None
-    return noisy_fit_of(config) or shared_minimum_fit_of(config) or fit_named(config.fit)
+    assert config.table_fit is not None
+    return noisy_fit_of(config) or shared_minimum_fit_of(config) or fit_named(config.table_fit)

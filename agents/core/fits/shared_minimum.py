@@ -73,7 +73,7 @@ class SharedMinimumFit(Fit[Contributor]):
 def shared_minimum_fit_of(config: RunConfig) -> SharedMinimumFit | None:
     """Return the run's fit if its minimum applies to the total, and otherwise None."""
     minimum = config.share_min_count
-    if config.fit is None or minimum is None:
+    if config.table_fit is None or minimum is None:
         return None
-    exact = fit_named(config.fit)
+    exact = fit_named(config.table_fit)
     return SharedMinimumFit(exact if exact.is_for_estimates else MergingAdditiveFit(minimum), minimum)

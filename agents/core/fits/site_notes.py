@@ -47,21 +47,21 @@ def _with_upgrade(notes: tuple[str, ...], outdated: list[str]) -> list[str]:
 def _on_remarks(remarks: Mapping[RemarkKind, list[Remark]]) -> Iterator[str]:
     if codes := remarks["codes"]:
         yield (
-            f"{WARNING}A number such as 999 or 9 seems to mean 'missing' in {_columns(codes)}, and the fit has used it "
-            "as a value. The site's log names it. Add it to the column's gap_codes in the schema."
+            f"{WARNING}A number such as 999 or 9 seems to mean 'missing' in {remarked_columns(codes)}, and the fit has "
+            "used it as a value. The site's log names it. Add it to the column's gap_codes in the schema."
         )
     if repeated := remarks["repeated"]:
         inputs = [remark for remark in repeated if remark.column]
-        remove = f" Remove their number from the schema: {_columns(inputs)}." if inputs else ""
+        remove = f" Remove their number from the schema: {remarked_columns(inputs)}." if inputs else ""
         yield (
             f"{WARNING}Persons have several rows at {number_of(len(repeated), 'sites')}. The fit treats rows as "
             f"independent, so its intervals and p-values may be far too small. Use one row for each person.{remove}"
         )
     if misfits := remarks["missing_misfits"]:
-        yield f"Cells that do not fit the schema count as gaps: {_columns(misfits)}."
+        yield f"Cells that do not fit the schema count as gaps: {remarked_columns(misfits)}."
 
 
-def _columns(remarks: list[Remark]) -> str:
+def remarked_columns(remarks: list[Remark]) -> str:
     """List the columns, each with its number of sites, and with its rows if the sites have counted them."""
     by_column = defaultdict[str, list[Remark]](list)
     for remark in remarks:

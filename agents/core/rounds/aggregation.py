@@ -73,6 +73,7 @@ class RoundAggregation:
 
     def __init__(self, started: RunStarted, number: int) -> None:
         self.state = round_state(started, number, rejects_outliers=rejects_outliers(started.config))
+        self.state.is_simulated = started.simulated is not None
         self._started = started
         self._config = started.config
         self._sum: RoundSum | None = None

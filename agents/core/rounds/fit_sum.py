@@ -7,7 +7,7 @@ from collections.abc import Sequence
 import numpy as np
 from pydantic import ValidationError
 
-from fedbus.agents.core.fits.interface import LARGEST_TOTAL, UNIT, FitFailedError, Solved
+from fedbus.agents.core.fits.interface import LARGEST_TOTAL, UNIT, FitFailedError, Floats, Solved
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.rounds.integer_sum import IntegerSum, MaskedIntegerSum
 
@@ -25,22 +25,31 @@ class FitSum(IntegerSum):
             before: the server's state. It is unused, because a fit keeps all its state in the model.
             helper_sums: the sums of the masks to subtract, if the sites have masked their updates.
         """
-        # Imported here, because every agent imports this module, and only the aggregator of a fit solves.
-        from fedbus.agents.core.fits.run_fit import fit_of
-        from fedbus.agents.core.fits.site_notes import with_site_notes
-
-        fit = fit_of(self._config)
         total = self._integers(helper_sums) / UNIT
         absent = sorted(set(self._config.sites) - self._state.counted.keys())
-        if np.abs(total).max() > LARGEST_TOTAL:
-            raise FitFailedError(_NOT_FROM_ROWS)
+        solve = self._solve_study if self._config.is_study else self._solve_table
         try:
-            with np.errstate(all="raise", under="ignore"):
-                solved = fit.solve(total, bytes(parent), absent)
+            return solve(total, bytes(parent), absent)
         except (ArithmeticError, LookupError, ValidationError, ValueError) as error:
             # Impossible sums, such as a negative count, must fail the fit. As an unexpected error, they would stop the
             # aggregator at every retry.
             raise FitFailedError(f"{_NOT_FROM_ROWS} ({type(error).__name__})") from error
+
+    def _solve_study(self, total: Floats, parent: bytes, absent: Sequence[str]) -> Solved:
+        from fedbus.agents.core.studies.fit import StudyFit
+
+        fit = StudyFit(self._config, self._state.fit_answers, is_rehearsal=self._state.is_simulated)
+        return fit.solve(total, parent, absent)
+
+    def _solve_table(self, total: Floats, parent: bytes, absent: Sequence[str]) -> Solved:
+        # Imported here, because every agent imports this module, and only the aggregator of a fit solves.
+        from fedbus.agents.core.fits.run_fit import fit_of
+        from fedbus.agents.core.fits.site_notes import with_site_notes
+
+        if np.abs(total).max() > LARGEST_TOTAL:
+            raise FitFailedError(_NOT_FROM_ROWS)
+        with np.errstate(all="raise", under="ignore"):
+            solved = fit_of(self._config).solve(total, parent, absent)
         if solved.result and not self._config.row_epsilon:
             answers = {site: self._state.fit_answers.get(site) for site in self._config.sites if site not in absent}
             solved = solved._replace(result=with_site_notes(solved.result, answers))

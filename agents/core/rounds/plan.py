@@ -59,7 +59,7 @@ from fedbus.agents.core.schemas.events import (
     TaskDropped,
     UserJoined,
 )
-from fedbus.agents.core.schemas.fits import FitProgress
+from fedbus.agents.core.schemas.fits import FitProgress, StudyEnd
 from fedbus.agents.core.schemas.real_users import WAITING
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.spelling import as_options
@@ -218,6 +218,8 @@ class RunState:
         if all_have_problems:
             reasons = "; ".join(f"{user}: {reason}" for user, reason in self._real.items())
             return self._finished_event("failed", f"nobody can take part: {reasons}", last)
+        if self._fit and self._fit.study:
+            return self._finish_study(last, self._fit.study)
         if self._fit and self._fit.result:
             # Only a fit gets a result, once it has converged.
             return self._finish(last, f"the fit has its result after {number_of(last, 'rounds')}")
@@ -340,6 +342,8 @@ class RunState:
             # Each Newton step continues the previous one, and needs the same rows.
             reason = "a round of a fit cannot have another base model or a fraction of the users"
             return RoundFailed(run=self.run, round=number, reason=reason)
+        if config.is_study and self._quorum(started, tasks) < tasks:
+            return RoundFailed(run=self.run, round=number, reason="a round of a plan cannot have a quorum")
         if is_early:
             largest_value = value_bound(len(users), MAX_EXAMPLES_PER_USER)
         elif self._busy is None:
@@ -493,6 +497,14 @@ class RunState:
             missing = f"the model of round {last} has no evaluation: {progress.evaluation_failed.reason}"
             return self._finished_event("completed", "; ".join(filter(None, (reason, missing))), last)
         return None
+
+    def _finish_study(self, last: int, end: StudyEnd) -> RunFinished:
+        if end.refused == end.analyses:
+            return self._finished_event("failed", "every analysis of the plan is refused", last)
+        reason = f"the plan has its results after {number_of(last, 'rounds')}"
+        if end.refused:
+            reason += f", except for {end.refused} of its {end.analyses} analyses"
+        return self._finished_event("completed", reason, last)
 
     def _finished_event(self, status: Literal["completed", "failed"], reason: str, last: int) -> RunFinished:
         model = self.newest_model(last + 1)

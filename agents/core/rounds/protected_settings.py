@@ -125,7 +125,10 @@ def shared_minimum_conflicts(config: RunConfig) -> Iterator[Conflict]:
     if config.share_min_count is None:
         return
     if not (config.fit and config.sites and config.protection):
-        yield "`share_min_count` is for a masked linear or additive model at sites", "add `masked`, or leave it out"
+        yield (
+            "`share_min_count` is for a masked plan, linear or additive model at sites",
+            "add `masked`, or leave it out",
+        )
     elif config.row_epsilon:
         yield "a fit with noise has no minimum to share", "leave `share_min_count` out"
     elif config.quorum.fraction < 1:
@@ -148,9 +151,9 @@ def _inexact_sums(config: RunConfig, spec: ProtectionSpec) -> Iterator[Conflict]
     if config.fit is None:
         return
     if spec.noise != 0 or spec.adaptive_clipping:
-        yield f"the {config.fit} model cannot have noise or clipping from helpers", "use `masked` or `row_epsilon`"
+        yield f"the {config.fit_in_words} cannot have noise or clipping from helpers", "use `masked` or `row_epsilon`"
     if spec.max_participations:
-        yield f"the {config.fit} model needs everybody in every round", "omit `protection.max_participations`"
+        yield f"the {config.fit_in_words} needs everybody in every round", "omit `protection.max_participations`"
 
 
 def _needs_single_updates(config: RunConfig, spec: ProtectionSpec) -> Iterator[Conflict]:

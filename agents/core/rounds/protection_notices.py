@@ -121,7 +121,8 @@ def _promise(config: RunConfig, terms: Terms) -> Iterator[Notice]:
     if config.sites:
         noun = "rows" if config.fit else "examples"
         weights = f"Sites weigh by their {noun}" if config.sends_sums else "All sites weigh the same"
-        yield Notice(f"{weights}. Their scores, summaries and numbers of examples are not masked.")
+        scores = "scores" if config.learning.has_scores else "remarks"
+        yield Notice(f"{weights}. Their {scores}, summaries and numbers of examples are not masked.")
     if config.sites or config.sends_sums:
         participants = "sites" if config.sites else "users"
         # Sums are never clipped. For other updates, ``MAX_CLIP_NORM`` stands for no clipping. A run with neither

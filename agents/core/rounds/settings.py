@@ -93,7 +93,7 @@ def check_workable(config: RunConfig) -> None:
     # Own code and survival regressions compute their own scores, so ``check_task_type`` would find no class for them.
     is_scored_by_code = config.kind == OWN_CODE and config.code_digest
     is_scored_by_fit = config.kind == SURVIVAL and config.fit
-    if not (is_scored_by_code or is_scored_by_fit):
+    if config.learning.has_scores and not (is_scored_by_code or is_scored_by_fit):
         check_task_type(config.kind)
     # Only the first conflict is reported.
     for conflicts in (fit_conflicts, class_sum_conflicts, visitor_conflicts, site_conflicts):

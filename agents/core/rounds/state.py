@@ -99,6 +99,7 @@ class RoundState:
         client_error: the latest error with which a client has returned a task. The caller sets this too.
         quorum_at: when the quorum was reached.
         fit_answers: the ``FitAnswer`` in each site's join. All rounds of a run share the dictionary.
+        is_simulated: whether the run is a simulation, which the result of a study has to say.
         last_sequence, last_time: stream sequence and time of the last event while the round was open.
     """
 
@@ -131,6 +132,7 @@ class RoundState:
     while_labelling: bool = False
     dropped: set[str] = field(default_factory=set)
     fit_answers: dict[str, FitAnswer | None] = field(default_factory=dict)
+    is_simulated: bool = False
 
     @property
     def open(self) -> bool:

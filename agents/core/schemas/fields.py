@@ -16,7 +16,7 @@ from typing import Any, TypeVar, cast
 
 from fedbus.agents.core.schemas.corrections import Corrections
 from fedbus.agents.core.schemas.draft import SettingField
-from fedbus.agents.core.schemas.fits import FitName
+from fedbus.agents.core.schemas.fits import RunFit
 from fedbus.agents.core.schemas.run_config import LabelSource, NormAction, Select
 from fedbus.agents.core.schemas.setting_list import RunWithSources
 
@@ -55,7 +55,7 @@ ROUNDS = field(lambda run: run.rounds)
 USERS = field(lambda run: run.users)
 EXAMPLES_PER_USER = field(lambda run: run.images_per_user)
 TASK_TYPE = field(lambda run: run.kind)
-FIT: SettingField[FitName] = field(lambda run: run.fit)
+FIT: SettingField[RunFit] = field(lambda run: run.fit)
 HELD_BACK = field(lambda run: run.held_back)
 BEST_BY = field(lambda run: run.best_by)
 STOP_AT = field(lambda run: run.stop_at)
@@ -106,6 +106,7 @@ HELD_OUT = field(lambda run: run.sources.held_out)
 PARTITION = field(lambda run: run.sources.partition)
 EDGES = field(lambda run: run.sources.sites)  # Edges are unrelated to ``SITES``.
 SCHEMA = field(lambda run: run.sources.like)
+PLAN_FILE = field(lambda run: run.sources.plan)
 CODE = field(lambda run: run.sources.code)
 INITIAL = field(lambda run: run.sources.initial)
 PYTHON = field(lambda run: run.sources.python)

@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Literal, get_args
+from typing import Annotated, Final, Literal, get_args
 
 from pydantic import Field
 
@@ -16,6 +16,9 @@ from fedbus.data.tables.schema import FamilyName
 
 FitName = Literal["linear", "additive"]
 FITS: tuple[FitName, ...] = get_args(FitName)
+RunFit = Literal[FitName, "plan"]
+PLAN: Final = "plan"
+"""The fit that computes all analyses of a study's plan."""
 SUMS = "sums"
 """Encoding of the updates of a fit without masks."""
 MAX_COEFFICIENTS = 1_000
@@ -43,6 +46,9 @@ CONCORDANCE = "concordance"
 
 MAX_REMARKS = 60
 """Most remarks of one site, so that its join stays within the gateway's limit. Its own screen lists all."""
+MAX_REMARKED_ANALYSES = 100
+REMARKED_NAME = 50
+"""Most characters of an analysis's name in a join."""
 WARNING = "Warning: "
 """Begins a note that readers must see before the estimates. Released sites would reject a field for such notes."""
 ON_RULES = "The sites' rules"
@@ -58,6 +64,14 @@ RemarkKind = Literal[
     "mostly_gaps",
     "codes",
     "repeated",
+    "small_cells",
+    "rare_words",
+    "close_subsets",
+    "earlier_subsets",
+    "missing_column",
+    "unfit",
+    "kept_scores",
+    "may_be_unlisted",
 ]
 OBSTACLES: dict[RemarkKind, str] = {
     "rare_values": "{column} has a value with fewer than {minimum} complete rows",
@@ -65,8 +79,17 @@ OBSTACLES: dict[RemarkKind, str] = {
     "few_events": "{column} has fewer than {minimum} events among the complete rows",
     "few_rows": "the complete rows are too few for a minimum of {minimum}, or for so many coefficients",
     "misfits": "{column} has cells that do not fit the schema",
+    "small_cells": "{column} has a group of fewer than {minimum} rows",
+    "rare_words": "{column} has words with fewer than {minimum} rows, and the plan lists a rare or absent word",
+    "close_subsets": "a set of rows differs by fewer than {minimum} from one of {column}",
+    "earlier_subsets": "a set of rows may differ by fewer than {minimum} from one of an earlier study",
+    "missing_column": "the column {column} is missing or withheld",
+    "unfit": "{column} has values that are undefined, or that do not fit the plan",
+    "kept_scores": "--keep-scores rules out validations",
 }
-"""The remarks that stop a linear fit, in words. All but ``misfits`` are small cells."""
+"""The remarks that stop a linear fit, or some analyses of a plan, in words."""
+BEYOND_APPROVAL: frozenset[RemarkKind] = frozenset({"misfits", "missing_column", "unfit", "kept_scores"})
+"""The obstacles that remain if the operator approves the small cells."""
 
 
 class CalibrationGroup(Frozen):
@@ -107,10 +130,15 @@ class Remark(Frozen):
     kind: RemarkKind = Field(
         description="rare_values, rare_class, few_events, few_rows: small cells; misfits: cells that do not fit; "
         "missing_misfits: such cells that count as missing; mostly_gaps: most rows have a gap; codes: a number that "
-        "seems to mean missing; repeated: persons with several rows"
+        "seems to mean missing; repeated: persons with several rows. Only for a plan: small_cells, rare_words: small "
+        "cells; close_subsets, earlier_subsets: nearly equal sets of rows; missing_column, unfit, kept_scores: other "
+        "refusals; may_be_unlisted: rare words, which the plan may lack"
     )
-    column: str = optional("", "the column of the schema that it concerns", max_length=200)
+    column: str = optional("", "the column, variable or other analysis that it concerns", max_length=200)
     rows: Count | None = optional(None, "the rows with cells that do not fit, unless they are below the minimum")
+    analyses: tuple[Annotated[int, Field(ge=0, lt=MAX_REMARKED_ANALYSES)], ...] = optional(
+        (), "the indices of the plan's analyses that it concerns", max_length=MAX_REMARKED_ANALYSES
+    )
 
 
 class FitAnswer(Frozen):
@@ -118,6 +146,10 @@ class FitAnswer(Frozen):
 
     min_count: Count = Field(description="the site's --min-count")
     remarks: tuple[Remark, ...] = Field(default=(), max_length=MAX_REMARKS, description="those that stop it come first")
+    analyses: tuple[Annotated[str, Field(max_length=REMARKED_NAME)], ...] = optional(
+        (), "while the site waits: the names of the plan's analyses", max_length=MAX_REMARKED_ANALYSES
+    )
+    has_approved_small_cells: bool = optional(False, "for a plan: true if its operator has approved small cells")
 
 
 class Effect(Frozen):
@@ -167,6 +199,14 @@ class FitResult(Frozen):
         return self.description, [(effect.estimate, effect.standard_error) for effect in self.effects]
 
 
+class StudyEnd(Frozen):
+    """The outcome of a plan."""
+
+    result: Ref = Field(description="JSON object (StudyResult): the result or the refusal of each analysis")
+    analyses: Count = Field(description="number of the plan's analyses")
+    refused: Count = Field(description="those without a result. If all are refused, the run fails")
+
+
 class FitProgress(Frozen):
     """What a fit needs after a model, or its result."""
 
@@ -175,3 +215,9 @@ class FitProgress(Frozen):
         None, "JSON object (FitResult): set once the fit has converged"
     )
     begins_again: bool = optional(False, "true if the rows have changed, so that the earlier steps are void")
+    study: StudyEnd | None = optional(None, "set in place of result, once all analyses of a plan have ended")
+
+    @property
+    def any_result(self) -> Ref | None:
+        """The result of a fit or of a study."""
+        return self.study.result if self.study else self.result

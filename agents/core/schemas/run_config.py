@@ -16,7 +16,7 @@ from fedbus.agents.core.schemas.attacks import NO_ATTACK, AttackKind, AttackSpec
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.corrections import SHORTCUTS, Corrections
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, MAX_CRITERION, Criterion
-from fedbus.agents.core.schemas.fits import MAX_ROW_EPSILON, MIN_ROW_EPSILON, SUMS, FitName
+from fedbus.agents.core.schemas.fits import MAX_ROW_EPSILON, MIN_ROW_EPSILON, PLAN, SUMS, FitName, RunFit
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM, MASKED, ProtectionSpec, switched
 from fedbus.agents.core.schemas.real_users import MAX_WEIGHT
 from fedbus.agents.core.schemas.setting import setting
@@ -594,9 +594,9 @@ class RunConfig(Frozen):
         why_no_form=_NEEDS_FILES,
     )
     visitors: VisitorSpec | None = setting(None, "Settings of a run that learns from visitors.", group="Visitors")
-    fit: FitName | None = setting(
+    fit: RunFit | None = setting(
         None,
-        "The model that the run solves from sums: linear or additive. Without it, the run averages trained weights.",
+        "What the run solves from sums: linear, additive or a plan. Without it, the run averages trained weights.",
         group="Data and model",
         why_no_option="the model determines it",
     )
@@ -620,8 +620,8 @@ class RunConfig(Frozen):
     )
     share_min_count: int | None = setting(
         None,
-        "In a masked linear or additive model, this minimum of rows applies to the total. It replaces the own minimum "
-        "of each site that has agreed to that.",
+        "In a masked plan, linear or additive model, this minimum of rows applies to the total. It replaces the own "
+        "minimum of each site that has agreed to that.",
         ge=2,
         le=MAX_SHARED_MIN_COUNT,
         group="Sites",
@@ -681,7 +681,7 @@ class RunConfig(Frozen):
     def learning(self) -> run_kinds.Learning:
         """How the run makes its models. ``check_settings`` refuses settings that ask for several ways."""
         if self.fit:
-            return run_kinds.BY_FIT
+            return run_kinds.BY_PLAN if self.is_study else run_kinds.BY_FIT
         if self.has_class_sums:
             return run_kinds.BY_CLASS_SUMS
         return run_kinds.BY_OWN_CODE if self.code_digest else run_kinds.BY_ENGINE
@@ -730,6 +730,8 @@ class RunConfig(Frozen):
     @property
     def rounds_in_words(self) -> str:
         """How long the run goes on, such as "10 rounds"."""
+        if self.is_study:
+            return "until all analyses have ended"
         if self.fit:
             return f"with noise for ε = {self.row_epsilon:g}" if self.row_epsilon else "until it has converged"
         return "no last round" if self.is_endless else number_of(self.rounds, "rounds", commas=False)
@@ -790,6 +792,21 @@ class RunConfig(Frozen):
         return self.strategy == CLASS_SUMS
 
     @property
+    def is_study(self) -> bool:
+        """Whether the run computes the analyses of a plan."""
+        return self.fit == PLAN
+
+    @property
+    def table_fit(self) -> FitName | None:
+        """The name of a linear or additive model."""
+        return None if self.fit == PLAN else self.fit
+
+    @property
+    def fit_in_words(self) -> str:
+        """What a fit solves, such as "linear model"."""
+        return "plan" if self.is_study else f"{self.fit} model"
+
+    @property
     def sends_sums(self) -> bool:
         """Whether an update is sums over examples, and not a change of trained weights."""
         return self.learning.sends_sums
@@ -806,8 +823,8 @@ class RunConfig(Frozen):
 
     @property
     def uses_all_rows(self) -> bool:
-        """Whether the run is a linear fit without noise, whose estimates also use the rows that sites hold out."""
-        return self.fit == "linear" and self.row_epsilon is None
+        """Whether the run is a plan or a linear fit without noise, which also use the rows that sites hold out."""
+        return self.fit in ("linear", PLAN) and self.row_epsilon is None
 
     @property
     def has_graph(self) -> bool:

@@ -52,7 +52,8 @@ class Learning(NamedTuple):
 
     Attributes:
         has_own_training: code that fedbus does not know takes the steps, and may read the examples.
-        has_own_scores: such code can report scores, which nothing else can compute again.
+        has_scores: a model predicts something, so it can be scored.
+        has_own_scores: own code can report scores, which nothing else can compute again.
         sends_sums: an update is sums over examples, so no earlier model can be trained further.
         accumulates: the server state has the sums of all rounds so far, and the model follows from it alone.
         has_secret_state: the server state reveals examples, as the updates do.
@@ -61,6 +62,7 @@ class Learning(NamedTuple):
     """
 
     has_own_training: bool = False
+    has_scores: bool = True
     has_own_scores: bool = False
     sends_sums: bool = False
     accumulates: bool = False
@@ -73,3 +75,4 @@ BY_ENGINE = Learning()
 BY_OWN_CODE = Learning(has_own_training=True, has_own_scores=True)
 BY_CLASS_SUMS = Learning(sends_sums=True, accumulates=True, has_secret_state=True)
 BY_FIT = Learning(sends_sums=True, converges=True, has_fixed_size=False)
+BY_PLAN = BY_FIT._replace(has_scores=False)

@@ -12,7 +12,7 @@ from typing import Any
 from fedbus.agents.core.schemas.setting import Group, setting
 from fedbus.bus.schemas.values import Frozen
 
-SITE_SOURCES = ("like", "code", "initial", "python")
+SITE_SOURCES = ("like", "plan", "code", "initial", "python")
 """The sources of runs at sites or with own code. The Python API also takes them as top-level arguments."""
 _NO_PATHS = "the dashboard must not open paths on the gateway's machine"
 
@@ -71,6 +71,7 @@ class SourcesSpec(Frozen):
         why_no_form=_NO_PATHS,
     )
     like: Path | None = _file("Schema of the data of sites or visitors. fedbus site schema writes one.", "Sites")
+    plan: Path | None = _file("TOML file with all analyses of a study at sites. It needs no schema.", "Sites")
     code: Path | None = _file("Own code that trains: a Python file, or flower:FOLDER. Each site needs a copy.")
     initial: Path | None = _file("File with the first model of own code, in place of its function initial.")
     python: Path | None = _file("Interpreter that calls the code here, if not that of fedbus.")

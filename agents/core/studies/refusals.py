@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from fedbus.bus.schemas.values import Frozen
 
+WRONG_NUMBERS = (ArithmeticError, AssertionError, LookupError, ValueError)
+"""The errors that impossible sums or states cause. They cost only their analysis."""
+
 
 class Refusal(Frozen):
     """A key of an analysis's ``reasons`` or of the study's own, and the variable or term that it concerns."""

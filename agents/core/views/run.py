@@ -37,6 +37,7 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.core.schemas.real_users import EXCUSED
 from fedbus.agents.core.schemas.results import Halves, Score
+from fedbus.agents.core.studies.results import StudyResult
 from fedbus.agents.core.views.best import ScoredRound, best_round, comparable_rounds, name_of, rounds_in
 from fedbus.agents.core.views.classes import ClassResults
 from fedbus.agents.core.views.cost import RunCost
@@ -113,7 +114,7 @@ class RunView(RunPhase):
         cost: the bytes and seconds of the rounds.
         by_class: the results by class of the rounds whose details were given to ``note_details``.
         result_details: the details of the ``earlier_result`` of ``doubts.py``, once a report has fetched them.
-        fit_result: the object to which ``fit_result_ref`` refers, once a report has fetched it.
+        fit_result, study_result: the object to which ``fit_result_ref`` refers, once a report has fetched it.
     """
 
     run: str
@@ -134,6 +135,7 @@ class RunView(RunPhase):
     result_details: EvaluationDetails | None = None
     fit_result_ref: Ref | None = None
     fit_result: FitResult | None = None
+    study_result: StudyResult | None = None
     real_users: dict[str, RealUserView] = field(default_factory=dict)
     visitors: VisitorsView | None = None
     _router: RoundRouter | None = field(default=None, repr=False)
@@ -184,16 +186,19 @@ class RunView(RunPhase):
 
     def _owed_by(self, user: RealUserView) -> str:
         """Name the user's missing update, or else its oldest missing scores. Return "" if nothing is missing."""
-        # A site scores every model, beginning with the base model.
-        owed = "" if 0 in user.evaluations else f"its scores of {name_of(0)}"
+        if self.has.evaluations:
+            # A site scores every model, beginning with the base model.
+            owed = "" if 0 in user.evaluations else f"its scores of {name_of(0)}"
+        else:
+            owed = "" if user.joined and not user.joined.problem else "its consent"
         for number, round_ in sorted(self.rounds.items()):
             if round_.phase == "open":
                 task = round_.tasks.get(user.user)
                 # The round does not wait for an excused site.
                 if task and not task.counts and task.state != "excused":
                     owed = f"its update of round {number}"
-            elif not owed and self._has_model(number) and number not in user.evaluations:
-                owed = f"its scores of {name_of(number)}"
+            elif self.has.evaluations and self._has_model(number) and number not in user.evaluations:
+                owed = owed or f"its scores of {name_of(number)}"
         return owed
 
     @property
@@ -411,7 +416,7 @@ class RunView(RunPhase):
                 self._forget_postponed_updates()
             case ModelPublished() | RoundFailed():
                 if isinstance(data, ModelPublished) and data.fit:
-                    self.fit_result_ref = data.fit.result
+                    self.fit_result_ref = data.fit.any_result
                 next_round = self.rounds.get(data.round + 1)
                 if next_round is not None and next_round.started_at is not None and next_round.planned_at is None:
                     # The next round was requested while this one was running, and begins now.

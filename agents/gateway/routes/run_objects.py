@@ -123,7 +123,7 @@ class ObjectsByRun:
                 # The task's ``state`` belongs to one user, so ``_read`` records it separately.
                 return [data.shard, data.spec]
             case ModelPublished():
-                return [data.model, data.fit.result if data.fit else None]
+                return [data.model, data.fit.any_result if data.fit else None]
             case ModelEvaluated():
                 return [data.details]
         return []

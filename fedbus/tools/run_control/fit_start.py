@@ -33,14 +33,19 @@ def planned_fit(name: FitName, dataset: DatasetManifest) -> tuple[Formula, Solve
     return formula, fit_named(name).start(formula)
 
 
+def model_file(content: bytes) -> ArtifactFile:
+    """Return the entry of a base model in its manifest."""
+    digest = hashlib.sha256(content).hexdigest()
+    return ArtifactFile(path="model.json", size=len(content), sha256=digest, media_type=JSON_TYPE)
+
+
 def write_fit(name: FitName, dataset: DatasetManifest, folder: Path) -> FitManifest:
     """Write the base model into a folder, and return its manifest. Raise as ``planned_fit`` does."""
     fit = fit_named(name)
     formula, base = planned_fit(name, dataset)
     # The rows can add coefficients, such as the knots of curves. So the manifest has those that the schema demands.
     coefficients = fit.fewest_coefficients(formula)
-    digest = hashlib.sha256(base.model).hexdigest()
-    file = ArtifactFile(path="model.json", size=len(base.model), sha256=digest, media_type=JSON_TYPE)
+    file = model_file(base.model)
     folder.mkdir(parents=True, exist_ok=True)
     (folder / file.path).write_bytes(base.model)
     model = VectorSpec(

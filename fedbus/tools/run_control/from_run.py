@@ -10,6 +10,7 @@ only the *changes* to the earlier run's settings.
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
+from pathlib import Path
 
 from fedbus.agents.core.rounds.visitor_settings import with_places
 from fedbus.agents.core.schemas import fields
@@ -29,13 +30,14 @@ from fedbus.bus.client import Bus
 from fedbus.bus.interface import EventBus
 from fedbus.bus.recording.documents import read_document
 from fedbus.bus.schemas.values import Ref
+from fedbus.data.wording import Note
 from fedbus.tools.own_code.source import code_digest
 from fedbus.tools.run_control.data_defaults import PARTITION_PATHS
 from fedbus.tools.run_control.lineage import withdrawn_sites_in
 from fedbus.tools.run_control.parsing import RunFileError, config_names
 from fedbus.tools.run_control.resolving import STORED_OBJECTS, PreparedRun, resolve_and_check
 from fedbus.tools.run_control.run_models import RoundChoice, find_models
-from fedbus.tools.run_control.run_sources import DataForModel, objects_of
+from fedbus.tools.run_control.run_sources import DataForModel, RunObjects, objects_of
 from fedbus.tools.run_control.site_lookup import SiteDirectory, with_invited
 from fedbus.tools.run_control.site_restart import what_begins_anew, withdrawal_warning
 
@@ -59,6 +61,9 @@ class Successor:
     notes: tuple[str, ...] = ()
 
     def __str__(self) -> str:
+        if self.prepared.config.is_study:
+            has_same_plan = isinstance(self.prepared.sources, RunObjects)
+            return f"the {'plan' if has_same_plan else 'settings'} of {self.run}"
         score = ""
         if self.scored:
             score = f" ({criterion_text(self.scored.criterion, self.scored.score, is_named=True)})"
@@ -107,13 +112,16 @@ async def successor_with(bus: EventBus, started: RunStarted, choice: RoundChoice
         # For comparison, each site also trains a model on its data alone. If ``number`` is above 0, that model would
         # start from what all sites have learned together, so the comparison is skipped.
         changes = changes.changed(fields.SKIP_ALONE.to(True))
-    if fields.DATA in changes:
+    notes: list[str] = []
+    if earlier.is_study and fields.PLAN_FILE in changes:
+        run = await _with_new_plan(bus, started, changes, notes.append)
+    elif fields.DATA in changes:
         run = _with_new_data(started, model, changes)
     else:
         run = await _with_same_data(bus, started, model, changes)
 
     warning = run_models.warning(number) if choice is None else ""
-    notes = what_begins_anew(earlier, run.config)
+    notes += what_begins_anew(earlier, run.config)
     notes += map(withdrawal_warning, sorted(await withdrawn_sites_in(bus, started, number)))
     return Successor(started.run, number, run_models.scores.get(number), warning, run, tuple(notes))
 
@@ -141,6 +149,15 @@ def _with_new_data(started: RunStarted, model: Ref, changes: Draft) -> PreparedR
         )
     run = resolve_and_check(changes, earlier=started.config)
     return replace(run, sources=DataForModel(run.files, started.artifacts, model, started.dataset))
+
+
+async def _with_new_plan(bus: EventBus, started: RunStarted, changes: Draft, note: Note) -> PreparedRun:
+    """Return a study that takes only the sites and settings of the earlier one."""
+    from fedbus.tools.run_control.study_start import summaries_for_plan, with_plan
+
+    run = resolve_and_check(changes, earlier=started.config)
+    path = Path(str(changes.written(fields.PLAN_FILE)))
+    return with_plan(run, path, await summaries_for_plan(bus, run.config.sites), note)
 
 
 async def _with_same_data(bus: EventBus, started: RunStarted, model: Ref, changes: Draft) -> PreparedRun:
@@ -175,6 +192,8 @@ async def with_sites_of(bus: EventBus, started: RunStarted, changes: Draft) -> D
     """
     config = started.config
     changes = with_places(changes, config)
+    if fields.PLAN_FILE in changes and not config.is_study:
+        raise RunFileError(f"{started.run} has no plan", hint="start a new run with `sites` and `sources.plan`")
     if changes.is_on(fields.VISITORS) and not config.visitors:
         raise RunFileError(
             f"{started.run} has no visitors", hint="start a run with `sources.model` or `sources.artifacts`"
@@ -192,19 +211,19 @@ async def with_sites_of(bus: EventBus, started: RunStarted, changes: Draft) -> D
 
 
 def _without_files(started: RunStarted, changes: Draft) -> Draft:
-    """Replace new code for the sites by its digest. Refuse every other change to their data or model."""
+    """Replace new code for the sites by its digest. Refuse other changes to their data or model, but a plan."""
     # Only a run whose sites train with their own code has a digest.
     if started.config.code_digest and fields.CODE in changes:
         digest = code_digest(str(changes.written(fields.CODE)))
         changes = changes.without(fields.CODE).changed(fields.CODE_DIGEST.to(digest))
-    refused = [f"sources.{name}" for name in changes.table(fields.SOURCES)]
+    refused = [f"sources.{name}" for name in changes.without(fields.PLAN_FILE).table(fields.SOURCES)]
     if fields.EXAMPLES_PER_USER in changes:
         refused.append(fields.EXAMPLES_PER_USER.key)
     if refused:
         raise RunFileError(
             f"the new run reads the sites' data and model as {started.run} did", hint=f"omit `{refused[0]}`"
         )
-    return changes.without(fields.SOURCES)
+    return changes if fields.PLAN_FILE in changes else changes.without(fields.SOURCES)
 
 
 def check_on_server(started: RunStarted) -> None:

@@ -152,6 +152,10 @@ async def _first_sums(bus: EventBus, config: RunConfig, sources: StoredSources) 
     Raises:
         SettingsConflictError: the base model is not the untrained one of the fit's artifacts.
     """
+    if config.is_study:
+        from fedbus.tools.run_control.study_start import first_sums_of_study
+
+        return await first_sums_of_study(bus.objects, config, sources)
     # Imported here, because other runs need no solver.
     from fedbus.agents.core.fits.model import read_model
     from fedbus.agents.core.fits.run_fit import fit_of

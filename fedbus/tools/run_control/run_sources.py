@@ -97,6 +97,7 @@ class SiteSources:
         code, python: own code and its interpreter, with which a simulation trains. Neither is stored.
         held_out: examples on which the server measures the models of visitors.
         trusted: the trusted examples of a run with class sums.
+        base_model: the only file of a plan, which therefore needs no folder ``artifacts``.
     """
 
     artifacts: Path
@@ -106,6 +107,7 @@ class SiteSources:
     python: Path | None = None
     held_out: Dataset | None = None
     trusted: Dataset | None = None
+    base_model: bytes = b""
 
 
 AnySources = RunSources | RunObjects | DataForModel | SiteSources

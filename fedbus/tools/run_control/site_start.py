@@ -20,6 +20,10 @@ async def adapted_to_sites(bus: EventBus, run: PreparedRun) -> tuple[PreparedRun
     # A live start has the broker or a gateway, and both can list the sites.
     assert isinstance(bus, Bus | SiteDirectory)
     states = [state for state in await site_states(bus) if state.site in run.config.sites]
+    if run.config.is_study:
+        from fedbus.tools.run_control.study_start import adapted_study
+
+        return await adapted_study(run, states, bus.objects), []
     if not (run.config.fit or any(state.budget for state in states)):
         return run, []
     # Imported here, because other runs need no solver and no reader of summaries.

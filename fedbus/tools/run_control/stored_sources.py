@@ -67,8 +67,8 @@ async def store_sources(bus: EventBus, config: RunConfig, sources: AnySources | 
     if isinstance(sources, SiteSources):
         return await _put_site_sources(bus, config, sources)
     # Neither a fit nor own code comes with artifacts, so their first model is created here.
-    if config.fit:
-        return await _put_for_fit(bus, config, sources, config.fit)
+    if config.table_fit:
+        return await _put_for_fit(bus, config, sources, config.table_fit)
     if sources.code and config.kind == OWN_CODE:
         return await _put_for_code(bus, config, sources, sources.code)
     return await put_sources(bus, config, sources)
@@ -94,7 +94,11 @@ async def _put_site_sources(bus: EventBus, config: RunConfig, sources: SiteSourc
     dataset = await put_document(
         bus.objects, RunDataset(users=_real_users(config), held_out=held_out, trusted=trusted, **sources.fields)
     )
-    artifacts = await put_artifacts(bus, manifest, sources.artifacts)
+    if sources.base_model:
+        await bus.objects.put(sources.base_model, media_type=manifest.files[TRAINABLE].media_type)
+        artifacts = await put_document(bus.objects, manifest)
+    else:
+        artifacts = await put_artifacts(bus, manifest, sources.artifacts)
     return StoredSources(dataset, artifacts, manifest.files[TRAINABLE].ref, partition=None)
 
 

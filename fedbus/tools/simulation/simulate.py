@@ -203,8 +203,8 @@ def _learner(
     config: RunConfig, train: TrainUser | None, device: str | None, together: bool, data: RunData, code: OwnCode | None
 ) -> SimulatedLearner:
     """Return the learner for the run's way of training. On a cluster, each worker calls this."""
-    if config.fit:
-        return SimulatedContributors(data, config.fit)
+    if config.table_fit:
+        return SimulatedContributors(data, config.table_fit)
     if code:
         return SimulatedCodeLearner(data, code, config)
     if train is not None:

@@ -41,7 +41,7 @@ from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions, Si
 from fedbus.tools.simulation.time_shares import CpuSeconds, TimeShares
 from fedbus.tools.sites.budget import RowBudget
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
-from fedbus.tools.sites.opening import open_learner, participant_with
+from fedbus.tools.sites.opening import first_summary, open_learner, participant_with
 from fedbus.tools.sites.participant import Participant
 
 
@@ -103,6 +103,15 @@ def rehearse(
         # The result states how the CPU time was spent. Here, one process did all the work.
         shares = TimeShares.of(time.monotonic() - began, 1, [CpuSeconds(engine=0, jobs=cpu_s, total=cpu_s)])
         return SimulatedBus(started, finished, bus, shares)
+
+
+def summaries_of(data: Mapping[str, Path]) -> dict[str, bytes]:
+    """Return the summary that each site would send with its default options."""
+    summaries = {}
+    for name, path in data.items():
+        with _naming(name):
+            summaries[name] = first_summary(SiteSetup(path)) or b""
+    return summaries
 
 
 def _check_options(options: SimulationOptions) -> None:
@@ -175,6 +184,8 @@ class _Sites:
 
     def begin(self, model: Ref, end: RoundEnd) -> None:
         """Let each site score a model. Queue their events, and then the one with the score over all sites."""
+        if not self._started.config.learning.has_scores:
+            return
         number = end.round
         evaluations = []
         for name, member in self.members.items():

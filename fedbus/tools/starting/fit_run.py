@@ -13,7 +13,7 @@ from fedbus.agents.core.fits.families import family_of
 from fedbus.agents.core.rounds.fit_settings import FIXED, OF_AVERAGING
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import SettingField
-from fedbus.agents.core.schemas.fits import FITS, FitName
+from fedbus.agents.core.schemas.fits import FITS, PLAN, FitName
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.data.dataset import DatasetManifest
@@ -86,7 +86,7 @@ def with_task_type(request: RunRequest, dataset: DatasetManifest) -> RunRequest:
     draft = request.draft
     name = draft.get(fields.FIT)
     # ``get`` gives None for an invalid value, and ``written`` returns it as the user wrote it.
-    if name is None:
+    if name is None or name == PLAN:
         raise WrongUsageError(
             f"there is no fit {draft.written(fields.FIT)!r}", hint=f"set `sources.model` to {' or '.join(FITS)}"
         )

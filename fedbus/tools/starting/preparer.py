@@ -23,6 +23,7 @@ from fedbus.tools.run_control.counts import convert_counts
 from fedbus.tools.run_control.resolving import STORED_OBJECTS, PreparedRun, resolve
 from fedbus.tools.starting.fit_run import read_fit
 from fedbus.tools.starting.listener import PreparationListener
+from fedbus.tools.starting.plan_run import PlanAtSites, check_plan_sources, names_plan
 from fedbus.tools.starting.request import RunRequest
 from fedbus.tools.starting.run_kind import RunKind
 from fedbus.tools.starting.server_run import RunOnServer
@@ -60,6 +61,7 @@ class RunPreparer:
             RunFileError: a setting is unknown or has an invalid value.
             FedbusError: settings contradict each other, or data, model or labeller cannot be used.
         """
+        check_plan_sources(request)
         request = read_fit(request, self._workspace.note_once)
         check_visitor_sources(request)
         if request.knows_sites or request.is_for_visitors:
@@ -89,6 +91,8 @@ class RunPreparer:
             return RunWithVisitors(self._workspace)
         if not request.knows_sites:
             return self._on_server
+        if names_plan(request):
+            return PlanAtSites(self._workspace)
         if request.draft.is_on(fields.FIT):
             return FitAtSites(self._workspace)
         return TrainingAtSites(self._workspace)

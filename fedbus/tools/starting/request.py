@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -9,6 +10,7 @@ from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import AnyField, Draft, SettingField
 from fedbus.agents.core.schemas.setting_tables import Settings
 from fedbus.bus.client import Bus
+from fedbus.bus.interface import EventBus
 from fedbus.tools.run_control.parsing import parse_draft
 from fedbus.tools.run_control.run_file import read_toml
 from fedbus.tools.run_control.site_lookup import SiteDirectory, with_invited
@@ -62,6 +64,7 @@ class RunRequest:
         knows_sites: whether the run trains at sites whose names are settled. Either ``at_invited`` has checked their
             invitations, or the requester will simulate them.
         is_live: whether the run starts on a running fedbus, and not in a simulation.
+        summaries: for a plan, the JSON of each site that has sent its summary.
     """
 
     draft: Draft
@@ -70,6 +73,7 @@ class RunRequest:
     origin: str = "settings"
     knows_sites: bool = False
     is_live: bool = False
+    summaries: Mapping[str, bytes] | None = None
 
     @classmethod
     def from_file(cls, path: Path) -> RunRequest:
@@ -119,10 +123,16 @@ class RunRequest:
         """Return the request without these settings or tables."""
         return replace(self, draft=self.draft.without(*settings))
 
-    async def at_invited(self, bus: Bus | SiteDirectory) -> RunRequest:
+    async def at_invited(self, bus: EventBus) -> RunRequest:
         """Mark the request as live, and replace its setting ``sites``, if any, by the sorted names of the sites.
 
-        Raises WrongUsageError if one of them has no valid invitation to this fedbus.
+        Raises WrongUsageError if one of them has no valid invitation to this fedbus, or cannot take part in a plan.
         """
+        assert isinstance(bus, Bus | SiteDirectory)
         draft = await with_invited(bus, self.draft)
-        return replace(self, draft=draft, knows_sites=draft.is_on(fields.SITES), is_live=True)
+        request = replace(self, draft=draft, knows_sites=draft.is_on(fields.SITES), is_live=True)
+        if not (request.knows_sites and draft.is_on(fields.PLAN_FILE)):
+            return request
+        from fedbus.tools.run_control.study_start import summaries_for_plan
+
+        return replace(request, summaries=await summaries_for_plan(bus, draft.get(fields.SITES) or ()))

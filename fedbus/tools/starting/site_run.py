@@ -54,9 +54,9 @@ class FitAtSites(RunKind):
         dataset, _ = read_schema(schema)
         request = with_task_type(request, dataset)
         run = resolve_and_check(request.draft, request.folder, request.origin)
-        assert run.config.fit is not None
+        assert run.config.table_fit is not None
         folder = self._workspace.new_folder()
-        manifest = write_fit(run.config.fit, dataset, folder)
+        manifest = write_fit(run.config.table_fit, dataset, folder)
         return replace(run, sources=SiteSources(folder, manifest, dataset_fields(schema)))
 
 

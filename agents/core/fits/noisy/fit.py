@@ -186,9 +186,9 @@ class NoisyFit(Fit[Rows]):
 
 def noisy_fit_of(config: RunConfig) -> NoisyFit | None:
     """Return the run's fit if its sites add noise, and otherwise None."""
-    if config.fit is None or config.row_epsilon is None:
+    if config.table_fit is None or config.row_epsilon is None:
         return None
-    return NoisyFit(fit_named(config.fit), config.row_epsilon, config.users, config.noise_sharers)
+    return NoisyFit(fit_named(config.table_fit), config.row_epsilon, config.users, config.noise_sharers)
 
 
 def state_of(model: TableModel) -> NoisyState:

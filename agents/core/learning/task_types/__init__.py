@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from fedbus.agents.core.schemas.measures import ACCURACY, R2, Measure
-from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE, NEXT_TOKEN, OWN_CODE, REGRESSION, SURVIVAL
+from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE, NEXT_TOKEN, OWN_CODE, REGRESSION, STUDY, SURVIVAL
 from fedbus.bus.errors import FedbusError
 
 if TYPE_CHECKING:
@@ -59,6 +59,7 @@ TRAITS = {
     NEXT_TOKEN: TaskTraits(named_classes=False, subject="continues texts"),
     OWN_CODE: TaskTraits(classes=False, named_classes=False, subject="own code"),
     REGRESSION: TaskTraits(classes=False, named_classes=False, quantity=True, subject="estimates a quantity"),
+    STUDY: TaskTraits(classes=False, named_classes=False, subject="a plan of analyses"),
     SURVIVAL: TaskTraits(classes=False, named_classes=False, subject="survival times"),
 }
 """The traits are not in the modules of the task types, because lists of runs must not wait for numpy to load."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from typing import Annotated, Literal
 
 from pydantic import Field
@@ -11,6 +12,7 @@ from fedbus.agents.core.studies.results.comparisons import CalibrationResult, Si
 from fedbus.agents.core.studies.results.descriptions import BaselineResult, CurvesResult, FlowResult
 from fedbus.agents.core.studies.results.models import ModelResult
 from fedbus.bus.schemas.values import Frozen
+from fedbus.data.wording import one_line
 
 AnalysisResult = (
     FlowResult | BaselineResult | ModelResult | SiteEffectsResult | CurvesResult | ValidationResult | CalibrationResult
@@ -39,3 +41,18 @@ class StudyResult(Frozen):
     minimum: int
     method: tuple[str, ...]
     warnings: tuple[str, ...] = ()
+
+    @property
+    def refused(self) -> dict[str, RefusedResult]:
+        """The analyses without a result, by name."""
+        pairs = zip(self.plan.entries, self.results, strict=True)
+        return {entry.name: result for entry, result in pairs if isinstance(result, RefusedResult)}
+
+    @property
+    def refusals(self) -> list[str]:
+        """Each reason once, after the names of its analyses."""
+        names_by_reason = defaultdict[str, list[str]](list)
+        for name, result in self.refused.items():
+            for reason in result.reasons:
+                names_by_reason[reason].append(name)
+        return [one_line(f"{', '.join(names)}: {reason}") for reason, names in names_by_reason.items()]

@@ -11,13 +11,15 @@ from numpy.typing import NDArray
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
 from fedbus.agents.core.schemas.fits import FitProgress, FitResult
 from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.agents.core.studies.results import StudyResult
 from fedbus.agents.runtime.driver import Driver, bytes_of
 from fedbus.bus import interface
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import JSON_TYPE, reference_to
 from fedbus.bus.schemas.envelope import Event
 from fedbus.bus.schemas.payload import Payload
-from fedbus.bus.schemas.values import Ref
+from fedbus.bus.schemas.values import Frozen, Ref
+from fedbus.tools.analysis.replay.study_numbers import have_same_numbers
 
 
 class DryRun(Driver):
@@ -27,7 +29,7 @@ class DryRun(Driver):
         time: the time at which decisions are made. The caller sets it.
         events: the events that a real driver would have published.
         spec: the task settings of the last planned round.
-        result: the result of the last solved fit.
+        result: the result of the last solved fit or study.
     """
 
     def __init__(self, objects: interface.Objects, *, uses_broker: bool = False) -> None:
@@ -35,7 +37,7 @@ class DryRun(Driver):
         self.time = datetime.min.replace(tzinfo=UTC)
         self.events: list[Payload] = []
         self.spec: TaskSpec | None = None
-        self.result: FitResult | None = None
+        self.result: Frozen | None = None
 
     async def last_event(self, aggregation: RoundAggregation) -> Payload | str | None:
         """Aggregate a round, after clearing ``events``.
@@ -67,7 +69,7 @@ class DryRun(Driver):
         self.spec = spec
         return _reference(memoryview(spec.model_dump_json().encode()), JSON_TYPE)
 
-    async def store_result(self, result: FitResult) -> Ref:
+    async def store_result(self, result: Frozen) -> Ref:
         """Keep a fit's result in ``result``, and return the reference that it would have."""
         self.result = result
         return _reference(memoryview(result.model_dump_json().encode()), JSON_TYPE)
@@ -78,13 +80,19 @@ class DryRun(Driver):
         Until the fit has converged, its progress is the number of sums that the next round needs. After that, only the
         numbers in the two results are compared, and not the digests of their JSON.
         """
-        if not (recorded and recorded.result and made and made.result and self.result):
+        if not (recorded and made and made.any_result):
             return recorded == made
         try:
-            result = FitResult.model_validate_json(await self.objects.get(recorded.result))
-            return result.numbers() == self.result.numbers()
+            if recorded.result and isinstance(self.result, FitResult):
+                result = FitResult.model_validate_json(await self.objects.get(recorded.result))
+                return result.numbers() == self.result.numbers()
+            if recorded.study and isinstance(self.result, StudyResult):
+                study = StudyResult.model_validate_json(await self.objects.get(recorded.study.result))
+                counts = recorded.study.analyses, recorded.study.refused
+                return counts == (len(study.results), len(study.refused)) and have_same_numbers(study, self.result)
         except (FedbusError, ValueError):
             return False
+        return recorded == made
 
     async def store(self, content: NDArray[np.float32] | bytes, media_type: str) -> Ref:
         """Return the reference that a model or a server state would have."""

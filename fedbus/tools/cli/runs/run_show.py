@@ -197,7 +197,11 @@ def _for_fit(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
     """Adapt the rows to a run that goes on until it has converged, so that no round is the best."""
     unused = {"result", "best by", "strategy", "class means", summary.has.metric.name}
     rows["models"] = str(summary.models)
-    rows["scores"] = measures_text(summary.result.score) if summary.result else "none"
+    if summary.has.evaluations:
+        rows["scores"] = measures_text(summary.result.score) if summary.result else "none"
+    else:
+        # In a plan, a model is one of its analyses.
+        rows["rounds"] = rows.pop("models")
     return {name: value for name, value in rows.items() if name not in unused}
 
 

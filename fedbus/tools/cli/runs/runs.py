@@ -134,7 +134,7 @@ async def _begin(
     if successor:
         await _print_origin(bus, run, successor)
     # A fit has no strategy.
-    method = f"{config.fit} model from sums" if config.fit else config.strategy
+    method = f"{config.fit_in_words} from sums" if config.fit else config.strategy
     console.print(f"{run}: {await _describe_users(bus, started)}, {config.rounds_in_words}, {method}")
     if config.population.shares_model:
         console.print(

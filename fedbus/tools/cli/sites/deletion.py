@@ -38,6 +38,7 @@ STAYS_OF_A_SITE = """
 Not deleted:
   - its runs' models, schemas, pooled sums and pooled scores. Subtracting the other sites'
     figures from them reveals the site's totals. Once you have the new models: fedbus run delete RUN
+  - its refusals and its own estimates (by_site) in the results of plans, until you delete them
   - its name, and the kinds of its problems, in runs, logs and the audit trail
   - schema files, exports, reports, recordings, backups, and whatever other sites have received"""
 STAYS_OF_A_RUN = """\

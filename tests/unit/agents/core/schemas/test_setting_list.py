@@ -87,7 +87,9 @@ def test_each_setting_has_an_option_or_a_reason(words: str, lacks: str) -> None:
     lacks += " --code --initial --python --param" * (
         words not in ("run start", "simulate", "compare", "cross-validate")
     )
-    lacks += " --sites --like --skip-alone --row-epsilon --share-noise --share-min-count" * (words != "run start")
+    lacks += " --sites --like --plan --skip-alone --row-epsilon --share-noise --share-min-count" * (
+        words != "run start"
+    )
     lacks += " --visitors --visitors-per-address --trusted" * (words != "run start")
     assert {each.option for each in SETTINGS if not each.why_no_option} - set(options) == set(lacks.split())
 

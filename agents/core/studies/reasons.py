@@ -1,0 +1,102 @@
+"""Say why an analysis of a study has no result, at which sites, and how to go on."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping
+from typing import NamedTuple
+
+from fedbus.agents.core.schemas.fits import BEYOND_APPROVAL, MAX_SUMS, OBSTACLES, FitAnswer, RemarkKind
+from fedbus.agents.core.schemas.protection import FEWEST_MASKED_SITES
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.studies.layout import BY_RULES, UNABLE
+from fedbus.agents.core.studies.limits import MAX_STUDY_ROUNDS
+from fedbus.agents.core.studies.model import Cause
+from fedbus.agents.core.studies.registry import AnyAnalysis
+from fedbus.agents.core.views.refusals import PLAN_ADVICE
+from fedbus.data.wording import one_line, quoted, some_of
+
+SHOWN_SITES = 8
+_OF_STUDY = {
+    BY_RULES: "The rules of {sites} do not allow it. The site's log says why.",
+    UNABLE: "Its sums cannot be computed at {sites}. The site's log says why.",
+    "step": "A step of the fit would rest on very few rows at {sites}. Merge rare levels, or use fewer terms.",
+    "too_large": "A sum is too large at {sites}. Declare a huge number such as 99999999 as missing, or rescale it.",
+    "no_rows": "No site has a complete row that meets the criteria. Check them, and the variables with many gaps.",
+    "few_masked_sites": f"Fewer than {FEWEST_MASKED_SITES} sites have rows for it, so masks would not hide their sums. "
+    "Widen its criteria, or run it without masks.",
+    "small_total": "In all sites together, '{subject}' has a group of fewer than {minimum} rows. Merge levels, leave "
+    "the variable out, or give a curve a larger 'every'.",
+    "few_in_total": "All sites together have too few rows for a minimum of {minimum}, or for so many coefficients. "
+    "Widen the criteria, or use fewer terms.",
+    "close_subsets": "In all sites together, a set of its rows differs by fewer than {minimum} from one of {subject}. "
+    "Give both the same rows, for example with !is.na(COLUMN) in the plan's 'where'.",
+    "many_rounds": f"It has not ended within {MAX_STUDY_ROUNDS} rounds. Merge rare levels, or use fewer terms.",
+    "many_sums": f"With it, a round would need more than {MAX_SUMS:,} sums. Move it to a plan of its own.",
+    "wrong_numbers": "Its totals allow no result. Look for huge or constant values; or else a site sent wrong sums.",
+}
+"""The study's own reasons, beside ``Analysis.reasons``."""
+_CAUSES: dict[RemarkKind, str] = {
+    **OBSTACLES,
+    "may_be_unlisted": "{column} may have a word that the plan does not list",
+}
+_ADVICE = {**PLAN_ADVICE, "may_be_unlisted": "list all its categories under [variables]"}
+
+
+class Circumstances(NamedTuple):
+    """What a study's result needs besides its model. ``answers`` come from the sites' joins."""
+
+    config: RunConfig
+    answers: Mapping[str, FitAnswer]
+    is_rehearsal: bool
+
+    @property
+    def minimum(self) -> int:
+        """The strictest minimum of rows."""
+        return max([self.config.share_min_count or 1, *(answer.min_count for answer in self.answers.values())])
+
+
+def reasons_for(analysis: AnyAnalysis, index: int, causes: Collection[Cause], run: Circumstances) -> tuple[str, ...]:
+    """Return the reasons for the refusal of the plan's analysis with this index."""
+    reasons = []
+    for cause in causes:
+        remarked = [*_from_remarks(index, run)] if cause.kind == BY_RULES else []
+        reasons += remarked or [_in_words(cause, analysis, run)]
+        if cause.kind == "step":
+            reasons.append(_with_small_cells(run))
+    return tuple(dict.fromkeys(map(one_line, reasons)))
+
+
+def _in_words(cause: Cause, analysis: AnyAnalysis, run: Circumstances) -> str:
+    reason = analysis.reasons.get(cause.kind) or _OF_STUDY.get(cause.kind, cause.kind)
+    sites = some_of([analysis.plan.sites[site] for site in cause.sites], SHOWN_SITES)
+    return reason.format(subject=cause.subject, sites=sites or "at least one site", minimum=run.config.share_min_count)
+
+
+def _from_remarks(index: int, run: Circumstances) -> Iterator[str]:
+    sites_by_cause = defaultdict[tuple[RemarkKind, str], list[str]](list)
+    for site, answer in run.answers.items():
+        for remark in answer.remarks:
+            if remark.kind in _CAUSES and index in remark.analyses:
+                cause = _CAUSES[remark.kind].format(column=quoted(remark.column), minimum=answer.min_count)
+                sites_by_cause[remark.kind, cause].append(site)
+    for (_, cause), sites in sites_by_cause.items():
+        yield f"At {some_of(sites, SHOWN_SITES)}, {cause}."
+    kinds = dict.fromkeys(kind for kind, _ in sites_by_cause)
+    if kinds.keys() & (OBSTACLES.keys() - BEYOND_APPROVAL):
+        yield _with_small_cells(run)
+    for advice in filter(None, map(_ADVICE.get, kinds)):
+        yield f"{advice[0].upper()}{advice[1:]}."
+
+
+def _with_small_cells(run: Circumstances) -> str:
+    """Return the ways to the same analysis despite small cells."""
+    if run.is_rehearsal:
+        approve = "pass approve_small_cells=True"
+        share = f"pass masked=True, share_min_count={run.minimum}"
+    else:
+        approve = "start the study again, and have these sites run fedbus site approve NAME --small-cells"
+        share = f"they join with --share-min-count, and you add --masked --helper NAME --share-min-count {run.minimum}"
+    if run.config.users < FEWEST_MASKED_SITES or run.config.share_min_count:
+        return f"To allow small cells, {approve}."
+    return f"To allow small cells, {approve}. To apply the minimum to the total instead, {share}."

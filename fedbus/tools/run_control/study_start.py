@@ -1,0 +1,134 @@
+"""Make what a study starts from: its plan for the run's sites, its base model and its manifest.
+
+Other runs need no parser and no analyses, so callers import this module only for a plan.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from pydantic import ValidationError
+
+from fedbus.agents.core.rounds.settings import SettingsConflictError
+from fedbus.agents.core.schemas.fits import MAX_SUMS, FitProgress
+from fedbus.agents.core.schemas.real_users import SiteState
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.studies.expressions import SiteIndex, nodes_of
+from fedbus.agents.core.studies.fit import StudyFit
+from fedbus.agents.core.studies.model import first_model, read_study
+from fedbus.agents.core.studies.plan import StudyPlan
+from fedbus.agents.core.studies.plan_checks import PlanError, variables_of
+from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.artifacts.fit_manifest import StudyManifest
+from fedbus.artifacts.manifest import MAX_NAME_LENGTH, TRAINABLE
+from fedbus.bus.client import Bus
+from fedbus.bus.interface import EventBus, Objects
+from fedbus.data.sites.summary import Summary
+from fedbus.data.wording import listed
+from fedbus.tools.plans.reading import read_plan
+from fedbus.tools.run_control.fit_start import model_file
+from fedbus.tools.run_control.resolving import PreparedRun
+from fedbus.tools.run_control.run_sources import RunObjects, SiteSources, StoredSources
+from fedbus.tools.run_control.site_budgets import base_model_of
+from fedbus.tools.run_control.site_lookup import SiteDirectory, site_states
+
+_SHOWN_SITES = 20
+
+
+async def summaries_for_plan(bus: EventBus, sites: Sequence[str]) -> dict[str, bytes]:
+    """Return the summaries that these sites have sent. Raise WrongUsageError if one has a privacy budget."""
+    assert isinstance(bus, Bus | SiteDirectory)
+    states = [state for state in await site_states(bus) if state.site in sites]
+    _refuse_budgets(states)
+    offering = [state for state in states if state.withheld != "declined"]
+    return {state.site: await bus.objects.get(state.summary) for state in offering if state.summary}
+
+
+def _refuse_budgets(states: Sequence[SiteState]) -> None:
+    if with_budget := [state.site for state in states if state.budget]:
+        hint = "fit one model with noise: `sources.model=linear` with `sources.like=schema.json`"
+        if others := [state.site for state in states if not state.budget]:
+            hint += f"; or leave these sites out: `sites={','.join(others)}`"
+        names = listed(with_budget, _SHOWN_SITES)
+        raise WrongUsageError(f"a plan has no noise, so the privacy budget of {names} does not allow it", hint=hint)
+
+
+def with_plan(run: PreparedRun, path: Path, summaries: Mapping[str, bytes], note: Callable[[str], None]) -> PreparedRun:
+    """Return the run with the plan of a file. Raise PlanError for a mistake in it."""
+    config = run.config
+    valid = {}
+    for site, content in summaries.items():
+        with suppress(ValidationError):
+            valid[site] = Summary.model_validate_json(content)
+    if silent := [site for site in config.sites if site not in valid]:
+        note(f"no usable summary has come from {listed(silent, _SHOWN_SITES)}, so the plan may not fit there")
+    plan = read_plan(path, valid, config.sites, is_masked=config.protection is not None, note=note)
+    return replace(run, sources=_sources_of(plan, config))
+
+
+async def adapted_study(run: PreparedRun, states: Sequence[SiteState], objects: Objects) -> PreparedRun:
+    """Give the stored plan of an earlier run the new run's sites and masks. Raise FedbusError if it cannot run."""
+    _refuse_budgets(states)
+    content = await base_model_of(run, objects) if isinstance(run.sources, RunObjects) else None
+    if content is None:
+        return run
+    try:
+        plan = read_study(content).plan
+    except ValidationError:
+        raise _unsuitable_model() from None
+    if plan.sites != run.config.sites and _refers_to_sites(plan):
+        raise WrongUsageError(
+            "the earlier plan selects or groups rows by their site, so it has to be read again for other sites",
+            hint="add `sources.plan=FILE`",
+        )
+    return replace(run, sources=_sources_of(_for_run(plan, run.config), run.config))
+
+
+def _refers_to_sites(plan: StudyPlan) -> bool:
+    variables = [*plan.where, *(variable for entry in plan.entries for variable in variables_of(entry))]
+    return any(isinstance(node, SiteIndex) for variable in variables for node in nodes_of(variable.expression))
+
+
+def _for_run(plan: StudyPlan, config: RunConfig) -> StudyPlan:
+    return plan.model_copy(update={"sites": config.sites, "is_masked": config.protection is not None})
+
+
+def _sources_of(plan: StudyPlan, config: RunConfig) -> SiteSources:
+    content = first_model(plan).to_bytes()
+    most_sums(content, config)
+    name = plan.title[:MAX_NAME_LENGTH] or "Study"
+    manifest = StudyManifest(name=name, analyses=len(plan.entries), files={TRAINABLE: model_file(content)})
+    return SiteSources(Path(), manifest, {"classes": ()}, base_model=content)
+
+
+def most_sums(base_model: bytes, config: RunConfig) -> int:
+    """Return the length of the largest update that the plan alone determines. Raise PlanError if it is too long."""
+    model = read_study(base_model)
+    length = max(StudyFit(config).layout_of(model).length, sum(model.open_lengths.values()))
+    if length > MAX_SUMS:
+        message = f"the plan needs {length:,} sums from each site in one round, and the limit is {MAX_SUMS:,}"
+        raise PlanError(message, hint="divide its analyses among several plans")
+    return length
+
+
+async def first_sums_of_study(objects: Objects, config: RunConfig, sources: StoredSources) -> FitProgress:
+    """Return what round 1 asks for. Raise FedbusError unless the base model is a new plan for these settings."""
+    content = await objects.get(sources.base_model)
+    with suppress(ValidationError):
+        manifest = StudyManifest.model_validate_json(await objects.get(sources.artifacts))
+        model = read_study(content)
+        is_new = content == first_model(_for_run(model.plan, config)).to_bytes()
+        if is_new and sources.base_model.sha256 == manifest.files[TRAINABLE].sha256:
+            most_sums(content, config)
+            return FitProgress(sums=StudyFit(config).layout_of(model).length)
+    raise _unsuitable_model()
+
+
+def _unsuitable_model() -> SettingsConflictError:
+    return SettingsConflictError(
+        "the base model is not a new plan for the run's sites and masks",
+        hint="start the run with `sources.plan=FILE`, and with the coordinator's version of fedbus",
+    )
