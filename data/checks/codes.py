@@ -49,6 +49,7 @@ _USUAL_CODE_PARTS = 3
 """A usual code lies more than a third of the other values' range away from them, so that an age of 99 is not a code."""
 _FAR_RANGES = 2
 """Any other number lies this many ranges away, because its distance is the only evidence."""
+_LARGEST_PLAUSIBLE = 99
 _FEW_CODES = 3
 """Up to this many codes are advised with their columns. With more, `--gap-code -9` for all columns is shorter."""
 
@@ -112,6 +113,17 @@ def find_codes_by_column(survey: Survey) -> Iterator[Finding]:
         codes |= {*_far_codes_in(column, declared, (entry.low, entry.high))}
         if undeclared := sorted(codes.difference(declared)):
             yield _code_in_schema(entry, column, undeclared)
+
+
+def codes_among(numbers: Numbers) -> list[float]:
+    """Return the frequent and the far codes among finite numbers that no schema describes."""
+    if not len(numbers):
+        return []
+    values, counts = np.unique(numbers, return_counts=True)
+    low, _, high = np.quantile(numbers, _ONE_DEVIATION).tolist()
+    # A few rows do not show the usual range, so that a real 9 or 99 would stand out among them.
+    usual = low, max(high, _LARGEST_PLAUSIBLE)
+    return sorted({*_outer_codes(values, counts, len(numbers), set()), *far_codes(values, counts, usual)})
 
 
 def _far_codes_in(column: Column, declared: Sequence[float], usual: tuple[float, float]) -> list[float]:
@@ -202,8 +214,12 @@ def _text(code: float) -> str:
 
 
 def _codes_in(column: Column, confirmed: set[float]) -> Iterator[_Code]:
+    for value in _outer_codes(*column.tally, len(column.survey.sample), confirmed):
+        yield _Code(column, value)
+
+
+def _outer_codes(values: Numbers, counts: Indices, all_rows: int, confirmed: set[float]) -> Iterator[float]:
     """Yield the codes among a column's smallest values, then among its largest. `confirmed` are codes elsewhere."""
-    values, counts = column.tally
     for is_low in (True, False):
         # Try the outermost three values together, then two, then one. Two others must remain, to measure their step.
         for size in range(_MAX_ADJACENT_CODES, 0, -1):
@@ -212,12 +228,12 @@ def _codes_in(column: Column, confirmed: set[float]) -> Iterator[_Code]:
             suspects = values[:size].tolist()
             rows = int(counts[:size].sum())
             is_confirmed = confirmed.issuperset(suspects)
-            fewest_rows = max(_MIN_ROWS_PER_CODE * size, len(column.survey.sample) / _RAREST_ONE_IN)
+            fewest_rows = max(_MIN_ROWS_PER_CODE * size, all_rows / _RAREST_ONE_IN)
             if rows < fewest_rows and not is_confirmed:
                 continue
             end = _End(suspects, rows, values[size:], counts[size:], is_low, is_confirmed)
             if end.has_codes():
-                yield from (_Code(column, value) for value in suspects)
+                yield from suspects
                 values = end.rest
                 counts = end.rest_counts
         # Bring the largest values to the front, to judge the other end.

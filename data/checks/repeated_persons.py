@@ -31,23 +31,42 @@ def find_repeated_persons(survey: Survey, persons: Column | None, contents: Mapp
         persons: the result of `person_column`.
         contents: all rows of the site's table, also with the columns that it leaves out, as it often does with ids.
     """
-    named = [name for name in contents if has_person_name(name) or words_of(name) in _ID_NAMES]
-    candidates = {name: contents[name] for name in named if _has_names(contents[name])}
+    candidates = _named_as_persons(contents)
     # A column with a telling name decides, also if its values do not recur.
     if persons is not None and not candidates:
         candidates = {persons.name: contents[persons.name] if persons.name in {*contents} else persons.content}
-    if not candidates:
+    name = _with_repeats(candidates)
+    if name is None:
         return
-    # `id` may number the visits beside a `patient`, so the column with the fewest values counts.
-    name = min(candidates, key=lambda name: candidates[name].distinct)
     content = candidates[name]
-    if content.filled - content.distinct <= _HARMLESS_SHARE * content.filled:
-        return
     evidence = f"{content.filled:,} rows have only {content.distinct:,} different values in {name}"
     advice = "if these are persons, the intervals of a fit are too narrow; keep one row for each"
     is_input = any(column.name == name for column in survey.inputs)
     found = finding(REPEATED_PERSONS, evidence, advice, doubtful=False)
     yield found.model_copy(update={"column": name if is_input else ""})
+
+
+def repeated_persons_in(contents: Mapping[str, Content]) -> str | None:
+    """Return the column whose name says that it has persons, if they recur. This needs no label."""
+    return _with_repeats(_named_as_persons(contents))
+
+
+def has_many_repeats(rows: int, persons: int) -> bool:
+    """Return whether so many rows of so many persons make intervals too narrow."""
+    return rows - persons > _HARMLESS_SHARE * rows
+
+
+def _named_as_persons(contents: Mapping[str, Content]) -> dict[str, Content]:
+    named = [name for name in contents if has_person_name(name) or words_of(name) in _ID_NAMES]
+    return {name: contents[name] for name in named if _has_names(contents[name])}
+
+
+def _with_repeats(candidates: Mapping[str, Content]) -> str | None:
+    if not candidates:
+        return None
+    # `id` may number the visits beside a `patient`, so the column with the fewest values counts.
+    name = min(candidates, key=lambda name: candidates[name].distinct)
+    return name if has_many_repeats(candidates[name].filled, candidates[name].distinct) else None
 
 
 def _has_names(content: Content) -> bool:

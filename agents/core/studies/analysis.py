@@ -39,6 +39,10 @@ class Part(ABC, Generic[State]):
         The phrase is empty for all rows of the analysis. Sets that are only counted are left out.
         """
 
+    def summed_over(self, phrase: str) -> Sequence[PlanVariable] | None:
+        """Return the variables whose values the sums add up over one set. None stands for all of the entry."""
+        return None
+
     @abstractmethod
     def counts(self) -> Floats:
         """Return the counts from which ``Analysis.small_cells`` decides. Those of several sites add up."""

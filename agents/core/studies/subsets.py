@@ -1,22 +1,25 @@
 """Find the analyses of a plan whose sets of rows are nearly equal.
 
 The difference of two sums describes the rows that only one of them has. Two sets are *close* if there are such rows,
-but fewer than the minimum. Of two analyses with close sets, the later one is refused.
+but fewer than the minimum, and if their sums share a column. Of two analyses with close sets, the later one is refused.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from functools import lru_cache
-from itertools import chain, islice, zip_longest
+from itertools import chain, groupby, islice, zip_longest
 from typing import Any, NamedTuple
 
 import numpy as np
 
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.studies.analysis import Analysis, Part
-from fedbus.agents.core.studies.expressions import Frame, Mask
+from fedbus.agents.core.studies.expressions import Frame, Mask, columns_of
+from fedbus.agents.core.studies.plan import PlanVariable
+from fedbus.agents.core.studies.plan_checks import variables_of
 from fedbus.agents.core.studies.refusals import Refusal
+from fedbus.data.tables.spellings import folded
 
 MAX_SHARED_SUBSETS = 1_000
 """Most sets that are compared in the total of all sites. Their pairs then take 4 MB of an update."""
@@ -24,10 +27,11 @@ _CACHED_PLANS = 4
 
 
 class Subset(NamedTuple):
-    """The index of an analysis, and a key of its ``Part.subsets``."""
+    """The index of an analysis, a key of its ``Part.subsets``, and the ``folded`` names of the summed columns."""
 
     analysis: int
     phrase: str
+    columns: frozenset[str]
 
 
 class ClosePair(NamedTuple):
@@ -49,11 +53,13 @@ class SiteSubsets:
         self._minimum = minimum
 
     def differences(self, position: int) -> Floats:
-        """Return by how many rows one set differs from each set, counting only up to the minimum."""
+        """Return by how many rows one set differs from each set, up to the minimum. Unrelated sets have that."""
         differences = np.full(len(self._subsets), float(self._minimum))
-        has_near_size = np.abs(self._sizes - self._sizes[position]) < self._minimum
-        rows = np.bitwise_count(self._bits[has_near_size] ^ self._bits[position]).sum(axis=1)
-        differences[has_near_size] = np.minimum(rows, self._minimum)
+        near_in_size = np.flatnonzero(np.abs(self._sizes - self._sizes[position]) < self._minimum).tolist()
+        columns = self._subsets[position].columns
+        related = [other for other in near_in_size if not columns.isdisjoint(self._subsets[other].columns)]
+        rows = np.bitwise_count(self._bits[related] ^ self._bits[position]).sum(axis=1)
+        differences[related] = np.minimum(rows, self._minimum)
         return differences
 
     def close_pair(self, analysis: int, others: Collection[int]) -> ClosePair | None:
@@ -74,10 +80,9 @@ class SharedSubsets:
     def __init__(self, analyses: Sequence[Analysis[Any, Any]]) -> None:
         self._plan = analyses[0].plan
         no_rows = Frame({column.name: np.zeros(0) for column in self._plan.columns}, rows=0, site=0)
-        by_analysis = [
-            [Subset(index, phrase) for phrase in analysis.part_of(no_rows).subsets()]
-            for index, analysis in enumerate(analyses)
-        ]
+        self._analyses = analyses
+        subsets = masks_of(analyses, [analysis.part_of(no_rows) for analysis in analyses])
+        by_analysis = [[*group] for _, group in groupby(subsets, lambda subset: subset.analysis)]
         # The analyses take turns, so that the limit drops only the last sets of those with the most.
         in_turns = filter(None, chain.from_iterable(zip_longest(*by_analysis)))
         self._subsets: list[Subset] = [*islice(in_turns, MAX_SHARED_SUBSETS)]
@@ -85,16 +90,16 @@ class SharedSubsets:
         self.length = len(self._pairs[0])
 
     def differences(self, parts: Sequence[Part[Any] | None], rows: int, minimum: int) -> Floats:
-        """Return ``length`` counts for a site with so many rows. None stands for an analysis that it refuses."""
+        """Return ``length`` counts for a site with so many rows. They are NaN for the parts that are None."""
         if not self.length:
             return np.zeros(0)
-        masks = masks_of(parts)
+        masks = masks_of(self._analyses, parts)
         empty = np.zeros(rows, bool)
         own = SiteSubsets({subset: masks.get(subset, empty) for subset in self._subsets}, minimum)
         differences = np.array([*map(own.differences, range(len(self._subsets)))])
         is_refused = np.array([parts[subset.analysis] is None for subset in self._subsets])
-        differences[is_refused] = 0
-        differences[:, is_refused] = 0
+        differences[is_refused] = np.nan
+        differences[:, is_refused] = np.nan
         return differences[self._pairs]
 
     def refusals(self, total: Floats, still_open: Collection[int], minimum: int) -> dict[int, Refusal]:
@@ -118,13 +123,21 @@ def shared_subsets(analyses: tuple[Analysis[Any, Any], ...]) -> SharedSubsets:
     return SharedSubsets(analyses)
 
 
-def masks_of(parts: Sequence[Part[Any] | None]) -> dict[Subset, Mask]:
-    """Return the sets of a site's parts, without the empty ones."""
+def masks_of(analyses: Sequence[Analysis[Any, Any]], parts: Sequence[Part[Any] | None]) -> dict[Subset, Mask]:
+    """Return the sets of a site's parts."""
     masks = {}
     for index, part in enumerate(parts):
-        if part is not None:
-            masks |= {Subset(index, phrase): mask for phrase, mask in part.subsets().items() if mask.any()}
+        if part is None:
+            continue
+        of_entry = _folded_columns(variables_of(analyses[index].entry))
+        for phrase, mask in part.subsets().items():
+            variables = part.summed_over(phrase)
+            masks[Subset(index, phrase, of_entry if variables is None else _folded_columns(variables))] = mask
     return masks
+
+
+def _folded_columns(variables: Sequence[PlanVariable]) -> frozenset[str]:
+    return frozenset(map(folded, columns_of(*(variable.expression for variable in variables))))
 
 
 def are_close(differences: Floats, minimum: int) -> Mask:

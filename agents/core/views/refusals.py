@@ -1,20 +1,35 @@
-"""Say why a linear fit has stopped before its first step, and how to go on."""
+"""Say why a linear fit or a plan has stopped before its first step, and how to go on."""
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from fedbus.agents.core.schemas.events import UserJoined
-from fedbus.agents.core.schemas.fits import OBSTACLES
+from fedbus.agents.core.schemas.fits import BEYOND_APPROVAL, OBSTACLES, FitAnswer, RemarkKind
 from fedbus.agents.core.schemas.protection import FEWEST_MASKED_SITES
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.views.run import RunView
-from fedbus.data.wording import number_of, one_line, quoted, some_of
+from fedbus.data.wording import and_more, number_of, one_line, quoted, some_of
 
 _SHOWN_SITES = 8
 _SHOWN_COLUMNS = 20
+_SHOWN_ANALYSES = 10
+_SHOWN_CAUSES = 25
+PLAN_ADVICE: dict[RemarkKind, str] = {
+    "small_cells": "for fewer small cells, merge levels, leave the variable out, or give a curve a larger 'every'",
+    "close_subsets": "give close analyses the same rows, for example with !is.na(COLUMN) in the plan's 'where'",
+    "earlier_subsets": "a shared minimum does not cover earlier studies, so put related analyses into one plan",
+    "missing_column": "a site renames a column with --map, and releases one that looks like an id with --allow",
+    "unfit": "the site's log names the values that do not fit. Declare them under [variables], as 'categories' or as "
+    "'missing', or exclude their rows with 'where'",
+}
+"""What the analyst can change about the obstacles of a plan."""
+_INSTEAD_OF_PLAN = (
+    "noise cannot protect a plan, so a site with --epsilon refuses it, and spends nothing. Leave it out with --sites, "
+    "or run --model linear or --model additive with --row-epsilon"
+)
 
 
 class NextCommands(NamedTuple):
@@ -54,6 +69,11 @@ def refusal_of(view: RunView) -> list[str]:
 def refusal_lines(joins: Sequence[UserJoined], config: RunConfig, steps: NextCommands) -> list[str]:
     """Return each cause with its sites, and then the ways on. Return no line if no site has refused."""
     refusals = [joined for joined in joins if joined.problem == "inexact" and joined.fit]
+    if config.is_study:
+        lines = [*_plan_lines(refusals, config, steps)] if refusals else []
+        if any(joined.problem == "needs_noise" for joined in joins):
+            lines.append(_INSTEAD_OF_PLAN)
+        return [*map(one_line, lines)]
     if not refusals:
         return []
     heading = (
@@ -63,6 +83,40 @@ def refusal_lines(joins: Sequence[UserJoined], config: RunConfig, steps: NextCom
     causes = [f"- {cause}" for cause in _causes(refusals)]
     ways = [f"- {way}" for way in _ways_on(joins, refusals, config, steps)]
     return [*map(one_line, [heading, *causes, "ways on:", *ways])]
+
+
+def _plan_lines(refusals: Sequence[UserJoined], config: RunConfig, steps: NextCommands) -> Iterator[str]:
+    yield f"the study waits for the operators at {len(refusals)} of {number_of(config.users, 'sites')}:"
+    answers = {joined.user: joined.fit for joined in refusals if joined.fit}
+    yield from (f"- {line}" for line in _waiting_analyses(answers))
+    yield "causes:"
+    causes = [*_causes(refusals)]
+    yield from (f"- {cause}" for cause in causes[:_SHOWN_CAUSES])
+    if further := and_more(causes, _SHOWN_CAUSES):
+        yield f"- {further}"
+    run = refusals[0].run
+    values = {"run": run, "minimum": max(answer.min_count for answer in answers.values())}
+    kinds = {remark.kind for answer in answers.values() for remark in answer.remarks}
+    yield "ways on:"
+    yield f"- to get these analyses too, {steps.approve.format_map(values)}"
+    yield f"- to get only the other analyses, they run fedbus site approve {run}"
+    if config.users >= FEWEST_MASKED_SITES and "earlier_subsets" not in kinds:
+        yield f"- to apply the minimum to the total under masks, {steps.share.format_map(values)}"
+    yield from (f"- {advice}" for kind, advice in PLAN_ADVICE.items() if kind in kinds)
+
+
+def _waiting_analyses(answers: Mapping[str, FitAnswer]) -> Iterator[str]:
+    """Yield a line for each group of analyses that wait at the same sites, or that these refuse in any case."""
+    sites_by_state = defaultdict[tuple[int, str, str], list[str]](list)
+    for site, answer in answers.items():
+        for index, name in enumerate(answer.analyses):
+            if kinds := {remark.kind for remark in answer.remarks if index in remark.analyses} & {*OBSTACLES}:
+                sites_by_state[index, name, "refused" if kinds & BEYOND_APPROVAL else "waiting"].append(site)
+    names_by_state = defaultdict[tuple[str, tuple[str, ...]], list[str]](list)
+    for (_, name, state), sites in sorted(sites_by_state.items()):
+        names_by_state[state, tuple(sites)].append(name)
+    for (state, same_sites), names in names_by_state.items():
+        yield f"{some_of(names, _SHOWN_ANALYSES)}: {state} at {some_of(same_sites, _SHOWN_SITES)}"
 
 
 def _causes(refusals: Sequence[UserJoined]) -> Iterator[str]:

@@ -59,6 +59,11 @@ class Consent:
         """Whether the operator's present approval includes the small cells of a fit."""
         return self._book.approves_small_cells(self._request)
 
+    @property
+    def is_approved(self) -> bool:
+        """Whether the operator has approved the request. A site that takes part without asking has not."""
+        return self._book.verdict(self._request) == "approved"
+
     def why_waiting(self, *, has_usable_data: bool) -> Waiting | None:
         """Return why the site must not answer now, or None.
 
@@ -84,7 +89,7 @@ class Consent:
             log.info("%s: waits until the site can use its changed data", name)
 
     def explain_inexact(self, cells: OwnCells) -> None:
-        """Log why a linear fit gets no sums, and what the operator can do."""
+        """Log why a linear fit or a plan gets no sums, and what the operator can do."""
         name = self._request.name
         for sentence in (*cells.small, *cells.misfits):
             log.warning("%s: %s", name, sentence)

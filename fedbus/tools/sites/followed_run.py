@@ -241,9 +241,8 @@ class FollowedRun:
             manifest = parse_manifest(started.config.kind, manifest_file.read_bytes(), started.config.fit)
         except ValidationError as error:
             raise unreadable_error("this site cannot read the run's model", error) from None
-        return SiteRun(
-            site.name, started, dataset, manifest, self._work_folder, self._objects.file_of, self._check_active
-        )
+        run = SiteRun(site.name, started, dataset, manifest, self._work_folder, self._objects.file_of)
+        return replace(run, check=self._check_active, site_folder=site.folder)
 
     async def _enter_request(self, run: SiteRun) -> Consent:
         """Record the request for the operator. Raise SiteProblemError if the site's privacy budget rules it out."""
@@ -320,6 +319,7 @@ class FollowedRun:
         untrained = run.manifest.files[TRAINABLE].sha256
         run = replace(run, split_file=choose_split(site.folder / SENT_LOG, folder, run.started, untrained))
         run = replace(run, has_approved_small_cells=bool(self._consent and self._consent.approves_small_cells))
+        run = replace(run, is_approved=bool(self._consent and self._consent.is_approved))
         is_new = not folder.exists()
         create_private_folder(folder)
         try:
@@ -331,10 +331,10 @@ class FollowedRun:
             raise
 
     async def _await_exact_rows(self, participant: Participant, consent: Consent) -> None:
-        """Tell the coordinator why a linear fit gets no sums, and return when the run ends.
+        """Tell the coordinator why a linear fit or a plan gets no sums, and return when the run ends.
 
         Raises:
-            PausedError: the operator has approved the small cells, or has changed the data.
+            PausedError: the operator has approved the run or its small cells, or has changed the data.
         """
         site = self._site
         self._waiting = "inexact"
@@ -344,13 +344,15 @@ class FollowedRun:
             consent.explain_inexact(participant.own_cells or OwnCells())
             await site.gateway.send(participant.joined, self.check_consent)
         while self.feed.finished is None:
+            if consent.is_approved != participant.run.is_approved:
+                raise PausedError("the operator has decided")
             if site.data.usable is not self._version:
                 raise PausedError("the data have changed")
             await asyncio.sleep(DECISION_EVERY_S)
 
     async def _join(self, participant: Participant) -> None:
         """Log what the study does, and tell the coordinator that the site takes part."""
-        for line in describe_study(participant.run):
+        for line in await self._in_thread("reading the study", partial(describe_study, participant.run)):
             log.info("%s: %s", self._run, line)
         joined = participant.joined
         await self._site.gateway.send(joined, self.check_consent)
@@ -359,7 +361,9 @@ class FollowedRun:
         self._site.book.note_progress(self._run, "running")
         counts = ""
         if joined.examples:
-            counts = f" with {joined.examples:,} examples, and {joined.held_out or 0:,} held out"
+            counts = f" with {joined.examples:,} examples"
+            if participant.run.started.config.learning.has_scores:
+                counts += f", and {joined.held_out or 0:,} held out"
         log.info("%s: joined%s", self._run, counts)
 
     # Step 4: the rounds
@@ -369,7 +373,7 @@ class FollowedRun:
         feed = self.feed
         while feed.finished is None and self.problem is None:
             feed.changed.clear()
-            if feed.unscored:
+            if feed.unscored and participant.run.started.config.learning.has_scores:
                 await self._score_next(participant)
             else:
                 await feed.changed.wait()
@@ -491,7 +495,8 @@ class FollowedRun:
     async def _export(self, participant: Participant) -> None:
         folders = await self._in_thread("the export", partial(export_models, self.feed.events, participant))
         for number, folder in folders.items():
-            log.info("%s: the model of round %d is in %s", self._run, number, folder)
+            result = "the report" if participant.run.started.config.is_study else f"the model of round {number}"
+            log.info("%s: %s is in %s", self._run, result, folder)
 
     async def _log_own_scores(self, participant: Participant, model: Ref) -> None:
         """Log the scores without noise, if the site has a privacy budget and has therefore sent only noisy ones."""

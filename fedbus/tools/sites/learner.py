@@ -97,6 +97,8 @@ class SiteRun:
         check: raises an error if the site stops. Slow work calls it at least every second.
         split_file: records how the site divides its examples, also for later runs. A simulated site has none.
         has_approved_small_cells: whether the operator has waived ``--min-count`` for the sums of this fit.
+        is_approved: whether the operator has approved the run, with or without its small cells.
+        site_folder: contains the site's records of earlier runs. A simulated site has none.
     """
 
     site: str
@@ -108,6 +110,8 @@ class SiteRun:
     check: Callable[[], None] = lambda: None
     split_file: Path | None = None
     has_approved_small_cells: bool = False
+    is_approved: bool = False
+    site_folder: Path | None = None
 
     @property
     def own_schema(self) -> Path:

@@ -7,8 +7,10 @@ imports no reader of files and no engine.
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Callable
 from dataclasses import replace
-from typing import Any
+from functools import partial
+from typing import Any, NamedTuple
 
 from fedbus.artifacts.code_manifest import CodeManifest
 from fedbus.artifacts.manifest import ArtifactManifest
@@ -23,6 +25,13 @@ from fedbus.tools.sites.audit import SHOWN_DIGEST
 from fedbus.tools.sites.code_learner import SiteCodeLearner, as_site_problem, check_options
 from fedbus.tools.sites.learner import SiteLearner, SiteProblemError, SiteRun, SiteSetup
 from fedbus.tools.sites.participant import OwnCells, Participant
+
+
+class _SumsKind(NamedTuple):
+    """The two objects of a site that sends sums instead of trained weights."""
+
+    learner: Callable[[SiteSetup, SiteRun], SiteLearner[Any]]
+    participant: type[Participant]
 
 
 def first_summary(setup: SiteSetup) -> bytes | None:
@@ -65,19 +74,8 @@ def open_learner(setup: SiteSetup, run: SiteRun) -> SiteLearner[Any]:
         # Even if own code reads the data and trains, fedbus exports such a model at the end.
         takes_images = isinstance(run.manifest.model, ImageSpec)
         require_extra("photos" if takes_images else "tables")
-    fit = run.started.config.fit
-    if adds_noise(setup, run):
-        from fedbus.tools.sites.private.learner import NoisyLearner
-
-        return NoisyLearner(setup, run)
-    if fit:
-        from fedbus.tools.sites.fits.learner import FitLearner
-
-        return FitLearner(setup, run, fit)
-    if run.started.config.has_class_sums:
-        from fedbus.tools.sites.head_learner import HeadLearner
-
-        return HeadLearner(setup, run)
+    if kind := _sums_kind(setup, run):
+        return kind.learner(setup, run)
     # Code with `load` may train on the examples that fedbus would hold out, so the ONNX graph cannot evaluate for it.
     if source and "load" in source.functions:
         return SiteCodeLearner(setup, run, source)
@@ -128,16 +126,26 @@ def _agreed_code(setup: SiteSetup, run: SiteRun) -> Source | None:
 
 def participant_with(setup: SiteSetup, run: SiteRun, learner: SiteLearner[Any]) -> Participant:
     """Return the site's participant for the result of ``open_learner``."""
+    kind = _sums_kind(setup, run)
+    return kind.participant(setup, run, learner) if kind else Participant(setup, run, learner)
+
+
+def _sums_kind(setup: SiteSetup, run: SiteRun) -> _SumsKind | None:
+    config = run.started.config
     if adds_noise(setup, run):
-        from fedbus.tools.sites.private.learner import NoisyParticipant
+        from fedbus.tools.sites.private.learner import NoisyLearner, NoisyParticipant
 
-        return NoisyParticipant(setup, run, learner)
-    if run.started.config.fit:
-        from fedbus.tools.sites.fits.learner import FitParticipant
+        return _SumsKind(NoisyLearner, NoisyParticipant)
+    if config.is_study:
+        from fedbus.tools.sites.studies.learner import StudyLearner, StudyParticipant
 
-        return FitParticipant(setup, run, learner)
-    if run.started.config.has_class_sums:
-        from fedbus.tools.sites.head_learner import HeadParticipant
+        return _SumsKind(StudyLearner, StudyParticipant)
+    if config.table_fit:
+        from fedbus.tools.sites.fits.learner import FitLearner, FitParticipant
 
-        return HeadParticipant(setup, run, learner)
-    return Participant(setup, run, learner)
+        return _SumsKind(partial(FitLearner, name=config.table_fit), FitParticipant)
+    if config.has_class_sums:
+        from fedbus.tools.sites.head_learner import HeadLearner, HeadParticipant
+
+        return _SumsKind(HeadLearner, HeadParticipant)
+    return None

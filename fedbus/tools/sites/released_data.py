@@ -12,6 +12,8 @@ from __future__ import annotations
 import hashlib
 import json
 import secrets
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
@@ -25,6 +27,7 @@ from fedbus.bus.process.files import replacing
 from fedbus.bus.process.systems import create_private_folder
 from fedbus.data.sites.content_keys import Keys
 from fedbus.data.sites.mapping import new_names
+from fedbus.data.sites.source import SiteSource
 from fedbus.data.sites.versions import compared_columns, differing_rows, version_keys
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import number_of
@@ -92,9 +95,7 @@ class ComparedRows:
         """Record that the site answers on these rows. Call it before anything about them leaves."""
         if self._path.exists():
             return
-        create_private_folder(self.folder)
-        with replacing(self.folder / _KEY, mode=0o600) as file:
-            file.write(self.key)
+        write_key(self.folder, self.key)
         data, held_out = self.present.parts
         with replacing(self._path, mode=0o600) as file:
             np.savez(file, columns=np.array(self.present.columns, str), data=data, held_out=held_out)
@@ -109,15 +110,12 @@ def compare_rows(setup: SiteSetup, site_folder: Path) -> ComparedRows:
         WrongUsageError: the record of the versions is damaged. The readers of files raise their own errors.
     """
     folder = site_folder / RELEASED
-    key, earlier = _read_record(folder)
+    with reading_record(folder):
+        earlier = {path: _read_version(path) for path in folder.glob("*.npz")}
+        key = read_key(folder)
     with parsed_data(setup, lambda sentence: None) as mapped:
         source = mapped.unmapped or mapped
-        headers = source.data.columns if isinstance(source.data, Table) else {}
-        # Ids are not compared, because an export may renumber them. But columns that the operator has released with
-        # --allow are compared, and that option names them as they are called after --map.
-        names = zip(headers, new_names(headers, setup.mapping), strict=True)
-        allowed_headers = [header for header, mapped_name in names if mapped_name in setup.allowed]
-        present_columns = compared_columns(source, allowed_headers)
+        present_columns = columns_to_compare(source, setup)
         # Compare with each earlier version on that version's columns. Otherwise, an added column would make all rows
         # differ, and a single new row would go unnoticed.
         selections = {present_columns, *(version.columns for version in earlier.values())}
@@ -132,10 +130,22 @@ def compare_rows(setup: SiteSetup, site_folder: Path) -> ComparedRows:
     return ComparedRows(folder, key, _Hashed(present_columns, now[present_columns]), setup.min_count, too_close)
 
 
+def columns_to_compare(unmapped: SiteSource, setup: SiteSetup) -> tuple[str, ...]:
+    """Return the columns by which later versions recognise the rows."""
+    headers = unmapped.data.columns if isinstance(unmapped.data, Table) else {}
+    # Ids are not compared, because an export may renumber them. But columns that the operator has released with
+    # --allow are compared, and that option names them as they are called after --map.
+    names = zip(headers, new_names(headers, setup.mapping), strict=True)
+    return compared_columns(unmapped, [header for header, mapped_name in names if mapped_name in setup.allowed])
+
+
 def _hashed(keys: Keys | int, secret: bytes) -> Keys | int:
-    """Hash the 64-bit fingerprint (key) of each row with the secret, and sort them. Return a row count unchanged."""
-    if isinstance(keys, int):
-        return keys
+    """Return the sorted ``keyed_hashes``, or a row count unchanged."""
+    return keys if isinstance(keys, int) else np.sort(keyed_hashes(keys, secret))
+
+
+def keyed_hashes(keys: Keys, secret: bytes) -> Keys:
+    """Hash the 64-bit fingerprint (key) of each row with the secret."""
     keyed = hashlib.blake2s(key=secret, digest_size=8)
     hashes = bytearray()
     for key in keys.tolist():
@@ -143,20 +153,32 @@ def _hashed(keys: Keys | int, secret: bytes) -> Keys | int:
         row_hash = keyed.copy()
         row_hash.update(key.to_bytes(8))
         hashes += row_hash.digest()
-    return np.sort(np.frombuffer(hashes, "<u8"))
+    return np.frombuffer(hashes, "<u8")
 
 
-def _read_record(folder: Path) -> tuple[bytes, dict[Path, _Hashed]]:
-    """Return the key of the hashes, which is new if there are none yet, and the earlier versions by file."""
+def read_key(folder: Path) -> bytes:
+    """Return the key of a folder's hashes, which is new if there are none yet."""
+    key = (folder / _KEY).read_bytes() if any(folder.glob("*.npz")) else secrets.token_bytes(_KEY_BYTES)
+    if len(key) != _KEY_BYTES:
+        raise ValueError("its key has another length")
+    return key
+
+
+def write_key(folder: Path, key: bytes) -> None:
+    """Create the folder of a record, with its key."""
+    create_private_folder(folder)
+    with replacing(folder / _KEY, mode=0o600) as file:
+        file.write(key)
+
+
+@contextmanager
+def reading_record(folder: Path) -> Iterator[None]:
+    """Turn the errors of a damaged record into WrongUsageError."""
     try:
-        versions = {path: _read_version(path) for path in folder.glob("*.npz")}
-        key = (folder / _KEY).read_bytes() if versions else secrets.token_bytes(_KEY_BYTES)
-        if len(key) != _KEY_BYTES:
-            raise ValueError("its key has another length")
+        yield
     except (OSError, ValueError, KeyError, EOFError, BadZipFile) as error:
         hint = "restore it from a backup, or delete it; the site then forgets on which data it has answered"
         raise WrongUsageError(f"{folder.absolute()} is damaged: {error}", hint=hint) from None
-    return key, versions
 
 
 def _read_version(path: Path) -> _Hashed:

@@ -30,8 +30,14 @@ def describe_study(run: SiteRun) -> list[str]:
 
     The texts come from the coordinator. ``one_line`` keeps them from forging further lines in the site's log.
     """
-    lines = [*data_lines(run.dataset, _names), model_line(run), settings_line(run.started.config)]
-    return [one_line(line) for line in lines]
+    if run.started.config.is_study:
+        # Imported here, because only a plan needs its analyses.
+        from fedbus.tools.sites.studies.screen import plan_lines, requested_study
+
+        lines = [*plan_lines(requested_study(run).plan)]
+    else:
+        lines = [*data_lines(run.dataset, _names), model_line(run)]
+    return [one_line(line) for line in (*lines, settings_line(run.started.config))]
 
 
 def data_lines(dataset: RunDataset, names: Callable[[Sequence[str]], str]) -> Iterator[str]:

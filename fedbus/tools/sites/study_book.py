@@ -38,7 +38,7 @@ SUMMARY = "@summary"
 OPEN = "open"
 """The ``Request.progress`` of a run that has not ended, while the site waits or has refused it."""
 INEXACT = "waits: small cells, or cells that do not fit"
-"""That of a linear fit to which the site cannot send exact sums."""
+"""That of a linear fit or a plan to which the site cannot send exact sums."""
 M = TypeVar("M", bound=BaseModel)
 Verdict = Literal["approved", "unasked", "undecided", "declined"]
 """``unasked`` means that the site needs no approval and takes part, and ``undecided`` that it waits for one."""
@@ -62,6 +62,7 @@ class Request(BaseModel):
         lines: the request in plain words.
         misfits: sentences on cells that do not fit. They have exact counts, so the log does not get them.
         small_cells: such sentences on the small cells of a fit. None if the study has no such cells to approve.
+        is_plan: whether an approval without the small cells still lets the other analyses go on.
         content: the whole request, or the summary, as JSON. It has a file of its own.
         replaces: whether the site has had other content under this name.
         renewals: how often the run has asked for more releases than were approved. Each needs a new approval.
@@ -74,6 +75,7 @@ class Request(BaseModel):
     lines: list[str]
     misfits: list[str] = []
     small_cells: list[str] | None = None
+    is_plan: bool = False
     content: str = Field(default="", exclude=True)
     time: datetime = Field(default_factory=_now)
     replaces: bool = False

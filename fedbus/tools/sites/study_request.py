@@ -95,15 +95,10 @@ def run_request(terms: SiteTerms, run: SiteRun, start_id: str) -> Request:
     """
     started = run.started
     by = started.by or "an unnamed person"
+    describe = _plan_lines if started.config.is_study else _model_lines
     lines = [
         f"asked by: {by!r}, as the coordinator at {terms.coordinator} states",
-        *_data_lines(run.dataset),
-    ]
-    if terms.setup.mapping:
-        lines.append(f"your --map: {_names(terms.setup.mapping)}")
-    lines += [
-        model_line(run),
-        *_release_lines(terms, run),
+        *describe(terms, run),
         _mask_line(terms, started),
         settings_line(started.config),
     ]
@@ -114,9 +109,33 @@ def run_request(terms: SiteTerms, run: SiteRun, start_id: str) -> Request:
         "site": terms.choices,
     }
     request = _request(started.run, by, lines, json.dumps(content, indent=1, sort_keys=True), terms)
+    request.is_plan = started.config.is_study
     if run.dataset.table:
         request.misfits = _misfits(terms.setup, run.dataset.table)
     return request
+
+
+def _model_lines(terms: SiteTerms, run: SiteRun) -> list[str]:
+    return [*_data_lines(run.dataset), *_map_lines(terms.setup), model_line(run), *_release_lines(terms, run)]
+
+
+def _plan_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
+    # Imported here, because only a plan needs its analyses.
+    from fedbus.tools.sites.studies.screen import plan_lines, requested_study, sent_lines
+
+    plan = requested_study(run).plan
+    yield from plan_lines(plan)
+    yield from _map_lines(terms.setup)
+    if adds_noise(terms.setup, run):
+        yield "sends: nothing, because noise cannot protect a plan"
+        return
+    yield from sent_lines(plan, terms.setup)
+    yield from _minimum_lines(terms.setup, run.started.config)
+    yield _noise_line(run.started)
+
+
+def _map_lines(setup: SiteSetup) -> list[str]:
+    return [f"your --map: {_names(setup.mapping)}"] if setup.mapping else []
 
 
 def _request(name: str, by: str, lines: Iterable[str], content: str, terms: SiteTerms) -> Request:
@@ -203,7 +222,8 @@ def _sent_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
     times = "once" if config.rounds == 1 else f"up to {config.rounds:,} times"
     yield f"sends {times}: {update}"
     if config.fit:
-        yield from _fit_lines(terms.setup, config)
+        yield from _minimum_lines(terms.setup, config)
+        yield "sends on joining: the names of columns with small cells, or with cells that do not fit"
     if config.has_class_sums:
         yield _revealed_line(run)
     if terms.setup.keeps_scores:
@@ -219,13 +239,12 @@ def _sent_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
         yield "sends with the last scores: predicted and observed means in groups of held-out rows"
 
 
-def _fit_lines(setup: SiteSetup, config: RunConfig) -> Iterator[str]:
+def _minimum_lines(setup: SiteSetup, config: RunConfig) -> Iterator[str]:
     if setup.shares_min_count_in(config):
         yield (
             f"minimum: {config.share_min_count} rows in the total of all {config.users} sites, instead of your own "
             "(--share-min-count). The coordinator first gets that total's counts, also those below the minimum"
         )
-    yield "sends on joining: the names of columns with small cells, or with cells that do not fit"
 
 
 def _revealed_line(run: SiteRun) -> str:
@@ -246,9 +265,10 @@ def _mask_line(terms: SiteTerms, started: RunStarted) -> str:
     helpers = contents_of(started).helpers
     if not helpers:
         return "masks: none; the coordinator sees what this site sends"
+    unmasked = "scores have" if started.config.learning.has_scores else "what it sends on joining has"
     promise = (
         f"masks: the coordinator gets only the total of at least {terms_of(started.config).min_users} sites' updates "
-        f"(helpers: {_names(helpers)}); scores have no masks"
+        f"(helpers: {_names(helpers)}); {unmasked} no masks"
     )
     if terms.policy.pins:
         return f"{promise}; the site checks the key of {_names(terms.policy.pins)}"

@@ -143,6 +143,13 @@ def _missing(name: str, reason: str, hint: str) -> SiteProblemError:
     return SiteProblemError("missing_column", message, hint=hint, column=name)
 
 
+def misfits_in_words(name: str, cells: Counter[str], location: str) -> str:
+    """Describe the cells of a column that do not fit, for the site's operator."""
+    examples = listed(quoted(cell) for cell, _ in cells.most_common())
+    rows = number_of(cells.total(), "rows")
+    return f"{quoted(name)} does not fit the study in {rows} ({examples}), first in {location}"
+
+
 def check_width(table: Table, column: Declared) -> None:
     """Refuse a column whose cells have more or fewer numbers than the schema declares."""
     declared = column.width if isinstance(column, NumberColumn) else 1

@@ -33,6 +33,10 @@ _SMALL_CELLS = (
     "rows have in every column of the study; those over a single row show that row. With masks, the coordinator sees "
     "only the total of all sites."
 )
+_SMALL_CELLS_OF_PLAN = (
+    "Sums over a few rows show what these rows have, and so do two sums that are only a few rows apart. A single row "
+    "would be shown exactly. With masks, only the total of all sites is seen."
+)
 
 
 def studies(name: StudyName = "", out: Folder = Path()) -> None:
@@ -51,7 +55,7 @@ def approve(
         bool,
         typer.Option(
             "--small-cells",
-            help="For a linear or additive model: also send sums that describe fewer rows than --min-count.",
+            help="For a plan, linear or additive model: also send sums that describe fewer rows than --min-count.",
         ),
     ] = False,
     out: Folder = Path(),
@@ -88,7 +92,7 @@ def refuse(name: StudyName, out: Folder = Path()) -> None:
 def _check_small_cells(book: StudyBook, request: Request) -> None:
     name = request.name
     if request.small_cells is None:
-        message = f"{name} has no small cells to approve: only a linear or additive model without noise can have any"
+        message = f"{name} has no small cells to approve: only a plan, or a linear or additive model without noise can have any"
         raise WrongUsageError(message, hint="leave --small-cells out, or wait until the site has read its data")
     if not book.has_shown_small_cells(request):
         message = f"you have not seen the small cells of {name}, so nothing was approved"
@@ -158,14 +162,22 @@ def _print_study(book: StudyBook, request: Request) -> None:
         _print(line)
     for misfit in request.misfits:
         _print(f"only you see this: {misfit}")
+    has_two_approvals = request.is_plan and bool(request.small_cells)
+    if has_two_approvals:
+        _print("small cells and nearly equal sets of rows; only you see these counts:")
     for cell in request.small_cells or ():
-        _print(f"small cell, only you see the count: {cell}")
+        _print(f"- {cell}" if request.is_plan else f"small cell, only you see the count: {cell}")
     if name == SUMMARY:
         for line in book.content_file(request).read_text("utf-8").split("\n"):
             typer.echo(one_line(_NOISY_COUNTS.sub("[counts with noise]", line)))
     typer.echo(f"every detail: {book.content_file(request)}")
     book.note_shown(request)
-    if not request.is_over:
+    if has_two_approvals and not request.is_over:
+        _print(_SMALL_CELLS_OF_PLAN)
+        typer.echo(f"to answer these analyses too: {book.command('approve', name)} --small-cells")
+        typer.echo(f"to answer only the others: {book.command('approve', name)}")
+        typer.echo(f"to answer none: {book.command('refuse', name)}")
+    elif not request.is_over:
         typer.echo(f"to decide: {book.command('approve', name)}, or {book.command('refuse', name)}")
         if request.small_cells:
             _print(_SMALL_CELLS)

@@ -17,12 +17,12 @@ from fedbus.agents.core.fits.table_fit import TableFit
 from fedbus.agents.core.schemas.fits import MAX_REMARKS, OBSTACLES, FitAnswer, Remark
 from fedbus.data.findings import CODES, REPEATED_PERSONS
 from fedbus.data.tables.schema import CategoryColumn, TableSchema, names_of
-from fedbus.data.wording import listed, number_of, quoted
+from fedbus.data.wording import listed, quoted
 from fedbus.tools.sites.fits.reading import ReadRows
 from fedbus.tools.sites.fits.rows import SiteRows, are_offered, exact_rows, guarded_rows
 from fedbus.tools.sites.fits.small_cells import small_cells
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
-from fedbus.tools.sites.table_fit import MAP_HINT
+from fedbus.tools.sites.table_fit import MAP_HINT, misfits_in_words
 
 
 class Admission(NamedTuple):
@@ -152,7 +152,4 @@ def _on_gaps(read: ReadRows, min_count: int) -> Iterator[Remark]:
 
 def _misfits_in_words(read: ReadRows) -> Iterator[str]:
     for index, misfit in read.misfits.items():
-        name = quoted(read.rows.formula.variables[index].name)
-        examples = listed(quoted(cell) for cell, _ in misfit.cells.most_common())
-        rows = number_of(misfit.cells.total(), "rows")
-        yield f"{name} does not fit the study in {rows} ({examples}), first in {misfit.location}"
+        yield misfits_in_words(read.rows.formula.variables[index].name, misfit.cells, misfit.location)

@@ -17,23 +17,23 @@ from fedbus.agents.core.fits.registry import fit_named
 from fedbus.agents.core.fits.shared_minimum import shared_minimum_fit_of
 from fedbus.agents.core.learning.task import NO_DELTA
 from fedbus.agents.core.learning.threads import one_thread
-from fedbus.agents.core.privacy.client_rules import statements_in
 from fedbus.agents.core.schemas.events import UserJoined
 from fedbus.agents.core.schemas.fits import MAX_ROWS_DESCRIPTION_BYTES, CalibrationGroup, FitName
-from fedbus.agents.core.schemas.protection import FEWEST_MASKED_SITES
 from fedbus.agents.core.schemas.real_users import PROBLEMS, Problem, ScoreSums, UserSums
 from fedbus.agents.core.schemas.results import Score
-from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.bus.schemas.values import Ref
+from fedbus.data.tables.spellings import folded
 from fedbus.data.wording import listed
 from fedbus.tools.sites.fits.admission import admission_of
 from fedbus.tools.sites.fits.contributor import GuardedContributor
+from fedbus.tools.sites.fits.guards import check_total
 from fedbus.tools.sites.fits.reading import read_rows
 from fedbus.tools.sites.learner import LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained
 from fedbus.tools.sites.outdated import unreadable_error
 from fedbus.tools.sites.participant import OwnCells, Participant, SiteScores
+from fedbus.tools.sites.released_subsets import AskedRows, ReleasedSubsets
 
 _REMEDY = "to take part, approve its small cells (fedbus site approve --small-cells)"
 _ROWS_FOR_PROGRESS = 1_000
@@ -76,7 +76,13 @@ class FitLearner:
         self._family = family_of(self._formula)
         # This refuses a formula beyond the limits before the site reads its table.
         self._fit.start(self._formula)
-        self.admission = admission_of(read_rows(setup, run, self._formula), self._fit, setup, run)
+        read = read_rows(setup, run, self._formula)
+        self.admission = admission_of(read, self._fit, setup, run)
+        self._unrecorded: tuple[ReleasedSubsets, AskedRows] | None = None
+        if run.site_folder and read.origin and self._fit.is_for_estimates:
+            columns = frozenset(folded(variable.name) for variable in self._formula.variables)
+            used = AskedRows(name, columns, self._fit.are_usable(read.rows)[read.origin.positions])
+            self._unrecorded = ReleasedSubsets(run.site_folder, setup, read.origin.source), used
         self.rows = self.admission.rows
         self.contributor = GuardedContributor(self.admission, run, setup.min_count, has_grids=self._fit.has_curves)
         self.sizes = len(self.rows.used), len(self.rows.held_out)
@@ -103,23 +109,19 @@ class FitLearner:
         if self.admission.is_refused:
             raise SiteProblemError("inexact", PROBLEMS["inexact"])
         if self._shares_min_count:
-            self._check_total(model, task.spec)
+            check_total(self._run, task.spec, model.attempt)
         try:
             float_sums = self._solver.sums(self.contributor, content)
             sums = as_integers(float_sums, self._run.started.config.users)
         except SumsTooLargeError as error:
             raise SiteProblemError("too_large", error.message, hint=error.hint) from None
+        sends_only_counts = self._run.started.config.share_min_count and not model.is_counted
+        if self._unrecorded and len(self.rows.used) and not sends_only_counts:
+            record, used = self._unrecorded
+            record.remember(self._run.started.run, [used])
+            self._unrecorded = None
         # The gateway demands at least one example.
         return Trained(NO_DELTA, examples=max(1, len(self.rows.used)), sums=sums)
-
-    def _check_total(self, model: TableModel, spec: TaskSpec) -> None:
-        """Raise SiteProblemError unless the sums can only go into a total of all the run's sites, in one attempt."""
-        helpers = statements_in(spec)
-        fewest_sites = min((helper.min_users for helper in helpers), default=0)
-        mixes_rounds = any(helper.max_staleness for helper in helpers)
-        if fewest_sites < max(FEWEST_MASKED_SITES, self._run.started.config.users) or mixes_rounds or model.attempt > 1:
-            message = "the helpers do not promise that each total has all sites, and at least three"
-            raise SiteProblemError("unprotected", message, hint="ask the coordinator why")
 
     def evaluate(self, content: bytes, task: LocalTask) -> UserSums | Problem:
         """Score a model on the held-out rows, or return the code of the reason why there is no score.

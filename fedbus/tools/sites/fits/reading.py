@@ -20,7 +20,7 @@ from fedbus.agents.runtime.prepared_rows import PreparedRows
 from fedbus.data.class_names import as_classes
 from fedbus.data.findings import POOR_INPUTS, Finding
 from fedbus.data.sites.single_cells import ReadColumn, class_key, word_key
-from fedbus.data.sites.source import Division
+from fedbus.data.sites.source import Division, SiteSource
 from fedbus.data.tables.table import Cells, Table, as_text
 from fedbus.data.wording import Note
 from fedbus.tools.sites.data_files import opened_data
@@ -53,6 +53,13 @@ class Misfit(NamedTuple):
     location: str
 
 
+class RowsOrigin(NamedTuple):
+    """A site's tables, and the position of each of their rows among ``ReadRows.rows``."""
+
+    source: SiteSource
+    positions: Indices
+
+
 class ReadRows(NamedTuple):
     """A site's rows. The keys of ``words`` and ``misfits`` are indices of ``formula.variables``.
 
@@ -66,6 +73,7 @@ class ReadRows(NamedTuple):
             too large for the sums, and unlisted classes.
         findings: the warnings of the data checks.
         are_exact: False for a prepared table that has lost some of its values.
+        origin: None for a prepared table.
     """
 
     rows: Rows
@@ -74,6 +82,7 @@ class ReadRows(NamedTuple):
     misfits: dict[int, Misfit]
     findings: tuple[Finding, ...]
     are_exact: bool = True
+    origin: RowsOrigin | None = None
 
 
 class _Part(NamedTuple):
@@ -137,7 +146,10 @@ def _read_tables(division: Division, setup: SiteSetup, run: SiteRun, formula: Fo
             words[index] = _words(read, parts, is_label=variable is formula.label)
         if any(column.is_misfit.any() for column in read):
             misfits[index] = _misfit(read, parts)
-    return ReadRows(Rows(formula, columns), len(training), words, misfits, findings)
+    positions = np.arange(columns.shape[1])
+    positions[parts[0].rows] = np.arange(len(source.data))
+    origin = RowsOrigin(source, positions)
+    return ReadRows(Rows(formula, columns), len(training), words, misfits, findings, origin=origin)
 
 
 def _checked_rows(side: _Part) -> Indices:

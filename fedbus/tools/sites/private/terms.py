@@ -16,6 +16,11 @@ from fedbus.tools.sites.private.releases import key_of, too_costly
 
 def admitted_fit(setup: SiteSetup, run: SiteRun) -> NoisyFit:
     """Return the run's fit. Raise SiteProblemError if its noise is too weak for the site. This reads no data."""
+    if run.started.config.is_study:
+        hint = "ask the coordinator for a run with --model linear or --model additive, and --row-epsilon"
+        raise SiteProblemError(
+            "needs_noise", "noise cannot protect a plan, so the site spends nothing on it", hint=hint
+        )
     fit = noisy_fit_of(run.started.config)
     table = run.dataset.table
     if fit is None or table is None or family_named(table.family).against_noise:

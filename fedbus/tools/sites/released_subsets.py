@@ -1,0 +1,189 @@
+"""Remember the sets of rows over which a site has sent sums, so that a later plan cannot ask for nearly the same ones.
+
+Each study has a file with the keyed hashes of all rows, as in ``released_data.py``, and a bit for each row and set.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator, Mapping, Sequence
+from functools import cache
+from pathlib import Path
+from typing import NamedTuple, TypeVar
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.bus.process.files import replacing
+from fedbus.data.sites.content_keys import Keys
+from fedbus.data.sites.source import SiteSource
+from fedbus.data.sites.versions import differing_rows, version_keys
+from fedbus.data.tables.table import Table
+from fedbus.tools.sites.learner import SiteSetup
+from fedbus.tools.sites.released_data import (
+    RELEASED,
+    columns_to_compare,
+    keyed_hashes,
+    read_key,
+    reading_record,
+    write_key,
+)
+
+MAX_STUDIES = 1_000
+MAX_BYTES = 2**30
+"""Beyond either limit, the site forgets its oldest studies."""
+Name = TypeVar("Name")
+
+
+class AskedRows(NamedTuple):
+    """A set among the rows of ``--data`` and ``--held-out``.
+
+    Attributes:
+        question: a digest that is equal only for the same sums.
+        columns: the ``folded`` names of the summed columns, which have no blanks.
+    """
+
+    question: str
+    columns: frozenset[str]
+    mask: NDArray[np.bool]
+
+
+class EarlierSet(NamedTuple):
+    """The run that had a nearly equal set, and the number of differing rows."""
+
+    run: str
+    rows: int
+
+
+class _Study(NamedTuple):
+    """One file. ``hashes`` are sorted, ``bits`` are in their order, and the last four describe each set."""
+
+    run: NDArray[np.str_]
+    plan: NDArray[np.str_]
+    columns: NDArray[np.str_]
+    hashes: Keys
+    questions: NDArray[np.str_]
+    summed: NDArray[np.str_]
+    sizes: NDArray[np.int64]
+    bits: NDArray[np.uint8]
+
+    def hashes_of(self, position: int) -> Keys:
+        return self.hashes[np.unpackbits(self.bits[position], count=len(self.hashes)).view(bool)]
+
+
+class ReleasedSubsets:
+    """The record as one run sees it. Its methods raise WrongUsageError if a file is damaged.
+
+    Args:
+        shared_plan: the digest of a plan whose sets are compared with each other in the total of all sites. Its own
+            earlier answers on the same rows are then not compared here.
+    """
+
+    def __init__(self, site_folder: Path, setup: SiteSetup, source: SiteSource, shared_plan: str = "") -> None:
+        self._folder = site_folder / RELEASED / "subsets"
+        self._setup = setup
+        self._source = source.unmapped or source
+        self._shared_plan = shared_plan
+        self._hashes = cache(self._hashes_by)
+
+    def questions(self) -> set[str]:
+        """Return the questions that the site has answered."""
+        return {question for study in self._studies() for question in study.questions.tolist()}
+
+    def has_other_studies(self) -> bool:
+        """Return whether any earlier set would be compared."""
+        return not all(map(self._is_own, self._studies()))
+
+    def close_to(self, asked: Mapping[Name, AskedRows]) -> dict[Name, EarlierSet]:
+        """Return those that nearly equal an earlier set. The same question about the same rows tells nothing new."""
+        close: dict[Name, EarlierSet] = {}
+        repeated = set()
+        for study in self._studies():
+            hashes = self._hashes_for(study)
+            is_own = self._is_own(study)
+            for name, rows in asked.items():
+                for question, count in self._differences(study, hashes, rows):
+                    if count == 0 and question == rows.question:
+                        repeated.add(name)
+                    elif 0 < count < self._setup.min_count and not is_own:
+                        close.setdefault(name, EarlierSet(str(study.run), count))
+        return {name: earlier for name, earlier in close.items() if name not in repeated}
+
+    def remember(self, run: str, asked: Sequence[AskedRows]) -> None:
+        """Record sets. Call it before their sums leave."""
+        if not asked:
+            return
+        key = self._key()
+        columns = columns_to_compare(self._source, self._setup)
+        if isinstance(self._source.held_out, Table):
+            held_out = self._source.held_out.naming(columns)
+            columns = tuple(name for name in columns if name in held_out.columns)
+        hashes = self._hashes(columns, key)
+        if hashes is None:
+            hashes = np.zeros(len(asked[0].mask), np.uint64)
+        order = np.argsort(hashes, kind="stable")
+        study = _Study(
+            run=np.array(run),
+            plan=np.array(self._shared_plan),
+            columns=np.array(columns, str),
+            hashes=hashes[order],
+            questions=np.array([rows.question for rows in asked]),
+            summed=np.array([" ".join(sorted(rows.columns)) for rows in asked]),
+            sizes=np.array([np.count_nonzero(rows.mask) for rows in asked]),
+            bits=np.array([np.packbits(rows.mask[order]) for rows in asked]),
+        )
+        # A repeated study replaces its file, and so pushes no other out of the record.
+        digest = hashlib.sha256(b"".join(array.tobytes() for array in study if array is not study.run))
+        write_key(self._folder, key)
+        with replacing(self._folder / f"{digest.hexdigest()[:32]}.npz", mode=0o600) as file:
+            np.savez(file, **study._asdict())
+        self._forget_oldest()
+
+    def _differences(self, study: _Study, hashes: Keys | None, rows: AskedRows) -> Iterator[tuple[str, int]]:
+        """Yield the question and the differing rows of each earlier set with a common column and a similar size."""
+        size = int(np.count_nonzero(rows.mask))
+        positions = np.flatnonzero(np.abs(study.sizes - size) < self._setup.min_count).tolist()
+        positions = [position for position in positions if rows.columns & {*study.summed[position].split()}]
+        if not positions:
+            return
+        now = size if hashes is None else np.sort(hashes[rows.mask])
+        for position in positions:
+            before = study.hashes_of(position)
+            yield str(study.questions[position]), 0 if np.array_equal(before, now) else differing_rows(before, now)
+
+    def _is_own(self, study: _Study) -> bool:
+        if not self._shared_plan or str(study.plan) != self._shared_plan:
+            return False
+        hashes = self._hashes_for(study)
+        return hashes is not None and np.array_equal(np.sort(hashes), study.hashes)
+
+    def _hashes_for(self, study: _Study) -> Keys | None:
+        return self._hashes(tuple(study.columns.tolist()), self._key())
+
+    def _hashes_by(self, columns: tuple[str, ...], key: bytes) -> Keys | None:
+        """Return the hash of each present row, or None if a table lacks these columns."""
+        data, held_out = version_keys(self._source, columns)
+        if isinstance(data, int) or isinstance(held_out, int):
+            return None
+        return keyed_hashes(np.concatenate([data, held_out]), key)
+
+    def _key(self) -> bytes:
+        with reading_record(self._folder):
+            return read_key(self._folder)
+
+    def _newest_first(self) -> list[Path]:
+        return sorted(self._folder.glob("*.npz"), key=lambda path: path.stat().st_mtime_ns, reverse=True)
+
+    def _studies(self) -> Iterator[_Study]:
+        for path in self._newest_first():
+            with reading_record(self._folder), path.open("rb") as file, np.load(file) as saved:
+                study = _Study(*(saved[name] for name in _Study._fields))
+            yield study
+
+    def _forget_oldest(self) -> None:
+        newer_bytes = 0
+        for newer_studies, path in enumerate(self._newest_first()):
+            if newer_studies >= MAX_STUDIES or newer_bytes > MAX_BYTES:
+                path.unlink()
+            else:
+                newer_bytes += path.stat().st_size

@@ -1,0 +1,252 @@
+"""Decide which analyses of a plan a site answers.
+
+The site finds the same obstacles whatever the operator has decided, so that the screen shows what ``--small-cells``
+would release. Until then, a guessed word stops an analysis, which so has no bearing on the others either.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from fedbus.agents.core.fits.row_support import Support
+from fedbus.agents.core.schemas.fits import BEYOND_APPROVAL, RemarkKind
+from fedbus.agents.core.studies.analysis import Part
+from fedbus.agents.core.studies.model import StudyModel
+from fedbus.agents.core.studies.plan import ModelEntry, ValidationEntry
+from fedbus.agents.core.studies.plan_checks import columns_used, variables_of
+from fedbus.agents.core.studies.refusals import WRONG_NUMBERS, AnalysisRefusedError
+from fedbus.agents.core.studies.registry import AnyAnalysis, analysis_of
+from fedbus.agents.core.studies.subsets import SiteSubsets, Subset, masks_of
+from fedbus.data.wording import number_of, short
+from fedbus.tools.sites.fits.guards import step_objection
+from fedbus.tools.sites.learner import SiteRun, SiteSetup
+from fedbus.tools.sites.released_subsets import AskedRows, ReleasedSubsets
+from fedbus.tools.sites.studies.plain_words import PlainWords, name_in_words
+from fedbus.tools.sites.studies.reading import ReadFrame
+from fedbus.tools.sites.studies.screen import is_kept_back, numbered
+
+_SHOWN_VARIABLE = 80
+_ROUNDS_TO_FIRST_STEP = 2
+
+
+class Obstacle(NamedTuple):
+    """The analyst may learn ``kind`` and ``subject``. Only the operator sees ``sentence``."""
+
+    kind: RemarkKind
+    subject: str
+    sentence: str
+
+
+@dataclass
+class Judged:
+    """An analysis at this site.
+
+    Attributes:
+        found: all its obstacles.
+        holding: those that keep the site from answering, as far as the analyst may learn them.
+    """
+
+    columns: list[str]
+    found: list[Obstacle] = field(default_factory=list)
+    holding: list[Obstacle] = field(default_factory=list)
+
+
+class StudyAdmission:
+    """A site's part in a plan.
+
+    Attributes:
+        is_shared: whether the minimum applies to the total of all sites instead.
+        applies_rules: whether the site's own minimum applies.
+        masks: the sets of rows that the analyses have here.
+        parts: one for each analysis, or None if the site refuses it.
+    """
+
+    def __init__(self, base: StudyModel, read: ReadFrame, setup: SiteSetup, run: SiteRun) -> None:
+        self.plan = base.plan
+        self.read = read
+        self.setup = setup
+        self.run = run
+        self.is_shared = setup.shares_min_count_in(run.started.config)
+        self.applies_rules = not (self.is_shared or run.has_approved_small_cells)
+        self.judged = [Judged(columns_used(entry, self.plan)) for entry in self.plan.entries]
+        self._asked = base.analyses
+        reworded = PlainWords(self.plan).reworded_plan()
+        self._reworded = [analysis_of(entry, reworded) for entry in reworded.entries]
+        self._released: set[int] = set()
+        self._record = None
+        if run.site_folder:
+            shared_plan = hashlib.sha256(base.plan_json).hexdigest() if self.is_shared else ""
+            self._record = ReleasedSubsets(run.site_folder, setup, read.source, shared_plan)
+
+        # The site judges in its own words. Texts of the coordinator could mislead the operator, or hide a set.
+        judged_parts = [self._judge_alone(index) for index in range(len(self.judged))]
+        masks = masks_of(self._reworded, judged_parts)
+        self.masks = {subset: mask for subset, mask in masks.items() if mask.any()}
+        self._compare_with_earlier_studies()
+        self._compare_within_plan()
+        self.parts: list[Part[Any] | None] = []
+        for index, judged in enumerate(self.judged):
+            judged.holding = self._holding(index)
+            is_answered = judged_parts[index] is not None and not judged.holding
+            self.parts.append(self._asked[index].part_of(read.frame) if is_answered else None)
+
+    @property
+    def waits(self) -> bool:
+        """Whether the operator has yet to choose between the small cells and the refusal of their analyses."""
+        is_rehearsal = self.run.site_folder is None
+        if self.run.is_approved or is_rehearsal:
+            return False
+        return any(obstacle.kind not in BEYOND_APPROVAL for judged in self.judged for obstacle in judged.holding)
+
+    def release(self, indices: Collection[int]) -> set[int]:
+        """Record the sets of analyses before their first sums leave. Return those that the site refuses after all.
+
+        Another run can have released a close set since the site joined this one.
+        """
+        new = {index for index in indices if self.parts[index] is not None} - self._released
+        if self._record is None or not new:
+            return set()
+        refused = set()
+        if not self.run.has_approved_small_cells:
+            refused = {subset.analysis for subset in self._record.close_to(self._rows_of(new))}
+        for index in refused:
+            self.parts[index] = None
+        self._record.remember(self.run.started.run, [*self._rows_of(new - refused).values()])
+        self._released |= new
+        return refused
+
+    def _judge_alone(self, index: int) -> Part[Any] | None:
+        """Note the obstacles that an analysis has by itself. Return its part, unless no approval could allow it."""
+        self.run.check()
+        judged = self.judged[index]
+        analysis = self._reworded[index]
+        if is_kept_back(analysis.entry, self.setup):
+            judged.found.append(Obstacle("kept_scores", "", "--keep-scores rules out validations"))
+        for fact in filter(None, map(self.read.unusable.get, judged.columns)):
+            judged.found.append(Obstacle(fact.kind, fact.column, fact.sentence))
+        if judged.found:
+            return None
+        for fact in filter(None, map(self.read.guessed.get, judged.columns)):
+            judged.found.append(Obstacle(fact.kind, fact.column, f"{name_in_words(fact.column)}: {fact.sentence}"))
+        try:
+            part = analysis.part_of(self.read.frame)
+        except AnalysisRefusedError as error:
+            subject = error.refusal.subject
+            reason = analysis.reasons.get(error.refusal.kind, "{subject} has values that are undefined or do not fit")
+            sentence = reason.format(subject=short(subject, _SHOWN_VARIABLE))
+            judged.found.append(Obstacle("unfit", self._as_asked(index, subject), sentence))
+            return None
+        if self.setup.min_count > 1:
+            judged.found += self._small_cells(index, part)
+            if not judged.found and (objection := _first_step_objection(analysis, part, self.setup.min_count)):
+                judged.found.append(Obstacle("few_rows", "", objection))
+        return part
+
+    def _small_cells(self, index: int, part: Part[Any]) -> Iterator[Obstacle]:
+        counts = part.counts()
+        as_asked = self._asked[index].small_cells(counts, self.setup.min_count)
+        for cell in self._reworded[index].small_cells(counts, self.setup.min_count):
+            subject = next(as_asked, cell).subject
+            if cell.subject:
+                yield Obstacle("small_cells", subject, f"{short(cell.subject, _SHOWN_VARIABLE)}: {cell.counts}")
+            else:
+                yield Obstacle("few_rows", "", cell.counts)
+
+    def _as_asked(self, index: int, text: str) -> str:
+        """Return the analyst's text for a variable in the site's words."""
+        analyses = self._reworded[index], self._asked[index]
+        reworded, asked = ([*analysis.plan.where, *variables_of(analysis.entry)] for analysis in analyses)
+        return next((theirs.text for ours, theirs in zip(reworded, asked, strict=True) if ours.text == text), text)
+
+    def _question(self, index: int) -> str:
+        """Return a digest of all that decides an analysis's sums, and among which sites' sums they are hidden."""
+        analysis = self._reworded[index]
+        names = self.judged[index].columns
+        question = analysis.plan.model_copy(
+            update={
+                "title": "",
+                "sites": self.plan.sites if self.plan.is_masked else (),
+                "columns": tuple(column for name in names for column in self.plan.columns if column.name == name),
+                "entries": (analysis.entry.model_copy(update={"name": "", "label": ""}),),
+            }
+        )
+        return hashlib.sha256(question.model_dump_json().encode()).hexdigest()
+
+    def _rows_of(self, indices: Collection[int]) -> dict[Subset, AskedRows]:
+        questions = {index: self._question(index) for index in indices}
+        return {
+            subset: AskedRows(questions[subset.analysis], subset.columns, mask)
+            for subset, mask in self.masks.items()
+            if subset.analysis in questions
+        }
+
+    def _compare_with_earlier_studies(self) -> None:
+        if self._record is None:
+            return
+        sentences: dict[int, str] = {}
+        for subset, earlier in self._record.close_to(self._rows_of(range(len(self.judged)))).items():
+            other = f"rows that went into the study {earlier.run}"
+            sentences.setdefault(subset.analysis, _difference_in_words(subset, earlier.rows, other))
+        for index, sentence in sentences.items():
+            self.judged[index].found.append(Obstacle("earlier_subsets", "", sentence))
+
+    def _compare_within_plan(self) -> None:
+        subsets = SiteSubsets(self.masks, self.setup.min_count)
+        admitted: list[int] = []
+        for index, judged in enumerate(self.judged):
+            self.run.check()
+            # An analysis that is stopped anyway blocks no other. Approving it would also release its pairs with those.
+            is_stopped = bool(judged.found)
+            if pair := subsets.close_pair(index, range(len(self.judged)) if is_stopped else admitted):
+                other = f"{_rows_in_words(pair.other)} of {numbered([pair.other.analysis])}"
+                name = "" if is_stopped else self.plan.entries[pair.other.analysis].name
+                judged.found.append(Obstacle("close_subsets", name, _difference_in_words(pair.own, pair.rows, other)))
+            if not judged.found:
+                admitted.append(index)
+
+    def _holding(self, index: int) -> list[Obstacle]:
+        found = self.judged[index].found
+        lasting = [obstacle for obstacle in found if obstacle.kind in BEYOND_APPROVAL]
+        if self.run.has_approved_small_cells:
+            return lasting
+        # Any other obstacle could depend on whether the guess is right, so the analyst must not learn of it.
+        if guesses := [obstacle for obstacle in found if obstacle.kind == "rare_words"]:
+            return self._holding_in_total(index) if self.is_shared else guesses
+        if self.is_shared:
+            # The total has no counts of earlier studies, and all other sites may have the same rows as then.
+            return lasting or [obstacle for obstacle in found if obstacle.kind == "earlier_subsets"]
+        return [obstacle for obstacle in found if obstacle.subject or obstacle.kind != "close_subsets"]
+
+    def _holding_in_total(self, index: int) -> list[Obstacle]:
+        """Take the sets of an analysis with a guessed word for close to any earlier study, unless it repeats one."""
+        record = self._record
+        if record and record.has_other_studies() and self._question(index) not in record.questions():
+            return [Obstacle("earlier_subsets", "", "")]
+        return []
+
+
+def _rows_in_words(subset: Subset) -> str:
+    return f"the rows {short(subset.phrase, _SHOWN_VARIABLE)}".strip()
+
+
+def _difference_in_words(own: Subset, rows: int, other: str) -> str:
+    return f"only {number_of(rows, 'rows')} apart: {_rows_in_words(own)} here, and {other}"
+
+
+def _first_step_objection(analysis: AnyAnalysis, part: Part[Any], min_count: int) -> str:
+    """Return why the site would refuse the first step. Only an offset or a given score weighs its rows unequally."""
+    entry = analysis.entry
+    if not (isinstance(entry, ValidationEntry) or (isinstance(entry, ModelEntry) and entry.regression.offset)):
+        return ""
+    supports: list[Support] = []
+    state = analysis.state_type()
+    with contextlib.suppress(AnalysisRefusedError, *WRONG_NUMBERS):
+        for _ in range(_ROUNDS_TO_FIRST_STEP):
+            if analysis.sums_length(state):
+                state = analysis.advanced(state, part.sums(state, supports.append))
+    objections = (step_objection(support, min_count, guards_weights=True) for support in supports)
+    return next(filter(None, objections), "")

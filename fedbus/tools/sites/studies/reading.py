@@ -1,0 +1,240 @@
+"""Read all rows of a site as a plan declares its columns. A fault in one column leaves the others usable."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+import numpy as np
+
+from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.schemas.fits import RemarkKind
+from fedbus.agents.core.studies.expressions import UNFIT, Frame, Mask
+from fedbus.agents.core.studies.plan import DeclaredColumn, StudyPlan
+from fedbus.data.checks.codes import codes_among
+from fedbus.data.checks.repeated_persons import repeated_persons_in
+from fedbus.data.sites.single_cells import ReadColumn, are_among, cells_of, read_column
+from fedbus.data.sites.source import SiteSource
+from fedbus.data.tables.content import Contents
+from fedbus.data.tables.marks import GAPS, NONE, is_gap
+from fedbus.data.tables.notation import Notation, find_notation
+from fedbus.data.tables.schema import CategoryColumn, Column, DateColumn, NumberColumn, YesNoColumn
+from fedbus.data.tables.table import Cells, Table, as_text
+from fedbus.data.wording import listed, number_of, quoted
+from fedbus.tools.sites import table_fit
+from fedbus.tools.sites.data_files import opened_data
+from fedbus.tools.sites.fits.small_cells import have_rare_word
+from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
+from fedbus.tools.sites.memory import check_memory
+
+_COPIES = 4
+"""Copies of the columns that the analyses of a usual plan keep."""
+
+
+class ColumnFact(NamedTuple):
+    """The makings of a remark, and a sentence that only the operator sees."""
+
+    kind: RemarkKind
+    column: str
+    sentence: str
+    rows: int = 0
+
+
+@dataclass(frozen=True)
+class ReadFrame:
+    """The rows of ``--data``, followed by those of ``--held-out``.
+
+    Attributes:
+        unusable: the columns that are missing or withheld, or mostly have another type. The frame lacks them.
+        guessed: the columns with a guessed word.
+        facts: cells that do not fit, and doubts about a column.
+        persons: an index of each row's person and the column with them, if persons have several rows.
+    """
+
+    source: SiteSource
+    frame: Frame
+    unusable: dict[str, ColumnFact]
+    guessed: dict[str, ColumnFact]
+    facts: list[ColumnFact]
+    persons: tuple[Floats, str] | None
+
+
+def read_frame(setup: SiteSetup, run: SiteRun, plan: StudyPlan) -> ReadFrame:
+    """Return the site's rows. Raise SiteProblemError if its data are not tables."""
+    with opened_data(setup) as (source, _):
+        if not (isinstance(source.data, Table) and isinstance(source.held_out, Table | None)):
+            message = f"a plan needs the cells of a table, and {setup.data} is something else"
+            raise SiteProblemError("unfit_data", message, hint="name the table itself, and not a prepared folder")
+        files = [source.contents]
+        if source.held_out is not None:
+            notation = find_notation(source.held_out, source.held_out.columns, usual=source.contents.notation)
+            files.append(Contents(source.held_out, notation))
+        rows = sum(len(file.table) for file in files)
+        check_memory(setup.data, _COPIES * np.dtype(np.float64).itemsize * rows * len(plan.columns))
+        columns: dict[str, Floats] = {}
+        frame = Frame(columns, rows, plan.sites.index(run.site))
+        read = ReadFrame(source, frame, unusable={}, guessed={}, facts=[], persons=_persons(source))
+        for column in plan.columns:
+            run.check()
+            try:
+                columns[column.name] = _read_noting_facts(column, files, setup, read)
+            except SiteProblemError as error:
+                kind: RemarkKind = "missing_column" if error.problem == "missing_column" else "unfit"
+                sentence = f"{error.message}; {error.hint}".replace("the schema", "the plan")
+                read.unusable[column.name] = ColumnFact(kind, column.name, sentence)
+    return read
+
+
+class _FileColumn:
+    """A column in one file. ``is_misfit`` excludes the cells that the plan lists as missing."""
+
+    def __init__(self, column: DeclaredColumn, table: Table, notation: Notation, min_count: int) -> None:
+        declared = _as_in_schema(column)
+        table_fit.check_width(table, declared)
+        missing = [*column.missing]
+        if any(map(is_gap, column.categories)) and column.name not in table.value_labels:
+            table = _with_marks_as_words(table, column.name)
+            missing += GAPS - {category.strip().lower() for category in column.categories}
+        self.table = table
+        self._column = column
+        self._notation = notation
+        self.read = read_column(declared, table, notation)
+        self.is_listed_as_missing = self._are_among(missing)
+        self.is_misfit = (self.read.is_misfit | _are_outside(self.read.values, column)) & ~self.is_listed_as_missing
+        self.has_rare_word = self._have_rare_word(min_count)
+        # Rare words count here whether or not the plan lists them, so that a guess cannot tip the verdict.
+        has_other_type = self.read.is_misfit & (self.has_rare_word | ~self.is_listed_as_missing)
+        table_fit.check_type(table, declared, ReadColumn(self.read.source, self.read.values, has_other_type), min_count)
+
+    def _are_among(self, cells: Sequence[float | str]) -> Mask:
+        return are_among(self.table, self._column.name, cells, self._notation)
+
+    def _have_rare_word(self, min_count: int) -> Mask:
+        """Among numbers, dates or answers, only the cells of another type are words."""
+        words = self.read.words
+        is_word = self.read.is_misfit if words is None else words >= 0
+        if not is_word.any():
+            return is_word
+        if words is None:
+            words = cells_of(self.table, self._column.name).codes.astype(np.int32)
+        return is_word & have_rare_word(words, is_word, min_count)
+
+    def listed_words(self) -> Mask:
+        """Return for each word that the plan lists whether it is frequent in this file."""
+        column = self._column
+        is_frequent = ~self.has_rare_word
+        categories = np.isin(range(len(column.categories)), self.read.values[is_frequent])
+        # A word that marks a gap anyway changes nothing, unless it is a category too.
+        marks = GAPS | NONE if self.read.words is None else GAPS - {*map(str.lower, column.categories)}
+        words = [cell for cell in column.missing if str(cell).lower() not in marks]
+        if column.type == "number":
+            words = [cell for cell in words if isinstance(cell, str)]
+        missing = [(self._are_among([word]) & is_frequent).any() for word in words]
+        return np.array([*categories, *missing], bool)
+
+
+def _read_noting_facts(column: DeclaredColumn, files: Sequence[Contents], setup: SiteSetup, read: ReadFrame) -> Floats:
+    """Return a column's values, and add the facts about it to ``read``. Raise SiteProblemError if it is unusable."""
+    name = column.name
+    # An id never leaves. But a plan that lists ids as missing could choose persons.
+    if column.type != "id" or column.missing:
+        table_fit.check_allowed(files[0], [name], setup)
+    parts = [
+        _FileColumn(column, table_fit.with_columns(file.table, [name], setup), file.notation, setup.min_count)
+        for file in files
+    ]
+    if column.type == "id":
+        values = _indices_of_ids([part.table for part in parts], name)
+    else:
+        values = np.concatenate([part.read.values for part in parts])
+    values[np.concatenate([part.is_listed_as_missing for part in parts])] = np.nan
+    values[np.concatenate([part.is_misfit for part in parts])] = np.nan if column.misfits == "missing" else UNFIT
+
+    rare_words = sum((part.read.texts(np.flatnonzero(part.has_rare_word)) for part in parts), Counter[str]())
+    if rare_words and not np.any([part.listed_words() for part in parts], axis=0).all():
+        counts = listed(f"{quoted(word)} in {number_of(rows, 'rows')}" for word, rows in rare_words.items())
+        read.guessed[name] = ColumnFact("rare_words", name, f"an answer would confirm or rule out rare words: {counts}")
+    read.facts.extend(_on_misfits(column, parts))
+    read.facts.extend(_doubts(column, values, setup.min_count))
+    return values
+
+
+def _with_marks_as_words(table: Table, name: str) -> Table:
+    """Return a table in which only the empty cells of a column are gaps, because a mark such as "NA" is a category."""
+    index: dict[str, int] = {}
+    words = [(text or "").strip() for text in table.texts(name, "--map")]
+    codes = [index.setdefault(word, len(index)) if word else -1 for word in words]
+    return replace(table, distinct={name: Cells([*index], np.array(codes, np.int64))})
+
+
+def _as_in_schema(column: DeclaredColumn) -> Column:
+    match column.type:
+        case "number":
+            # A plan's range is a rule for single cells. An empty one switches off the guess at another unit.
+            codes = tuple(code for code in column.missing if not isinstance(code, str))
+            return NumberColumn(name=column.name, low=0, high=0, unit=column.unit, gap_codes=codes)
+        case "yes-no":
+            return YesNoColumn(name=column.name)
+        case "date":
+            return DateColumn(name=column.name, first="1970-01-01")
+    return CategoryColumn(name=column.name, categories=column.categories)
+
+
+def _are_outside(values: Floats, column: DeclaredColumn) -> Mask:
+    """Return which values are outside the declared categories or range."""
+    if column.categories:
+        return values >= len(column.categories)
+    low = -np.inf if column.low is None else column.low
+    high = np.inf if column.high is None else column.high
+    return (values < low) | (values > high) | np.isinf(values)
+
+
+def _indices_of_ids(tables: Sequence[Table], name: str) -> Floats:
+    """Number the distinct cells of all files. Unlike categories, ids that differ only in case are different."""
+    index: dict[str | None, int] = {}
+    parts = []
+    for table in tables:
+        if name not in table.columns:
+            parts.append(np.full(len(table), np.nan))
+            continue
+        cells = cells_of(table, name)
+        indices = [index.setdefault(as_text(value), len(index)) for value in cells.values]
+        parts.append(cells.spread(np.array(indices, np.float64)))
+    return np.concatenate(parts)
+
+
+def _on_misfits(column: DeclaredColumn, parts: Sequence[_FileColumn]) -> Iterator[ColumnFact]:
+    cells = sum((part.read.texts(np.flatnonzero(part.is_misfit)) for part in parts), Counter[str]())
+    if not cells:
+        return
+    first = next(part for part in parts if part.is_misfit.any())
+    location = f"{first.table.source}, {first.table.row(int(first.is_misfit.argmax()))}"
+    kind: RemarkKind = "missing_misfits" if column.misfits == "missing" else "unfit"
+    yield ColumnFact(kind, column.name, table_fit.misfits_in_words(column.name, cells, location), cells.total())
+
+
+def _doubts(column: DeclaredColumn, values: Floats, min_count: int) -> Iterator[ColumnFact]:
+    name = column.name
+    gaps = int(np.count_nonzero(np.isnan(values)))
+    if gaps >= min_count and 2 * gaps > len(values):
+        yield ColumnFact("mostly_gaps", name, f"{quoted(name)} is missing in {gaps:,} of {len(values):,} rows")
+    if column.type == "number" and (codes := codes_among(values[np.isfinite(values)])):
+        cells = " or ".join(f"{code:g}" for code in codes)
+        rows = number_of(int(np.count_nonzero(np.isin(values, codes))), "rows")
+        advice = "if that means a missing value, ask the coordinator to declare it in the plan"
+        yield ColumnFact("codes", name, f"{quoted(name)} is {cells} in {rows}, far from its other values; {advice}")
+
+
+def _persons(source: SiteSource) -> tuple[Floats, str] | None:
+    contents = source.contents
+    if source.whole_table is not None:
+        contents = Contents(source.whole_table, contents.notation)
+    name = repeated_persons_in(contents)
+    if name is None:
+        return None
+    tables = [contents.table]
+    if isinstance(source.held_out, Table):
+        tables.append(source.held_out.naming([name]))
+    return _indices_of_ids(tables, name), name

@@ -1,0 +1,123 @@
+"""Tell the analyst and the operator what a site has found for a plan. Only the operator learns cells and counts."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+
+import numpy as np
+
+from fedbus.agents.core.fits.description import LONGEST_NAME
+from fedbus.agents.core.schemas.fits import (
+    BEYOND_APPROVAL,
+    MAX_REMARKS,
+    OBSTACLES,
+    REMARKED_NAME,
+    FitAnswer,
+    Remark,
+)
+from fedbus.agents.core.studies.plan import BaselineEntry, CurvesEntry, FlowEntry
+from fedbus.data.checks.repeated_persons import has_many_repeats
+from fedbus.data.wording import quoted, short
+from fedbus.tools.sites.participant import OwnCells
+from fedbus.tools.sites.studies.admission import StudyAdmission
+from fedbus.tools.sites.studies.screen import numbered
+
+MAX_ANSWER_BYTES = 60_000
+"""The gateway takes a join of 64 KiB."""
+_FURTHER = "…"
+"""Stands for the columns of the remarks that had to be merged."""
+
+
+def answer_of(admission: StudyAdmission) -> FitAnswer:
+    """Return the site's remarks. If they are too many, the last ones lose their columns, but never their analyses."""
+    found = sorted(_remarks(admission), key=lambda pair: pair[0].kind not in OBSTACLES)
+    names = tuple(short(entry.name, REMARKED_NAME) for entry in admission.plan.entries) if admission.waits else ()
+    in_full = [*dict.fromkeys(remark for remark, _ in found)][:MAX_REMARKS]
+    while True:
+        kept = {*in_full}
+        indices = defaultdict[Remark, set[int]](set)
+        for remark, index in found:
+            indices[remark if remark in kept else Remark(kind=remark.kind, column=_FURTHER)].add(index)
+        remarks = [remark.model_copy(update={"analyses": tuple(sorted(indices[remark]))}) for remark in indices]
+        answer = FitAnswer(
+            min_count=admission.setup.min_count,
+            remarks=tuple(remarks[:MAX_REMARKS]),
+            analyses=names,
+            has_approved_small_cells=admission.run.has_approved_small_cells,
+        )
+        if len(remarks) <= MAX_REMARKS and len(answer.model_dump_json().encode()) <= MAX_ANSWER_BYTES:
+            return answer
+        in_full.pop()
+
+
+def _remarks(admission: StudyAdmission) -> Iterator[tuple[Remark, int]]:
+    """Yield each remark with the index of an analysis that it concerns."""
+    read = admission.read
+    guessed = set() if admission.run.has_approved_small_cells else {*read.guessed}
+    doubts = [fact for fact in read.facts if fact.kind not in OBSTACLES and fact.column not in guessed]
+    with_repeats = {*_with_repeated_persons(admission)}
+    for index, judged in enumerate(admission.judged):
+        for obstacle in judged.holding:
+            yield Remark(kind=obstacle.kind, column=short(obstacle.subject, LONGEST_NAME)), index
+        if judged.holding:
+            # Gaps are the usual cause of small cells. Other doubts matter only for a result.
+            concerning = [fact for fact in doubts if fact.kind == "mostly_gaps"]
+        else:
+            concerning = doubts
+            for column in sorted(guessed.intersection(judged.columns)):
+                yield Remark(kind="may_be_unlisted", column=column), index
+            if index in with_repeats:
+                yield Remark(kind="repeated"), index
+        for fact in concerning:
+            if fact.column in judged.columns:
+                rows = fact.rows if fact.rows >= max(1, admission.setup.min_count) else None
+                yield Remark(kind=fact.kind, column=fact.column, rows=rows), index
+
+
+def _with_repeated_persons(admission: StudyAdmission) -> Iterator[int]:
+    """Yield the analyses that take several rows of a person for independent. A criterion can leave only one."""
+    if admission.read.persons is None:
+        return
+    persons, _ = admission.read.persons
+    used = {subset.analysis: mask for subset, mask in admission.masks.items() if not subset.phrase}
+    for index, entry in enumerate(admission.plan.entries):
+        if isinstance(entry, FlowEntry | BaselineEntry):
+            continue
+        if not isinstance(entry, CurvesEntry) and entry.regression.cluster is not None:
+            continue
+        has_guess = not admission.read.guessed.keys().isdisjoint(admission.judged[index].columns)
+        if has_guess and not admission.run.has_approved_small_cells:
+            # Its rows depend on the guess, so the whole table decides.
+            yield index
+        elif index in used:
+            known = persons[used[index] & ~np.isnan(persons)]
+            if has_many_repeats(len(known), len(np.unique(known))):
+                yield index
+
+
+def own_cells_of(admission: StudyAdmission) -> OwnCells:
+    """Return the sentences for the approval screen, each once with all its analyses."""
+    small = []
+    refused = []
+    for index, judged in enumerate(admission.judged):
+        for obstacle in judged.found:
+            if obstacle.kind in BEYOND_APPROVAL:
+                refused.append((f"refused, because {obstacle.sentence}", index))
+            else:
+                small.append((obstacle.sentence, index))
+    if admission.read.persons:
+        _, column = admission.read.persons
+        sentence = f"values of {quoted(column)} recur; if these are persons, the intervals are too narrow"
+        refused += [(sentence, index) for index in _with_repeated_persons(admission)]
+    return OwnCells(_by_analyses(small), [*(fact.sentence for fact in admission.read.facts), *_by_analyses(refused)])
+
+
+def _by_analyses(sentences: Iterable[tuple[str, int]]) -> list[str]:
+    indices = defaultdict(list)
+    for sentence, index in sentences:
+        indices[sentence].append(index)
+    grouped = defaultdict(list)
+    for sentence, of_sentence in indices.items():
+        grouped[numbered(of_sentence)].append(sentence)
+    return [f"{analyses}: {'; '.join(of_group)}" for analyses, of_group in grouped.items()]

@@ -1,0 +1,174 @@
+"""Check the plan that a run asks for, and describe it for the site's operator. Neither reads the site's data."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+
+from pydantic import ValidationError
+
+from fedbus.agents.core.studies.limits import MAX_STUDY_ROUNDS
+from fedbus.agents.core.studies.model import StudyModel, read_study
+from fedbus.agents.core.studies.plan import (
+    BaselineEntry,
+    CalibrationEntry,
+    CurvesEntry,
+    DeclaredColumn,
+    Entry,
+    FlowEntry,
+    ModelEntry,
+    ModelFamily,
+    PlanTerm,
+    PlanVariable,
+    Regression,
+    SiteEffectsEntry,
+    StudyPlan,
+    ValidationEntry,
+)
+from fedbus.agents.core.studies.registry import analysis_of
+from fedbus.agents.core.views.contents import contents_of
+from fedbus.artifacts.manifest import TRAINABLE
+from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
+from fedbus.tools.sites.outdated import unreadable_error
+from fedbus.tools.sites.studies.plain_words import PlainWords, cell_in_words, name_in_words, number_in_words
+
+_TYPES = {"number": "numbers", "yes-no": "yes or no", "date": "dates", "id": "only groups the rows, and never leaves"}
+_FAMILIES: dict[ModelFamily, str] = {"gaussian": "linear", "binomial": "logistic", "poisson": "Poisson", "cox": "Cox"}
+
+
+def checked_study(content: bytes) -> StudyModel:
+    """Parse a model of the coordinator. Raise SiteProblemError or PlanError if it is invalid."""
+    try:
+        return read_study(content)
+    except ValidationError as error:
+        raise unreadable_error("the plan is invalid", error) from None
+
+
+def requested_study(run: SiteRun) -> StudyModel:
+    """Return the base model, which the approval's digest covers. Raise SiteProblemError if it contradicts the run."""
+    base = checked_study(run.file_of(run.manifest.files[TRAINABLE].ref).read_bytes())
+    has_same_sites = base.plan.sites == tuple(run.started.config.sites) and run.site in base.plan.sites
+    if not has_same_sites or base.plan.is_masked != bool(contents_of(run.started).helpers):
+        message = "the plan has other sites or masks than its run"
+        raise SiteProblemError("unapproved", message, hint="ask the coordinator why")
+    return base
+
+
+def is_kept_back(entry: Entry, setup: SiteSetup) -> bool:
+    """Return whether ``--keep-scores`` rules an analysis out."""
+    return setup.keeps_scores and isinstance(entry, ValidationEntry | CalibrationEntry)
+
+
+def numbered(indices: Iterable[int]) -> str:
+    """Name analyses by their numbers on the screen, such as "analyses 1, 3-7"."""
+    numbers = sorted({index + 1 for index in indices})
+    firsts = [number for number in numbers if number - 1 not in numbers]
+    lasts = [number for number in numbers if number + 1 not in numbers]
+    spans = [str(first) if first == last else f"{first}-{last}" for first, last in zip(firsts, lasts, strict=True)]
+    return f"{'analysis' if len(numbers) == 1 else 'analyses'} {', '.join(spans)}"
+
+
+def plan_lines(plan: StudyPlan) -> Iterator[str]:
+    """Yield a line for the columns, for the rows, and for each analysis."""
+    names_by_reading = defaultdict(list)
+    for column in plan.columns:
+        names_by_reading[", ".join(_reading_of(column))].append(name_in_words(column.name))
+    yield "columns: " + "; ".join(f"{', '.join(names)} ({reading})" for reading, names in names_by_reading.items())
+    words = _EntryWords(plan)
+    yield f"rows: all, also the held-out ones{words.where(plan.where)}"
+    for index, entry in enumerate(plan.entries):
+        yield f"{numbered([index])}, {name_in_words(entry.name)}: {words.entry(entry)}{words.where(entry.where)}"
+
+
+def sent_lines(plan: StudyPlan, setup: SiteSetup) -> Iterator[str]:
+    """Yield what leaves for each analysis, and who sees it."""
+    yield (
+        "sends on joining: its number of rows, which analyses it refuses and for which column, and doubts about columns"
+    )
+    reworded = PlainWords(plan).reworded_plan()
+    indices_by_release = defaultdict(list)
+    for index, entry in enumerate(reworded.entries):
+        release = "nothing (--keep-scores)" if is_kept_back(entry, setup) else analysis_of(entry, reworded).releases
+        indices_by_release[release].append(index)
+    for release, indices in indices_by_release.items():
+        yield f"sends for {numbered(indices)}: {release}"
+    yield f"rounds: at most {MAX_STUDY_ROUNDS}; the site runs no code from the coordinator"
+    readers = "results: the coordinator and every site of the study get them, and the totals of each round"
+    by_site = [index for index, entry in enumerate(plan.entries) if isinstance(entry, SiteEffectsEntry)]
+    if by_site and not plan.is_masked:
+        readers += f"; for {numbered(by_site)}, they all see this site's own estimates under its name"
+    yield readers
+
+
+def _reading_of(column: DeclaredColumn) -> Iterator[str]:
+    """Yield each word and limit that decides how a column is read, because any of them could single out a person."""
+    yield " / ".join(map(repr, column.categories)) if column.type == "category" else _TYPES[column.type]
+    if column.unit:
+        yield f"in {column.unit!r}"
+    if column.low is not None:
+        yield f"at least {cell_in_words(column.low, column)}"
+    if column.high is not None:
+        yield f"at most {cell_in_words(column.high, column)}"
+    missing = [repr(code) if isinstance(code, str) else number_in_words(code) for code in column.missing]
+    if column.misfits == "missing":
+        missing.append("anything else")
+    if missing:
+        yield f"{' or '.join(missing)} counts as missing"
+
+
+class _EntryWords(PlainWords):
+    def where(self, criteria: tuple[PlanVariable, ...]) -> str:
+        conditions = ", and if ".join(self.of(criterion.expression) for criterion in criteria)
+        return f"; only if {conditions}" if criteria else ""
+
+    def entry(self, entry: Entry) -> str:
+        match entry:
+            case FlowEntry():
+                return "how many rows meet these conditions"
+            case BaselineEntry():
+                return f"a table of {self._list(*entry.variables)}{self._by(entry.by)}"
+            case CurvesEntry():
+                until = f" up to {number_in_words(entry.until)}" if entry.until else ""
+                grid = f"in steps of {number_in_words(entry.every)}{until}"
+                return f"survival curves of {self._outcome(entry.time, entry.event)}{self._by(entry.by)}, {grid}"
+            case ModelEntry():
+                return self._regression(entry.regression)
+            case SiteEffectsEntry():
+                term = self._term(entry.regression.terms[entry.term])
+                return f"each site's own effect of {term} in {self._regression(entry.regression)}"
+            case ValidationEntry():
+                return f"the accuracy of {self._regression(entry.regression)}"
+            case CalibrationEntry():
+                return f"predicted beside observed risks of {self._validated(entry.regression)}"
+
+    def _validated(self, regression: Regression) -> str:
+        for index, entry in enumerate(self._plan.entries):
+            if isinstance(entry, ValidationEntry) and entry.regression == regression:
+                return f"the model in {numbered([index])}"
+        return self._regression(regression)
+
+    def _regression(self, regression: Regression) -> str:
+        terms = [*map(self._term, regression.terms)]
+        if regression.has_site_intercepts:
+            terms.append("the site")
+        outcome = self._outcome(regression.outcome, regression.event)
+        text = f"a {_FAMILIES[regression.family]} model of {outcome} from {', '.join(terms) or 'no other column'}"
+        if regression.offset:
+            text += f", with the offset {self._list(regression.offset)}"
+        if regression.strata:
+            text += f", within each group of {self._list(*regression.strata)}"
+        if regression.cluster is not None:
+            text += f", with rows grouped by {name_in_words(regression.cluster)}"
+        return text
+
+    def _outcome(self, outcome: PlanVariable, event: PlanVariable | None) -> str:
+        return f"the time {self._list(outcome)} until {self._list(event)}" if event else self._list(outcome)
+
+    def _term(self, term: PlanTerm) -> str:
+        return " with ".join(map(self._list, term.variables))
+
+    def _by(self, variable: PlanVariable | None) -> str:
+        return f", by {self._list(variable)}" if variable else ""
+
+    def _list(self, *variables: PlanVariable) -> str:
+        return ", ".join(self.operand(variable.expression) for variable in variables)
