@@ -11,18 +11,20 @@ from typing import TYPE_CHECKING, Any, Literal
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.events import ModelEvaluated
-from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.core.strategies.registry import name_of
 from fedbus.agents.core.strategies.strategy import Strategy
 from fedbus.agents.core.views.doubts import earlier_result
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import user_results
 from fedbus.bus.recording import files
-from fedbus.results import Event, Report, public_event, report_of
+from fedbus.results import Event, Report, public_event, report_of, study_html
+from fedbus.tools.analysis.fit_result import note_result
 from fedbus.tools.analysis.replay import Replay, replay_run
 from fedbus.tools.analysis.result_table import as_frame
+from fedbus.tools.analysis.saved_report import save_report
 from fedbus.tools.analysis.tables import TableName, table_of
 from fedbus.tools.analysis.what_if import Influence, OtherAggregation, OtherRound, WhatIf
+from fedbus.tools.simulation.blocking import run_to_end
 
 if TYPE_CHECKING:
     from pandas import DataFrame
@@ -51,7 +53,8 @@ class Recording:
         """The run's final state: status, rounds, tasks and clients."""
         view = RunView.of(self._recorded.events)
         content = self._recorded.objects.get(view.fit_result_ref.sha256) if view.fit_result_ref else None
-        view.fit_result = FitResult.model_validate_json(content) if content else None
+        if content:
+            note_result(view, content)
         return view
 
     def report(self) -> Report:
@@ -60,6 +63,18 @@ class Recording:
         self.view.result_details = self._details_of(earlier_result(self.view))
         return report_of(self.view, self._details, self._recorded.events)
 
+    def save_report(self, folder: str | os.PathLike[str]) -> list[Path]:
+        """Write the files of ``fedbus report`` into a folder, and return their paths.
+
+        Raises:
+            OutputTakenError: One of the files exists, and fedbus did not write it.
+        """
+        saved = run_to_end(save_report(files.bus_of(self._recorded), self.name, Path(folder)))
+        return list(saved.paths)
+
+    def _repr_html_(self) -> str | None:
+        return study_html(self.view)
+
     def table(self, name: TableName) -> DataFrame:
         """Return a table as a data frame of pandas.
 
@@ -67,6 +82,7 @@ class Recording:
             name: ``rounds``, ``users`` (one row per task), ``clients``, ``classes`` (precision, recall, F1 and
                 AUC for each round and class), ``user_results`` (the accuracy for each user before and after), or
                 ``coefficients`` (the estimates of a linear or additive model, with its notes in ``attrs["notes"]``).
+                A study has a table for each CSV file of its report, such as ``baseline``, ``curves`` or ``refusals``.
 
         Raises:
             NoUserResultsError: The accuracy for each user cannot be computed. The message has the reason.

@@ -20,6 +20,8 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.tools.analysis import report
 from fedbus.tools.analysis.fit_tables import effects_table, result_in_words
+from fedbus.tools.analysis.paper.document import Paper, paper_of
+from fedbus.tools.analysis.paper.entries import tally
 from fedbus.tools.analysis.report.agreement_text import true_accuracies_in_a_line
 from fedbus.tools.analysis.report.real_text import pooled_table, real_users_table
 from fedbus.tools.analysis.report.rounds_text import model_headings, model_rows
@@ -74,6 +76,8 @@ class Report(report.RunReport):
         return f"{warnings}<Report of {self.run}: {self.status}, {result}>"
 
     def _result_figure(self) -> str:
+        if self.study:
+            return tally(self.study)
         if self.result is None:
             return f"{self.metric.name} {NONE}"
         figure = self.result.further_figure(Criterion.parse(self.best_by)) or self.result.figure
@@ -99,6 +103,8 @@ class Report(report.RunReport):
         Visitors and sites score the models themselves. Their runs show these scores pooled. Other runs show the scores
         on the server's held-out examples.
         """
+        if self.study:
+            return Paper(self.study, self.run, is_rehearsal=self.is_rehearsal).fragment()
         caption = self._caption()
         if self.fit and (estimates := effects_table(self.fit)).rows:
             return as_html(estimates._replace(caption=" ".join(result_in_words(self.fit))))
@@ -110,6 +116,12 @@ class Report(report.RunReport):
             return as_html(pooled_table(self)._replace(caption=caption)) + as_html(real_users_table(self))
         headings = ("model", *model_headings(self), "seconds")
         return as_html(TextTable(caption, headings, model_rows(self, "{:.1f}".format)))
+
+
+def study_html(view: RunView) -> str | None:
+    """Return a finished study's paper for a notebook. For other runs it is None, so that their ``repr`` is shown."""
+    paper = paper_of(view)
+    return paper.fragment() if paper else None
 
 
 def public_event(stored: Stored) -> Event:

@@ -125,8 +125,8 @@ def line_as_json(
     score = run.score
     further = _further(criterion, run.kind, score) if score else None
     result = run.result
-    # A run of visitors may have no held-out examples, and so no evaluations.
-    models = run.models if facts.has_visitors else run.evaluated
+    # A study has no evaluations, and a run of visitors may have none.
+    models = run.models if facts.has_visitors or run.has.study else run.evaluated
     if run.finished:
         models = max(models, run.finished.rounds)
     line = RunLine(

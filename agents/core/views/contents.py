@@ -38,6 +38,7 @@ class RunContents(TaskTraits):
         interim_models: the model of each round is a result. Otherwise only the last one is, and the run ends when it
             has converged.
         coefficients: the result is a table of statistical estimates, computed from sums over rows.
+        study: the result is a paper with all analyses of a plan. There is no model to score or to export.
         training_steps: clients take gradient steps, so the training settings apply and updates can be clipped.
     """
 
@@ -56,6 +57,7 @@ class RunContents(TaskTraits):
     shared_model: bool = False
     interim_models: bool = True
     coefficients: bool = False
+    study: bool = False
     training_steps: bool = True
 
     @property
@@ -65,8 +67,8 @@ class RunContents(TaskTraits):
 
     @property
     def evaluations(self) -> bool:
-        """Whether an evaluation follows each model. Only a run with visitors and no held-out examples has none."""
-        return self.held_out or not self.places
+        """Whether an evaluation follows each model. A study has none, nor do visitors without held-out examples."""
+        return not self.study and (self.held_out or not self.places)
 
     @property
     def reported_accuracy(self) -> bool:
@@ -124,6 +126,7 @@ def contents_of(started: RunStarted) -> RunContents:
         shared_model=population.shares_model,
         interim_models=not config.learning.converges,
         coefficients=config.fit is not None,
+        study=config.is_study,
         training_steps=not config.sends_sums,
     )
 

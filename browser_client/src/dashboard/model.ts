@@ -12,6 +12,7 @@ import { type GatewayApi, GatewayError } from '../gateway/api';
 import { feedsInTurn, RunFeed } from '../gateway/feed';
 import { openObjectCache } from '../objects/cache';
 import { ObjectStore } from '../objects/store';
+import { listedContents } from '../runs/contents';
 import { Playback } from '../runs/playback';
 import { readRecording, type RecordedRun } from '../runs/recording_file';
 import { CheckError } from '../schemas/checks';
@@ -202,7 +203,8 @@ export class Model extends GatewayState {
 
   /** Names of the runs that a comparison can add: those of the gateway, or without one, those of opened files. */
   get comparable(): readonly string[] {
-    if (this.api !== null) return (this.runList ?? []).map(({ run }) => run);
+    if (this.api !== null)
+      return (this.runList ?? []).filter((line) => !listedContents(line).study).map(({ run }) => run);
     return [...this.opened].filter(([, run]) => !isMissing(run)).map(([name]) => name);
   }
 

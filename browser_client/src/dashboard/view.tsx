@@ -14,6 +14,7 @@ import { RoundPage } from './pages/round';
 import { RunPage } from './pages/run';
 import { RunsPage } from './pages/runs';
 import { SettingsPage } from './pages/settings';
+import { StudyPage } from './pages/study';
 import { SweepPage } from './pages/sweep';
 import { TrainPage } from './pages/train';
 import { UserPage } from './pages/user';
@@ -109,6 +110,7 @@ function whyMissing(run: OpenRun, name: string): string {
 function PageOfRun({ route, run }: { route: Extract<Route, { run: string }>; run: OpenRun }): JSX.Element {
   switch (route.view) {
     case 'run':
+      if (run.playback.view.has.study) return <StudyPage run={run} />;
       return run.playback.view.has.coefficients ? <FitPage run={run} /> : <RunPage run={run} />;
     case 'round':
       return <RoundPage run={run} number={route.round} />;

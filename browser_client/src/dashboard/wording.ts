@@ -16,6 +16,12 @@ const OF_USERS = {
   examples: 'training examples',
   /** The state of a round that accepts updates. */
   openRound: 'training',
+  /** What a site does while a round waits for it. */
+  siteAtWork: 'training',
+  /** Says how long a round waits for sites. */
+  patience:
+    'A round waits for every site. Once enough have answered, it excuses those that have a problem, are revoked, ' +
+    'or stay away for too long.',
   /** The setting `deadline_s`, in a sentence and as the label of a field. */
   deadline: 'a deadline',
   deadlineLabel: 'Deadline',
@@ -90,11 +96,21 @@ const OF_FITS: Partial<Wording> = {
   exported: () => 'model and its coefficients',
 };
 
+const OF_STUDIES: Wording = {
+  ...OF_SITES,
+  ...OF_FITS,
+  openRound: 'collecting sums',
+  siteAtWork: 'computing sums',
+  patience: 'A round waits for every site, because a study leaves none out.',
+  plan: ({ users }) => `${quantity(users, 'sites')}, a plan of analyses`,
+};
+
 /**
  * Choose the words for a run by its capabilities. Only a run with visitors has `places`. Among the others, the server
  * has the `labels` of simulated users but not those of sites. Only a fit has `coefficients`.
  */
 export function wordingOf(has: ListedContents): Wording {
+  if (has.study) return OF_STUDIES;
   if (has.places) return OF_VISITORS;
   const wording = has.labels ? OF_USERS : OF_SITES;
   return has.coefficients ? { ...wording, ...OF_FITS } : wording;

@@ -56,6 +56,8 @@ export const BEFORE_START = {
   interim_models: true,
   /** The result is a table of estimates, which come from sums over rows. */
   coefficients: false,
+  /** The result is a paper with all analyses of a plan. There is no model to score or to export. */
+  study: false,
   /** Clients take gradient steps, so there are a learning rate, norms of updates, and clipping. */
   training_steps: true,
 };
@@ -78,6 +80,7 @@ export function contentsOf({
     ...traitsOf(config.kind),
     true_classes,
     predictions: simulated?.has_predictions ?? true,
+    study: config.fit === 'plan',
     backdoor: config.attack?.kind === 'backdoor',
     training_steps: config.strategy !== 'class-sums',
   };
@@ -91,11 +94,11 @@ export function contentsOf({
 }
 
 /** The part of a run's contents that the gateway's list of runs reveals. */
-export type ListedContents = Pick<RunContents, 'labels' | 'places' | 'interim_models' | 'coefficients'>;
+export type ListedContents = Pick<RunContents, 'labels' | 'places' | 'interim_models' | 'coefficients' | 'study'>;
 
 /** Return what a listed run has, without loading its events. */
 export function listedContents(line: RunLine): ListedContents {
-  const has = { ...BEFORE_START };
+  const has = { ...BEFORE_START, study: line.kind === 'study' };
   if (line.is_at_sites) Object.assign(has, AT_SITES);
   if (line.has_visitors) Object.assign(has, WITH_VISITORS);
   if (line.is_fit) Object.assign(has, OF_FITS);
@@ -106,7 +109,7 @@ export function listedContents(line: RunLine): ListedContents {
 export const estimatesFromAllRows = ({ config }: DataOf<'fedbus.run.started'>): boolean => config.fit === 'linear';
 
 /** Return true if each model is evaluated, by the server or by sites. Visitors do not evaluate models. */
-export const hasEvaluations = (has: RunContents): boolean => has.held_out || !has.places;
+export const hasEvaluations = (has: RunContents): boolean => !has.study && (has.held_out || !has.places);
 
 /** Return true if the rounds compete for the run's result. Otherwise the last model or the shared one is the result. */
 export const hasBestRound = (has: RunContents): boolean => has.interim_models && !has.shared_model;

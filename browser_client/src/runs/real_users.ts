@@ -41,7 +41,7 @@ export function owedBy(view: RunView, { user, evaluations }: RealUser): 'update'
   const acceptsUpdate = round?.ended_at === null && !round.excluded.has(user);
   const task = acceptsUpdate ? round.tasks.get(user) : undefined;
   if (task !== undefined && !isCounted(task)) return 'update';
-  return evaluations.has(roundsDone(view)) ? null : 'scores';
+  return view.has.study || evaluations.has(roundsDone(view)) ? null : 'scores';
 }
 
 /** Return the names of the sites from which the run awaits `what`. */

@@ -4,7 +4,7 @@ A run's events and objects are the input, whether they come from a bus or from a
 first, which leads from the events to a report.
 
 - Checks: ``replay/``, ``replay_evaluation.py`` and ``verify.py``. ``what_if.py`` aggregates recorded updates anew.
-- Results: ``report/``, ``tables.py``, ``users.py`` and ``fit_tables.py``.
+- Results: ``report/``, ``tables.py``, ``users.py`` and ``fit_tables.py``. ``paper/`` presents a study.
 - Formats of tables: ``result_table.py``, ``text_tables.py`` and ``terminal_tables.py``.
 - Models: ``run_model.py`` fetches one, ``model_export.py`` writes it, and ``model_comparison.py`` compares two.
 - Recordings: ``summary_recording.py``. Here, a *summary* is a recording without the updates.

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -10,20 +9,18 @@ from fedbus.agents.core.schemas.fits import WARNING, Effect, FitResult
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.outputs import check_output
 from fedbus.data.wording import number_of, one_line
+from fedbus.tools.analysis.paper.numbers import p_text, ratio_of
 from fedbus.tools.analysis.result_table import ResultTable, as_csv
 from fedbus.tools.analysis.text_tables import TextTable
 
 COEFFICIENTS = "coefficients.csv"
 NOTES = "coefficients-notes.txt"
 _NOTES_HEADING = f"Notes on {COEFFICIENTS}"
+FIT_FILES = {COEFFICIENTS: "outcome,column,level,", NOTES: _NOTES_HEADING}
+"""How each file begins."""
 _INTERCEPT = "(intercept)"
 _SHOWN_EFFECTS = 60
 """Most effects in the terminal. The files have all."""
-_LARGEST_EXPONENT = 700
-"""Ratios above e to this power count as infinite, because ``math.exp`` overflows near 710. A column with tiny values
-can have such a slope."""
-_SMALLEST_P = 0.001
-"""Journals write a smaller p-value as "<0.001"."""
 
 
 def coefficients_table(result: FitResult) -> ResultTable:
@@ -50,8 +47,8 @@ def write_coefficients(result: FitResult, folder: Path) -> list[Path]:
     """Write ``coefficients.csv`` and its notes. Raise OutputTakenError if fedbus did not write such a file there."""
     table = folder / COEFFICIENTS
     notes = folder / NOTES
-    check_output(table, "outcome,column,level,")
-    check_output(notes, _NOTES_HEADING)
+    for name, beginning in FIT_FILES.items():
+        check_output(folder / name, beginning)
     write_atomically(notes, ("\n\n".join([_NOTES_HEADING, *result_in_words(result)]) + "\n").encode())
     write_atomically(table, as_csv(coefficients_table(result)).encode())
     return [table, notes]
@@ -59,8 +56,7 @@ def write_coefficients(result: FitResult, folder: Path) -> list[Path]:
 
 def _ratios(effect: Effect, step: float = 1.0) -> list[float]:
     """Return the odds or hazard ratio for an increase of the column by ``step``, and the ends of its interval."""
-    logs = (step * value for value in (effect.estimate, effect.low, effect.high))
-    return [math.exp(value) if value < _LARGEST_EXPONENT else math.inf for value in logs]
+    return [ratio_of(step * value) for value in (effect.estimate, effect.low, effect.high)]
 
 
 def effects_table(result: FitResult) -> TextTable:
@@ -76,9 +72,8 @@ def effects_table(result: FitResult) -> TextTable:
         plain = [step * value for value in (effect.estimate, effect.low, effect.high)]
         middle, low, high = map(_three_digits, _ratios(effect, step) if result.ratio else plain)
         compared = f"{effect.level} vs {effect.reference}" if effect.level else f"per {step:,g} {effect.unit}"
-        p_value = f"<{_SMALLEST_P}" if effect.p_value < _SMALLEST_P else f"{effect.p_value:.3f}"
         name = f"{effect.outcome}: {effect.column}" if has_outcomes else effect.column
-        rows.append((one_line(name), one_line(compared), middle, f"{low} to {high}", p_value))
+        rows.append((one_line(name), one_line(compared), middle, f"{low} to {high}", p_text(effect.p_value)))
     caption = f"{COEFFICIENTS} has {len(tested) - len(rows):,} more" if len(tested) > len(rows) else ""
     return TextTable(caption, ("column", "", result.ratio or "coefficient", "95 % interval", "p"), rows, labels=2)
 

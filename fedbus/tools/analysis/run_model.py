@@ -35,7 +35,7 @@ from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.subjects import filter_of
 from fedbus.data.tables.schema import Scaling, TableSchema
-from fedbus.tools.analysis.fit_result import read_result
+from fedbus.tools.analysis.fit_result import read_result, refuse_study
 from fedbus.tools.run_control.run_lookup import events_so_far
 from fedbus.tools.run_control.run_models import RoundChoice, find_models
 from fedbus.tools.run_control.stored_doubts import find_doubts
@@ -133,6 +133,7 @@ async def fetched_model(
         ModelExportError: the run's artifacts do not contain the whole model.
         FedbusError: an object is missing or damaged.
     """
+    refuse_study(started, "model to export")
     candidates = await find_models(bus, started)
     number = candidates.pick(choice)
     model = candidates.models[number]

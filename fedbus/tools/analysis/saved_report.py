@@ -1,6 +1,6 @@
 """Read a run from a bus or a recording, and save its report in a folder.
 
-The files are report.json and report.html. A fit also gets coefficients.csv.
+The files are report.json and report.html. A fit also gets coefficients.csv, and a study the files of its paper.
 """
 
 from __future__ import annotations
@@ -17,7 +17,10 @@ from fedbus.agents.core.views.user_statistics import UserResults
 from fedbus.agents.runtime.bundled_files import missing_page_hint
 from fedbus.bus.interface import EventBus
 from fedbus.data.wording import number_of
+from fedbus.tools.analysis.fit_result import refuse_study
 from fedbus.tools.analysis.fit_tables import write_coefficients
+from fedbus.tools.analysis.paper.document import paper_of
+from fedbus.tools.analysis.paper.files import remove_paper, write_paper
 from fedbus.tools.analysis.report import (
     RunReport,
     build_report,
@@ -25,6 +28,7 @@ from fedbus.tools.analysis.report import (
     recorded_to_view,
     write_report,
 )
+from fedbus.tools.analysis.report.write import write_json
 from fedbus.tools.analysis.result_table import as_csv
 from fedbus.tools.analysis.tables import table_of
 from fedbus.tools.run_control.photos import read_photos
@@ -104,6 +108,9 @@ async def save_report(
     """
     events = await events_so_far(bus, run)
     view = RunView.of(events)
+    if others and view.started:
+        for started in (view.started, *(other.started for other in others)):
+            refuse_study(started, "scores to compare")
     details = await read_details(bus, view)
     counts = {"browser": clients.browser, "native": clients.native} if clients else None
     why_no_users = ""
@@ -117,7 +124,10 @@ async def save_report(
     result = build_report(view, details, clients=counts, users=users)
     paths = []
     shown_photos = None
-    if out is not None:
+    if out is not None and (paper := paper_of(view)):
+        paths = write_paper(paper, out)
+        paths.insert(0, write_json(result, out))
+    elif out is not None:
         if photos and view.started is not None and view.has.images:
             shown_photos = await read_photos(bus, view.started)
         # report.html embeds a recording of each run, and computes its charts from these.
@@ -127,6 +137,7 @@ async def save_report(
         # The page needs the users' accuracies only if the caller has measured them. It derives others from the events.
         measured = result.user_results if is_measured else None
         paths = write_report(result, runs, out, measured, shown_photos, rounds_csv(view))
+        remove_paper(out)
         if view.fit_result:
             paths[:0] = write_coefficients(view.fit_result, out)
     return SavedReport(result, view, paths, why_no_users, shown_photos)

@@ -20,11 +20,12 @@ from fedbus.agents.core.views.user_results import NoUserResultsError
 from fedbus.agents.core.views.user_statistics import UserResults
 from fedbus.bus.errors import FedbusError
 from fedbus.tools.analysis.fit_tables import coefficients_table
+from fedbus.tools.analysis.paper.data_tables import StudyTableName, study_table
 from fedbus.tools.analysis.report import build_report
 from fedbus.tools.analysis.report.content import RoundReport
 from fedbus.tools.analysis.result_table import ResultTable
 
-TableName = Literal["rounds", "users", "clients", "classes", "user_results", "coefficients"]
+TableName = Literal["rounds", "users", "clients", "classes", "user_results", StudyTableName]
 TABLES: tuple[TableName, ...] = ("rounds", "users", "clients", "classes")
 """The tables that follow from the view of a run. ``classes`` covers the rounds whose results by class are loaded."""
 _BUDGET_COLUMNS = {
@@ -85,7 +86,7 @@ class TableUnknownError(FedbusError):
     """A run has the tables `rounds`, `users` and `clients`.
 
     Recordings and simulations also have `classes` and `user_results`. A finished linear or additive model has
-    `coefficients`.
+    `coefficients`, and a finished study has [further tables](guides/results.md#the-report-of-a-study).
     """
 
     code = "table_unknown"
@@ -272,7 +273,7 @@ def _site_results(view: RunView) -> ResultTable:
 
 
 def table_of(view: RunView, name: str, results: Callable[[], UserResults] | None = None) -> ResultTable:
-    """Return the table ``rounds``, ``users``, ``clients``, ``classes``, ``user_results`` or ``coefficients``.
+    """Return the table with one of the names in ``TableName``.
 
     ``results`` computes the results for each user, which do not follow from the view.
 
@@ -280,6 +281,10 @@ def table_of(view: RunView, name: str, results: Callable[[], UserResults] | None
         TableUnknownError: there is no table of this name.
         NoUserResultsError: the results for each user cannot be computed.
     """
+    if view.has.study and name in get_args(StudyTableName):
+        if view.study_result is None:
+            raise TableUnknownError("the study has no result", hint=f"fedbus watch {view.run} shows why")
+        return study_table(view.study_result, name)
     match name:
         case "rounds":
             return rounds_table(view, round_rows(view))
@@ -304,7 +309,8 @@ def table_of(view: RunView, name: str, results: Callable[[], UserResults] | None
                     hint='(await run.record("run.jsonl.gz")).table("user_results")',
                 )
             return results_table(results())
-    raise TableUnknownError(f"unknown table {name!r}", hint=f"choose from {', '.join(get_args(TableName))}")
+    names = get_args(StudyTableName) if view.has.study else (*TABLES, "user_results", "coefficients")
+    raise TableUnknownError(f"unknown table {name!r}", hint=f"choose from {', '.join(names)}")
 
 
 def _columns_of(view: RunView, columns: dict[str, type]) -> dict[str, type]:

@@ -15,6 +15,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from fedbus.agents.core.studies.results import StudyResult
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.weights import whole_model_roles
 from fedbus.bus.memory.bus import MemoryBus
@@ -25,6 +26,8 @@ from fedbus.bus.schemas.values import Ref
 from fedbus.data.tables.schema import SchemaFile
 from fedbus.tools.analysis.fit_result import result_in
 from fedbus.tools.analysis.model_export import check_folder, possible_formats, write_model
+from fedbus.tools.analysis.paper.document import Paper
+from fedbus.tools.analysis.paper.files import write_paper
 from fedbus.tools.analysis.report.embedded_recording import recorded_to_view
 from fedbus.tools.analysis.report.write import write_site_report
 from fedbus.tools.analysis.run_model import fetched_model
@@ -44,7 +47,7 @@ _STATE_WARNING = (
 def export_models(events: EventLog, participant: Participant) -> dict[int, Path]:
     """Write a run's last model into ``model``, and a better one of an earlier round into ``best``.
 
-    Call it outside of an event loop. It returns the folders by round.
+    Call it outside of an event loop. It returns the folders by round. A study has only its paper, in ``report``.
 
     Args:
         participant: this site in the run, with its files and the learner that has trained for it.
@@ -55,6 +58,8 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
     run = participant.run
     started = run.started
     folder = run.folder.parent
+    if started.config.is_study:
+        return _export_paper(events, run, folder / "report")
     own_schema = SchemaFile.model_validate_json(run.own_schema.read_bytes()) if run.own_schema.exists() else None
     doubts = _doubts(run)
     shared = _shared_objects(run)
@@ -110,6 +115,15 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
         recording = asyncio.run(recorded_to_view(_bus_with(events, run, shared), list(events)))
         write_site_report(started.run, run.site, recording, folders[last])
     return folders
+
+
+def _export_paper(events: EventLog, run: SiteRun, folder: Path) -> dict[int, Path]:
+    ref = result_in(events)
+    if ref is None:
+        return {}
+    study = StudyResult.model_validate_json(run.file_of(ref).read_bytes())
+    write_paper(Paper(study, run.started.run), folder)
+    return {study.rounds: folder}
 
 
 def _doubts(run: SiteRun) -> list[str]:

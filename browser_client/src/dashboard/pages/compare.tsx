@@ -79,6 +79,8 @@ export function ComparePage({ names }: { names: readonly string[] }): JSX.Elemen
 /** Show the comparison only after all existing events of the runs have been processed. */
 function ComparisonOnceRead({ names, runs }: Compared): JSX.Element {
   if (runs.length === 0) return <p class="lead">Choose up to {MAX_RUNS} runs to compare.</p>;
+  const study = names.find((_, index) => runs[index]!.playback.view.has.study);
+  if (study) return <Banner>{study} is a study, which has no scores to compare. Its own page has its report.</Banner>;
   if (runs.every(({ playback }) => playback.isRead)) return <Comparison names={names} runs={runs} />;
   return (
     <p class="lead" role="status">

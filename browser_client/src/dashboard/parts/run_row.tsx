@@ -30,6 +30,7 @@ export function RunRow(props: {
   const { line, now, chosen, full, onToggle } = props;
   const { run, users, started_at: started } = line;
   const has = listedContents(line);
+  const unscored = has.study && line.status === 'completed' ? <Link to={{ view: 'run', run }}>Report</Link> : NONE;
   return (
     <tr>
       <td class="wide">
@@ -38,7 +39,7 @@ export function RunRow(props: {
             type="checkbox"
             aria-label={`Compare ${run}`}
             checked={chosen}
-            disabled={full && !chosen}
+            disabled={has.study || (full && !chosen)}
             onChange={onToggle}
           />
         </label>
@@ -54,7 +55,11 @@ export function RunRow(props: {
       </td>
       <RoundsCell line={line} has={has} />
       <td class="run-score">
-        {line.result === null ? NONE : <Result result={line.result} kind={line.kind} hasRound={has.interim_models} />}
+        {line.result === null ? (
+          unscored
+        ) : (
+          <Result result={line.result} kind={line.kind} hasRound={has.interim_models} />
+        )}
       </td>
       <td class="wide">{wordingOf(has).participants(users)}</td>
       <td class="wide" title={new Date(started).toLocaleString()}>
@@ -126,6 +131,7 @@ function Status({ line }: { line: RunLine }): JSX.Element {
   if (obstacles.some(isFault)) return <Chip kind="held up">held up</Chip>;
   if (waitsFor('client')) return <Chip kind="awaited">waiting for a device</Chip>;
   if (waitsFor('helper')) return <Chip kind="awaited">waiting for a helper</Chip>;
+  if (listedContents(line).study && waitsFor('site')) return <Chip kind="awaited">waiting for a site</Chip>;
   return <Chip kind={line.status}>{line.status}</Chip>;
 }
 

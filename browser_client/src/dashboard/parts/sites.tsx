@@ -101,7 +101,11 @@ function Site(props: SiteProps): JSX.Element {
   // which a site sends only once, so a page that was opened later has missed it.
   const isPresent = connection ? connection === 'connected' : task?.state === 'working';
   const isTraining = owed === 'update' && joined?.problem === null && isPresent;
-  const activity = isTraining ? <Chip kind="training">training</Chip> : <Chip kind="awaited">{owed} awaited</Chip>;
+  const activity = isTraining ? (
+    <Chip kind="training">{wordingOf(view.has).siteAtWork}</Chip>
+  ) : (
+    <Chip kind="awaited">{owed} awaited</Chip>
+  );
   const evaluation = evaluations.get(until ?? Math.max(...evaluations.keys()));
   const note = isExcused ? `round ${round!.round} went on without it: ${task.reason}` : whatIsMissing(site, evaluation);
   return (

@@ -10,6 +10,7 @@ import { counted, quantity } from '../format';
 import type { OpenRun } from '../model';
 import { Bar, Card, ExternalText, Link } from '../parts/elements';
 import { UserGrid } from '../parts/user_grid';
+import { wordingOf } from '../wording';
 import { endReason } from './progress_text';
 
 /** The card on a run's page. `round` is null until the first round is planned. */
@@ -41,12 +42,7 @@ export function CurrentRound({ run, round }: { run: OpenRun; round: RoundView | 
       aside={<Link to={{ view: 'round', run: name, round: round.round }}>Round details</Link>}
     >
       <RoundProgress run={run} round={round} />
-      {view.real_users.size > 0 && view.finished_at === null && (
-        <p class="lead">
-          A round waits for every site. Once enough have answered, it excuses those that have a problem, are revoked, or
-          stay away for too long.
-        </p>
-      )}
+      {view.real_users.size > 0 && view.finished_at === null && <p class="lead">{wordingOf(view.has).patience}</p>}
       <UserGrid run={run} round={round} />
     </Card>
   );

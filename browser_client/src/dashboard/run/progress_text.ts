@@ -51,5 +51,6 @@ function plannedRoundText(view: RunView, round: RoundView): string {
   if (round.ended_at === null) return wordingOf(view.has).collecting(round, view);
   // A run with visitors goes on after a failed round, and need not evaluate its models.
   if (view.has.places && (round.failed || hasModel)) return `${name} has ended`;
+  if (view.has.study && hasModel) return `${name} has ended`;
   return hasModel ? `evaluating the model of ${name}` : `combining the updates of ${name}`;
 }

@@ -145,6 +145,7 @@ function outlook(view: RunView, { now, sites }: Presence): string {
     return `The last event was ${ago(view.last_at!)}. To see what the run waits for: fedbus watch ${view.run}`;
   }
   // The number of a fit's rounds is not known in advance.
+  if (view.has.study) return 'The report appears here when all analyses have ended, usually within twelve rounds.';
   if (view.has.coefficients) return 'The report appears here when the model has converged, usually within ten rounds.';
   const started = `There is nothing to do. The run began ${ago(view.started_at!)}`;
   // Estimate the time only if rounds have a steady pace and every site's connection is known, since a site may be away.
@@ -156,20 +157,21 @@ function outlook(view: RunView, { now, sites }: Presence): string {
 
 function ending(view: RunView): Situation {
   const done = roundsDone(view);
-  const after = done === 0 ? 'without a trained model' : `after ${quantity(done, 'rounds')}`;
+  const without = view.has.study ? 'without a result' : 'without a trained model';
+  const after = done === 0 ? without : `after ${quantity(done, 'rounds')}`;
   if (view.status === 'failed') {
     return { tone: 'failed', title: `The run failed ${after}`, text: view.reason, step: 'try-again' };
   }
   // A cancelled run leaves a usable model only if each round's model is a result, and not just a solver's iteration.
-  const hasModel = done > 0 && (view.status === 'completed' || view.has.interim_models);
+  const hasModel = done > 0 && !view.has.study && (view.status === 'completed' || view.has.interim_models);
   const step = hasModel ? 'download' : 'try-again';
   if (view.status === 'cancelled') {
     return { tone: 'stopped', title: `The run was cancelled ${after}`, text: view.reason, step };
   }
   const took = formatSeconds(secondsBetween(view.started_at, view.finished_at)!);
   const sentences = [];
-  // A run without interim models is complete when it has converged, so its reason would only repeat the title.
-  if (view.reason !== '' && view.has.interim_models) sentences.push(asSentence(view.reason));
+  // A fit is complete when it has converged, so its reason would only repeat the title. A study's counts its refusals.
+  if (view.reason !== '' && (view.has.interim_models || view.has.study)) sentences.push(asSentence(view.reason));
   // A simulation of devices has its own clock, so its duration is not real time.
   sentences.push(`It took ${took}${view.simulated?.devices ? ' of virtual time' : ''}.`);
   if (view.has_stop_rule && view.base_halves !== null) {

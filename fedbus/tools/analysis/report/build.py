@@ -122,6 +122,8 @@ def build_report(
         real_users=tuple(_real_user(user, criterion, view.base) for user in view.real_users.values()),
         visitors=visitors_report(view),
         fit=view.fit_result,
+        study=view.study_result,
+        is_rehearsal=view.has.study and view.started.simulated is not None,
     )
 
 

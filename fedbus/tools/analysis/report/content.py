@@ -17,6 +17,7 @@ from fedbus.agents.core.schemas.measures import ACCURACY, AGREEMENT, Measure, Mo
 from fedbus.agents.core.schemas.protection import RoundPrivacy
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import Select
+from fedbus.agents.core.studies.results import StudyResult
 from fedbus.agents.core.views.agreement import Agreement
 from fedbus.agents.core.views.best import is_outdone, marks_for
 from fedbus.agents.core.views.metric import leading_measure, metric_of
@@ -250,6 +251,8 @@ class RunReport(Frozen):
         None, "only in runs with visitors, whose users are the places of a round"
     )
     fit: FitResult | None = optional(None, "only for a linear or additive model: its estimates and notes")
+    study: StudyResult | None = optional(None, "only for a plan: the result or the refusal of each analysis")
+    is_rehearsal: bool = optional(False, "only for a plan: true if it has run on local files")
 
     @property
     def metric(self) -> Measure:

@@ -6,11 +6,11 @@ import contextlib
 
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.events import ModelEvaluated
-from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.core.views.doubts import earlier_result
 from fedbus.agents.core.views.run import RunView
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import EventBus
+from fedbus.tools.analysis.fit_result import note_result
 
 
 async def read_details(bus: EventBus, view: RunView) -> EvaluationDetails | None:
@@ -50,6 +50,6 @@ async def note_details(bus: EventBus, view: RunView, evaluation: ModelEvaluated)
 
 
 async def note_fit_result(bus: EventBus, view: RunView) -> None:
-    """Give the view the result of its fit, if that has converged."""
-    if view.fit_result_ref and view.fit_result is None:
-        view.fit_result = FitResult.model_validate_json(await bus.objects.get(view.fit_result_ref))
+    """Give the view the result of its fit or study, if that has ended."""
+    if view.fit_result_ref and not (view.fit_result or view.study_result):
+        note_result(view, await bus.objects.get(view.fit_result_ref))

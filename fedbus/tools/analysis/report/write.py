@@ -50,14 +50,20 @@ def write_report(
     """
     check_report_outputs(out_dir)
     out_dir.mkdir(parents=True, exist_ok=True)
-    json_path = out_dir / "report.json"
+    json_path = write_json(report, out_dir)
     html_path = out_dir / "report.html"
-    json_path.write_text(report.model_dump_json(indent=2) + "\n", encoding="utf-8")
     if not VIEWER.is_file():
         return [json_path]
     page = render_html(VIEWER.read_text(encoding="utf-8"), report.run, runs, measured, photos, table)
     html_path.write_text(page, encoding="utf-8")
     return [json_path, html_path]
+
+
+def write_json(report: RunReport, out_dir: Path) -> Path:
+    """Write report.json, after ``check_report_outputs``."""
+    path = out_dir / "report.json"
+    path.write_text(report.model_dump_json(indent=2) + "\n", encoding="utf-8")
+    return path
 
 
 def write_site_report(run: str, site: str, recording: bytes, out_dir: Path) -> None:

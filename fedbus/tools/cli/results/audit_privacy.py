@@ -17,6 +17,7 @@ from fedbus.agents.core.schemas.protection import DEFAULT_NOISE
 from fedbus.agents.runtime.privacy_audit import audit_user
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.outputs import check_output
+from fedbus.tools.analysis.fit_result import refuse_study
 from fedbus.tools.cli.shared.console import console
 from fedbus.tools.cli.shared.run_source import RunOrRecording, opened_run
 
@@ -64,6 +65,7 @@ def audit_privacy(
 
 async def _audit(run: str, user: str | None, number: int | None, noise: float | None) -> Audit:
     async with opened_run(run, command="audit-privacy") as source:
+        refuse_study(source.started, "trained updates to audit")
         return await audit_user(source.bus, source.started, user, number, noise)
 
 

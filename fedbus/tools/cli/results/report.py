@@ -10,6 +10,7 @@ from typing import Annotated
 import typer
 
 from fedbus.agents.core.schemas.fits import FitResult
+from fedbus.agents.core.studies.results import StudyResult
 from fedbus.agents.core.views.doubts import advice_on_rounds, earlier_result
 from fedbus.agents.core.views.metric import measures_text
 from fedbus.agents.core.views.refusals import refusal_of
@@ -18,6 +19,7 @@ from fedbus.agents.core.views.user_statistics import UserResults
 from fedbus.bus.interface import EventBus
 from fedbus.data.wording import number_of, one_line
 from fedbus.tools.analysis.fit_tables import effects_table, title_with_rows
+from fedbus.tools.analysis.paper.terminal import study_summary
 from fedbus.tools.analysis.report import (
     RunReport,
     baseline_in_words,
@@ -104,6 +106,9 @@ def _print_fit(saved: SavedReport) -> None:
     print_warnings(on_estimates if view.fit_result else on_scores)
     reason = f": {view.finished.reason}" if view.finished and view.finished.reason else ""
     console.print(one_line(f"{view.run} {view.status}{reason}"), soft_wrap=True)
+    if view.study_result:
+        print_study(view.study_result)
+        return
     if view.fit_result is None:
         for line in refusal_of(view) or absences(saved.report):
             console.print(line, soft_wrap=True)
@@ -125,6 +130,12 @@ def print_estimates(result: FitResult) -> None:
         console.print(ruled_table(table.headings, table.rows, "<<>", caption=table.caption or None))
     for line in (*result.other_notes, result.method):
         console.print(one_line(line), soft_wrap=True)
+
+
+def print_study(study: StudyResult) -> None:
+    """Print a study's main estimates, its refusals and its warnings."""
+    for part in study_summary(study):
+        console.print(part, soft_wrap=isinstance(part, str))
 
 
 def _print_training(saved: SavedReport) -> None:

@@ -19,6 +19,7 @@ from fedbus.agents.core.views.user_statistics import UserResults, summary_of
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.outputs import check_output
+from fedbus.tools.analysis.fit_result import refuse_study
 from fedbus.tools.analysis.report import (
     build_report,
     lowest_users_table,
@@ -79,6 +80,7 @@ async def _measure(run: str, alone: bool, workers: int | None) -> tuple[UserResu
     from fedbus.tools.analysis.users import measure_users, results_from_events
 
     async with opened_run(run, command="users") as source:
+        refuse_study(source.started, "accuracy for each user")
         events = await events_so_far(source.bus, source.started.run)
         has = contents_of(source.started)
         measure = has.worded(ACCURACY).name

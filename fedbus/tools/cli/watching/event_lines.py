@@ -92,6 +92,8 @@ def log_line(stored: Stored, view: RunView) -> str | None:
             return f"round {data.round} goes back to {name_of(view.visitors.shared_round)}"
         case ModelPublished() as data if view.visitors:
             return _visitors_model_line(data, view.visitors, has_classes=view.has.classes)
+        case ModelPublished() as data if view.has.study:
+            return f"round {data.round}: added the sums of {number_of(data.updates, 'sites')}"
         case ModelPublished(fit=FitProgress(begins_again=True)) as data:
             return f"round {data.round}: the fit begins again, because a site has left, returned or changed its rows"
         case ModelPublished() as data:
@@ -192,10 +194,10 @@ def detailed_line(stored: Stored, view: RunView) -> str | None:
         case MasksSummed() as data:
             return f"round {data.round}: helper {data.helper} sent its sum of masks"
         # Two kinds of model get the log's line, which says more: a linear head that is solved from visitors' examples
-        # (this case), and a statistical model that begins again (the last case).
+        # (this case), and a study or a fit that begins again (the last case).
         case ModelPublished() as data if data.head and view.has.shared_model:
             return log_line(stored, view)
-        case ModelPublished() as data if not (data.fit and data.fit.begins_again):
+        case ModelPublished() as data if not view.has.study and not (data.fit and data.fit.begins_again):
             line = f"round {data.round}: new model of {number_of(data.updates, 'updates')}"
             accuracy = _own_accuracy_line(view, data.round - 1)
             return f"{line}; {accuracy}" if accuracy else line

@@ -27,7 +27,7 @@ from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
 from fedbus.tools.analysis.report import read_details
-from fedbus.tools.cli.results.report import print_estimates, print_rare_classes
+from fedbus.tools.cli.results.report import print_estimates, print_rare_classes, print_study
 from fedbus.tools.cli.shared.async_commands import asynchronous
 from fedbus.tools.cli.shared.bus_commands import reached
 from fedbus.tools.cli.shared.console import console, print_notice, print_warnings
@@ -86,7 +86,10 @@ async def watch(
             with contextlib.suppress(ObjectMissingError, ObjectCorruptError):
                 details = await read_details(bus, display.view)
             print_warnings(run_doubts(display.view, details))
-            if display.view.fit_result:
+            if display.view.study_result:
+                print_study(display.view.study_result)
+                console.print(f"for all tables and figures: fedbus report {run}", soft_wrap=True)
+            elif display.view.fit_result:
                 print_estimates(display.view.fit_result)
             else:
                 print_rare_classes(display.view)

@@ -96,6 +96,9 @@ class RunPicture:
         """Render the lines for this console."""
         head = self._head(options.max_width, plain=is_plain(options))
         latest = latest_listing(self.latest)
+        if self.view.has.study:
+            # A study has no scores to list, and the head names the sites that it waits for.
+            return frame(console, options, self.height, head, [latest])
         if self.view.has.named_users:
             return frame(console, options, self.height, head, [*site_listings(self.view), latest])
         rounds = rounds_listing(self.view)

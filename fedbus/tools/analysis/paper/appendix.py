@@ -1,0 +1,88 @@
+"""List a study's plan, so that readers can repeat it: its criteria, its analyses, and how sites read each column."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from datetime import date, timedelta
+
+from fedbus.agents.core.studies.plan import (
+    BaselineEntry,
+    CurvesEntry,
+    DeclaredColumn,
+    Entry,
+    FlowEntry,
+    SiteEffectsEntry,
+)
+from fedbus.agents.core.studies.plan_checks import variables_of
+from fedbus.agents.core.studies.results import StudyResult
+from fedbus.tools.analysis.paper.blocks import Grid, Row, Table
+from fedbus.tools.analysis.paper.entries import criteria_text, term_text
+
+
+def plan_table(study: StudyResult) -> Table:
+    """Return the plan, including its refused analyses."""
+    plan = study.plan
+    analyses = [Row("All analyses", [f"where {criteria_text(plan.where)}"])] if plan.where else []
+    refused = study.refused
+    for entry in plan.entries:
+        name = f"{entry.name} (refused)" if entry.name in refused else entry.name
+        analyses.append(Row(name, ["; ".join(_definition(entry))]))
+    labels = {variable.text: variable.label for entry in plan.entries for variable in variables_of(entry)}
+    columns = []
+    for column in plan.columns:
+        label = labels.get(column.name, column.name)
+        name = column.name if label == column.name else f"{column.name} ({label})"
+        columns.append(Row(name, ["; ".join(_declaration(column))]))
+    grids = [
+        Grid(["Analysis", "Definition"], analyses, has_texts=True),
+        Grid(["Column", "Read as"], columns, has_texts=True),
+    ]
+    return Table("Appendix. The plan", "", grids, f"Sites: {', '.join(plan.sites)}.")
+
+
+def _definition(entry: Entry) -> Iterator[str]:
+    match entry:
+        case FlowEntry():
+            yield "the rows after each criterion"
+        case BaselineEntry():
+            yield ", ".join(variable.text for variable in entry.variables)
+            if entry.by:
+                yield f"by {entry.by.text}"
+        case CurvesEntry():
+            yield f"Surv({entry.time.text}, {entry.event.text}) ~ {entry.by.text if entry.by else 1}"
+            yield f"every {_as_typed(entry.every)}"
+            if entry.until:
+                yield f"until {_as_typed(entry.until)}"
+        case _:
+            yield entry.regression.text
+            yield entry.regression.family
+            if entry.regression.cluster:
+                yield f"clustered by {entry.regression.cluster}"
+            if isinstance(entry, SiteEffectsEntry):
+                yield f"{term_text(entry.regression.terms[entry.term])} at each site"
+    if entry.where:
+        yield f"where {criteria_text(entry.where)}"
+
+
+def _declaration(column: DeclaredColumn) -> Iterator[str]:
+    yield f"{column.type}: {', '.join(column.categories)}" if column.categories else column.type
+    if column.unit:
+        yield f"in {column.unit}"
+    for words, limit in (("at least", column.low), ("at most", column.high)):
+        if limit is not None:
+            yield f"{words} {_date_text(limit) if column.type == 'date' else _as_typed(limit)}"
+    if column.missing:
+        yield f"missing if {', '.join(map(_as_typed, column.missing))}"
+    if column.misfits == "missing":
+        yield "cells that do not fit count as missing"
+
+
+def _as_typed(value: float | str) -> str:
+    return value if isinstance(value, str) else str(value).removesuffix(".0")
+
+
+def _date_text(days: float) -> str:
+    with contextlib.suppress(OverflowError):
+        return str(date(1970, 1, 1) + timedelta(days))
+    return f"day {_as_typed(days)}"

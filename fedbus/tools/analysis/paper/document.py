@@ -1,0 +1,105 @@
+"""Put the blocks of a study in a paper's order, and write its page."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+from fedbus.agents.core.studies.plan import ModelEntry
+from fedbus.agents.core.studies.results import StudyResult
+from fedbus.agents.core.studies.results.inference import Described
+from fedbus.agents.core.studies.results.models import ModelResult
+from fedbus.agents.core.views.run import RunView
+from fedbus.data.wording import number_of
+from fedbus.tools.analysis.paper.appendix import plan_table
+from fedbus.tools.analysis.paper.blocks import Block, block_html
+from fedbus.tools.analysis.paper.comparisons import exposure_figures, site_figures, validation_blocks
+from fedbus.tools.analysis.paper.descriptions import description_blocks
+from fedbus.tools.analysis.paper.entries import finished, sentences, tally
+from fedbus.tools.analysis.paper.markup import Markup, element
+from fedbus.tools.analysis.paper.models import model_table
+
+_STYLE = Path(__file__).with_name("style.css")
+_PAGE = """<!doctype html>
+<html lang="en" class="fedbus-page">
+<head>
+<meta charset="utf-8">
+<meta name="viewport" content="width=device-width, initial-scale=1">
+<meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'">
+{title}
+{style}
+</head>
+<body><main>{article}</main></body>
+</html>
+"""
+"""The dashboard's study/paper.tsx cuts the elements ``style`` and ``main`` out of this."""
+
+
+class Paper:
+    """The page of a study. The titles of its ``blocks`` begin with their numbers."""
+
+    def __init__(self, study: StudyResult, run: str, *, is_rehearsal: bool = False) -> None:
+        self.study = study
+        self.blocks = list(_numbered(_blocks(study)))
+        self._title = study.plan.title or run
+        sites = number_of(len(study.plan.sites), "sites")
+        self._source = f"Rehearsal “{run}” on the local files of {sites}" if is_rehearsal else f"Run “{run}” at {sites}"
+
+    def page(self) -> str:
+        """Return report.html."""
+        title = element("title", f"{self._title} – fedbus")
+        return _PAGE.format(title=title, style=_style(), article=self._article())
+
+    def fragment(self) -> str:
+        """Return the paper for a notebook. Its styles apply to nothing else there."""
+        return _style() + self._article()
+
+    def _article(self) -> Markup:
+        study = self.study
+        front = [element("h1", self._title), element("p", f"{self._source}: {tally(study)}.", class_="lead")]
+        front += [_banner("Warning:", warning) for warning in study.warnings]
+        front += [_banner("Refused", line) for line in study.refusals]
+        if methods := methods_of(study):
+            front += [element("h2", "Methods"), element("p", methods, class_="methods")]
+        cards = map(block_html, [*self.blocks, plan_table(study)])
+        return element("article", element("section", *front), *cards, class_="fedbus-paper")
+
+
+def paper_of(view: RunView) -> Paper | None:
+    """Return the paper of a study whose result the view has, and None for any other run."""
+    if view.study_result is None or view.started is None:
+        return None
+    return Paper(view.study_result, view.run, is_rehearsal=view.started.simulated is not None)
+
+
+def methods_of(study: StudyResult) -> str:
+    """Return the paragraph of methods. It is empty if no analysis has a result."""
+    results = [result for result in study.results if isinstance(result, Described)]
+    of_results = [sentence for result in results for sentence in result.method]
+    return sentences(*study.method, *of_results) if results else ""
+
+
+def _blocks(study: StudyResult) -> Iterator[Block]:
+    yield from description_blocks(study)
+    for model in finished(study, ModelEntry, ModelResult):
+        yield model_table(*model)
+    yield from exposure_figures(study)
+    yield from site_figures(study)
+    yield from validation_blocks(study)
+
+
+def _numbered(blocks: Iterator[Block]) -> Iterator[Block]:
+    counts: Counter[str] = Counter()
+    for block in blocks:
+        counts[block.noun] += 1
+        yield replace(block, title=f"{block.noun} {counts[block.noun]}. {block.title}")
+
+
+def _banner(kind: str, text: str) -> Markup:
+    return element("p", element("b", kind), " ", text, class_="banner")
+
+
+def _style() -> Markup:
+    return element("style", Markup(_STYLE.read_text("utf-8")))

@@ -1,0 +1,159 @@
+"""Make the table of a regression: crude beside adjusted estimates, and its tests."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import groupby
+
+from fedbus.agents.core.studies.plan import ModelEntry, PlanVariable, Regression
+from fedbus.agents.core.studies.results.inference import Estimate, Significance
+from fedbus.agents.core.studies.results.models import Coefficient, ModelResult
+from fedbus.data.wording import number_of
+from fedbus.tools.analysis.paper.blocks import Grid, Row, Table
+from fedbus.tools.analysis.paper.entries import capital, sentences, size_text, subgroup_text, term_text, title_of
+from fedbus.tools.analysis.paper.numbers import (
+    decimals_for,
+    interval_of,
+    interval_text,
+    p_text,
+    round_text,
+    statistic_text,
+    with_decimals,
+)
+from fedbus.tools.analysis.text_tables import NONE
+
+INTERCEPT = "(Intercept)"
+_FAMILIES = {"gaussian": "linear", "binomial": "logistic", "poisson": "Poisson", "cox": "Cox"}
+_SELF_EVIDENT = ("1", "true", "yes", "y")
+"""An outcome's label says enough if this is the level that a model predicts."""
+
+
+def outcome_text(regression: Regression) -> str:
+    """Name what a model predicts."""
+    outcome = regression.event or regression.outcome
+    if outcome.levels and outcome.levels[-1].lower() not in _SELF_EVIDENT:
+        return f"{outcome.label} = {outcome.levels[-1]}"
+    return outcome.label
+
+
+def model_title(entry: ModelEntry) -> str:
+    """Return a title such as "Logistic regression of Death: adjusted"."""
+    regression = entry.regression
+    return f"{capital(_FAMILIES[regression.family])} regression of {outcome_text(regression)}: {title_of(entry)}"
+
+
+def measure_of(ratio: str) -> str:
+    """Name the effects of a model that has this ratio, or none."""
+    return capital(ratio or "coefficient")
+
+
+def contrast_text(coefficient: Coefficient) -> str:
+    """Say what an effect compares, such as "low vs control" or "per 10"."""
+    parts = []
+    if coefficient.level:
+        parts.append(f"{coefficient.level} vs {coefficient.reference}" if coefficient.reference else coefficient.level)
+    is_slope = not coefficient.level and coefficient.name != INTERCEPT
+    if is_slope or coefficient.usual_step != 1:
+        parts.append(f"per {round_text(coefficient.usual_step)}")
+    return ", ".join(parts)
+
+
+def condition_text(regression: Regression, term: str, result: ModelResult | None = None) -> str:
+    """Say for which rows a term's effect holds if it is part of an interaction, such as "at Sex = Female"."""
+    variables_by_term = {term_text(other): other.variables for other in regression.terms}
+    own = variables_by_term.get(term, ())
+    # The plan's first level is not the reference if no row has it.
+    references = {coefficient.term: coefficient.reference for coefficient in result.coefficients} if result else {}
+
+    def condition(other: PlanVariable) -> str:
+        value = references.get(other.text) if other.levels else "0"
+        return f"{other.label} = {value}" if value else f"the reference of {other.label}"
+
+    conditions = []
+    for variables in variables_by_term.values():
+        if own and all(variable in variables for variable in own):
+            conditions += [condition(other) for other in variables if other not in own]
+    return f"at {', '.join(dict.fromkeys(conditions))}" if conditions else ""
+
+
+def effect_cells(estimate: Estimate | None, step: float, ratio: str) -> list[str]:
+    """Return an effect with its interval, and its p-value."""
+    if estimate is None:
+        return [NONE, ""]
+    return [interval_text(interval_of(estimate, step), is_ratio=bool(ratio)), p_text(estimate.p_value)]
+
+
+def shown_coefficients(result: ModelResult) -> Sequence[Coefficient]:
+    """Leave out an intercept among ratios, because its exponential is none."""
+    effects = [coefficient for coefficient in result.coefficients if coefficient.name != INTERCEPT]
+    return effects if result.ratio else result.coefficients
+
+
+def model_table(entry: ModelEntry, result: ModelResult) -> Table:
+    """Return the estimates, the tests of whole terms, and those of proportional hazards."""
+    labels = {"site": "Site", "GLOBAL": "All terms"}
+    labels |= {coefficient.term: coefficient.label for coefficient in result.coefficients}
+    grids = [
+        _estimates(entry.regression, result),
+        _tests("Test of each term", result.term_tests, labels),
+        _tests("Proportional hazards", result.hazard_tests, labels),
+    ]
+    lead = sentences(
+        entry.regression.text, subgroup_text(entry), size_text(result.rows, result.events, result.incomplete)
+    )
+    return Table(model_title(entry), lead, grids, sentences(*_about_fit(entry.regression, result), *result.notes))
+
+
+def _estimates(regression: Regression, result: ModelResult) -> Grid:
+    coefficients = shown_coefficients(result)
+    has_crude = any(coefficient.crude not in (None, coefficient.estimate) for coefficient in coefficients)
+    measure = measure_of(result.ratio)
+    names = [f"Crude {measure.lower()}", f"Adjusted {measure.lower()}"] if has_crude else [measure]
+    factors = {term_text(term) for term in regression.terms if len(term.variables) == 1}
+
+    def cells(coefficient: Coefficient) -> list[str]:
+        crude = effect_cells(coefficient.crude, coefficient.usual_step, result.ratio) if has_crude else []
+        return crude + effect_cells(coefficient.estimate, coefficient.usual_step, result.ratio)
+
+    rows = []
+    for term, group in groupby(coefficients, lambda coefficient: coefficient.term):
+        levels = list(group)
+        first = levels[0]
+        label = f"{first.label}†" if condition_text(regression, term) else first.label
+        if not first.level:
+            rows.append(Row(", ".join(filter(None, [label, contrast_text(first)])), cells(first)))
+            continue
+        rows.append(Row(label, kind="heading"))
+        if term in factors and first.reference:
+            rows.append(Row(first.reference, ["Reference", ""] * len(names), "level"))
+            rows += [Row(level.level, cells(level), "level") for level in levels]
+        else:
+            rows += [Row(contrast_text(level), cells(level), "level") for level in levels]
+    headings = [heading for name in names for heading in (f"{name} (95% CI)", "p")]
+    return Grid(["Term", *headings], rows)
+
+
+def _tests(heading: str, tests: Sequence[Significance], labels: dict[str, str]) -> Grid:
+    """Name the kind of test once if all are alike, and otherwise in each row."""
+    are_alike = len({test.name for test in tests}) == 1
+    rows = []
+    for test in tests:
+        label = labels.get(test.subject, test.subject)
+        rows.append(Row(label if are_alike else f"{label} ({test.name})", [statistic_text(test), p_text(test.p_value)]))
+    return Grid([heading, capital(tests[0].name) if are_alike else "Statistic", "p"], rows)
+
+
+def _about_fit(regression: Regression, result: ModelResult) -> Iterator[str]:
+    for coefficient in result.coefficients:
+        if condition := condition_text(regression, coefficient.term, result):
+            yield f"† In the full model, the effect of {coefficient.label} holds {condition}"
+    for coefficient in result.coefficients:
+        if coefficient.name == INTERCEPT and result.ratio:
+            yield f"Intercept of the linear predictor: {interval_text(interval_of(coefficient.estimate))}"
+    if result.deviance is not None:
+        freedom = "" if result.residual_freedom is None else f" on {result.residual_freedom:,} degrees of freedom"
+        yield f"Deviance {with_decimals(result.deviance, max(1, decimals_for(result.deviance)))}{freedom}"
+    likelihood = "Partial log-likelihood" if regression.event else "Log-likelihood"
+    yield f"{likelihood} {with_decimals(result.log_likelihood, 1)}, AIC {with_decimals(result.aic, 1)}"
+    if result.clusters is not None:
+        yield f"Standard errors allow for {number_of(result.clusters, 'clusters')} by {regression.cluster}"

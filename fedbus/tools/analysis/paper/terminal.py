@@ -1,0 +1,68 @@
+"""Summarise a study for a terminal."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from rich.table import Table
+
+from fedbus.agents.core.studies.plan import CurvesEntry, ModelEntry, SiteEffectsEntry, ValidationEntry
+from fedbus.agents.core.studies.results import StudyResult
+from fedbus.agents.core.studies.results.comparisons import SiteEffectsResult, ValidationResult
+from fedbus.agents.core.studies.results.descriptions import CurvesResult
+from fedbus.agents.core.studies.results.models import ModelResult
+from fedbus.data.wording import one_line
+from fedbus.tools.analysis.paper.entries import finished, size_text, subgroup_text, tally
+from fedbus.tools.analysis.paper.models import (
+    condition_text,
+    contrast_text,
+    effect_cells,
+    measure_of,
+    model_title,
+    shown_coefficients,
+)
+from fedbus.tools.analysis.paper.numbers import interval_of, interval_text, significance_text
+from fedbus.tools.analysis.terminal_tables import plain_table
+
+_SHOWN_EFFECTS = 12
+"""Most effects of one model. A formula usually begins with those that matter."""
+
+
+def study_summary(study: StudyResult) -> Iterator[str | Table]:
+    """Yield the main estimates. Refusals and warnings come last, where they do not scroll away."""
+    for entry, result in finished(study, ModelEntry, ModelResult):
+        yield ""
+        yield one_line(f"{model_title(entry)} ({size_text(result.rows, result.events)}) {subgroup_text(entry)}".strip())
+        yield _effects(entry, result)
+        yield from map(one_line, result.notes)
+    yield ""
+    yield from map(one_line, _other_lines(study))
+
+
+def _effects(entry: ModelEntry, result: ModelResult) -> Table:
+    coefficients = shown_coefficients(result)
+    hidden = len(coefficients) - _SHOWN_EFFECTS
+    caption = f"the report has {hidden} more" if hidden > 0 else None
+    table = plain_table(["term", "", f"{measure_of(result.ratio).lower()} (95% CI)", "p"], "<<>", caption=caption)
+    table.columns[2].no_wrap = True
+    for coefficient in coefficients[:_SHOWN_EFFECTS]:
+        contrast = f"{contrast_text(coefficient)} {condition_text(entry.regression, coefficient.term, result)}".strip()
+        cells = effect_cells(coefficient.estimate, coefficient.usual_step, result.ratio)
+        table.add_row(one_line(coefficient.label), one_line(contrast), *cells)
+    return table
+
+
+def _other_lines(study: StudyResult) -> Iterator[str]:
+    for curves, survival in finished(study, CurvesEntry, CurvesResult):
+        for test in survival.tests:
+            yield f"{curves.name}: {test.name}, {significance_text(test)}"
+    for by_site, pooled in finished(study, SiteEffectsEntry, SiteEffectsResult):
+        for effect in pooled.effects:
+            sites = f"{effect.site_count} of {len(study.plan.sites)} sites"
+            yield f"{by_site.name}: {effect.label}, I² = {effect.i_squared:.0%} among {sites}"
+    for validation, scored in finished(study, ValidationEntry, ValidationResult):
+        for score in scored.scores:
+            yield f"{validation.name}: {score.label} {interval_text(interval_of(score.estimate))}"
+    yield tally(study)
+    yield from (f"refused {line}" for line in study.refusals)
+    yield from (f"warning: {warning}" for warning in study.warnings)

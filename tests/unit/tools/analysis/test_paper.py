@@ -1,0 +1,96 @@
+"""The paper of a study, from made-up results."""
+
+import csv
+import re
+from xml.etree import ElementTree
+
+import pytest
+
+from fedbus.bus.process.outputs import OutputTakenError
+from fedbus.tools.analysis.paper.document import Paper, methods_of
+from fedbus.tools.analysis.paper.figures.forest import Forest, ForestRow
+from fedbus.tools.analysis.paper.figures.panel import TALLEST, WIDE
+from fedbus.tools.analysis.paper.files import write_paper
+from fedbus.tools.analysis.paper.numbers import Interval, interval_text
+from fedbus.tools.cli.results.report import print_study
+from tests.support.papers import awkward_study
+
+STUDY = awkward_study()
+PAPER = Paper(STUDY, "trial")
+
+
+def text_of(file):
+    return " ".join(ElementTree.parse(file).getroot().itertext())
+
+
+def test_blocks_are_numbered_in_the_order_of_a_paper():
+    beginnings = ["Figure 1. Selection", "Table 1. Characteristics", "Figure 2. Survival", "Table 2. Logistic"]
+    for block, beginning in zip(PAPER.blocks, beginnings, strict=False):
+        assert block.title.startswith(beginning)
+    assert re.search("Rows repeat.*models.rare: hospital-3.*Methods.*Figure 1.*missing if 999", PAPER.page())
+    assert methods_of(STUDY) == "Sites sent sums. Models were logistic."
+
+
+def test_the_table_of_patients_adds_nothing_to_hidden_counts():
+    assert PAPER.blocks[1].grids[0].rows[-1].cells == ["< 10", "hidden (12%)", "60 (6.7%)"]
+
+
+def test_models_are_compared_for_the_same_step_and_name_their_interactions(tmp_path):
+    write_paper(PAPER, tmp_path)
+    figure = text_of(tmp_path / "figure-3.svg")
+    assert "age, per 10" in figure
+    assert figure.count("1.49 (1.23 to 1.81)") == 2
+    assert "interacting (at arm = placebo)" in figure
+
+
+def test_files_keep_all_digits_and_notes_and_no_formula(tmp_path):
+    write_paper(PAPER, tmp_path)
+    _, arm, *_ = csv.DictReader((tmp_path / "coefficients.csv").read_text().splitlines())
+    assert (arm["model"], float(arm["estimate"]), arm["ratio_high"]) == ("adjusted", 1 / 3, "inf")
+    assert arm["level"].startswith("'=<b>")
+    assert arm["notes"] == "Rows repeat. Events are few."
+    assert "=<b>&" in text_of(tmp_path / "figure-1.svg")
+
+
+def test_a_later_report_removes_only_files_of_earlier_ones(tmp_path):
+    write_paper(PAPER, tmp_path)
+    (tmp_path / "figure-1.svg").rename(tmp_path / "figure-9.svg")
+    (tmp_path / "coefficients-notes.txt").write_text("Notes on coefficients.csv")
+    own = tmp_path / "validation.csv"
+    own.write_text("id,age")
+    paths = write_paper(Paper(awkward_study(is_masked=True), "masked"), tmp_path)
+    assert set(tmp_path.iterdir()) == {*paths, own}
+    assert tmp_path / "site_effects.csv" not in paths
+    assert re.search("Masks hide.*Random effects.*I² = 42%", text_of(tmp_path / "figure-4.svg"))
+
+
+def test_somebodys_own_file_stops_the_report_before_it_writes(tmp_path):
+    own = tmp_path / "baseline.csv"
+    own.write_text("id,age")
+    with pytest.raises(OutputTakenError):
+        write_paper(PAPER, tmp_path)
+    assert list(tmp_path.iterdir()) == [own]
+
+
+def test_the_terminal_ends_with_refusals_and_obeys_no_label(capsys):
+    print_study(STUDY)
+    printed = capsys.readouterr().out
+    assert printed.endswith("refused models.rare: hospital-3 has small cells\nwarning: Rows repeat.\n")
+    assert "\x1b[/" not in printed
+
+
+@pytest.mark.parametrize(
+    ("interval", "is_ratio", "text"),
+    [
+        ((-0.1, -0.3, 0.1), True, "0.90 (0.74 to 1.11)"),
+        ((0.003, 0.001, 0.005), True, "1.0030 (1.0010 to 1.0050)"),
+        ((0, -800, 800), True, "1.00 (0 to ∞)"),
+        ((120.02, 120.0, 120.04), False, "120.02 (120.00 to 120.04)"),
+        ((0, 0, 0), False, "0 (0 to 0)"),
+    ],
+)
+def test_any_interval_has_readable_digits_and_a_plot_that_fits_on_pages(interval, is_ratio, text):
+    interval = Interval(*interval)
+    assert interval_text(interval, is_ratio=is_ratio) == text
+    panels = Forest("Site", [], "Effect", is_ratio, [ForestRow("bern", interval)] * 60).draw(WIDE)
+    assert max(panel.height for panel in panels) <= TALLEST
