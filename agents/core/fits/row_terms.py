@@ -32,7 +32,7 @@ def poisson_terms(predictors: Floats, counts: Floats) -> RowTerms:
     log_means = np.minimum(predictors, _LARGEST_LOG_MEAN)
     means = np.exp(log_means)
     residuals = counts - means
-    log_ratios = np.log(np.maximum(counts, 1)) - log_means
+    log_ratios = np.log(np.where(counts > 0, counts, 1)) - log_means
     return RowTerms(2 * float((counts * log_ratios - residuals).sum()), means, residuals, means)
 
 

@@ -22,10 +22,11 @@ _ADDED_COUNT = 0.1
 
 
 class CountSums(NamedTuple):
-    """The sum of the offsets' exponentials, and the log-likelihood of a model that predicts each count exactly."""
+    """The total exposure, the log-likelihood at a deviance of 0, and whether a count is not whole."""
 
     exposure: float = 0.0
     saturated: float = 0.0
+    has_fractions: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -120,14 +121,14 @@ class _Binomial(RowFamily):
 
 class _Poisson(RowFamily):
     def check(self, outcomes: Floats, name: str) -> None:
-        if (outcomes < 0).any() or (outcomes % 1).any():
-            raise AnalysisRefusedError("not_counts", name)
+        if (outcomes < 0).any():
+            raise AnalysisRefusedError("negative_count", name)
 
     def count_sums(self, outcomes: Floats, offsets: Floats) -> CountSums:
         counts, rows = np.unique(outcomes[outcomes > 0], return_counts=True)
         log_factorials = np.array([math.lgamma(count + 1) for count in counts])
         saturated = rows @ (counts * np.log(counts) - counts - log_factorials)
-        return CountSums(float(np.exp(offsets).sum()), float(saturated))
+        return CountSums(float(np.exp(offsets).sum()), float(saturated), bool((counts % 1).any()))
 
     def first_intercept(self, rows: float, events: float, exposure: float, mean_offset: float) -> float:
         return float(Decimal(events / exposure).ln()) + mean_offset

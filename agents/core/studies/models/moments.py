@@ -41,6 +41,7 @@ class _Totals(NamedTuple):
     offsets: float
     exposure: float
     saturated: float
+    sites_with_fractions: float
     outcomes: float
     squared_outcomes: float
 
@@ -65,7 +66,7 @@ class Moments:
         """Return the moments of one site."""
         events = np.zeros(len(rows)) if self._family.is_least_squares else rows.events
         outcomes = self._scaled_outcomes(rows)
-        exposure, saturated = self._family.count_sums(rows.outcome, rows.offset)
+        exposure, saturated, has_fractions = self._family.count_sums(rows.outcome, rows.offset)
         totals = _Totals(
             rows=len(rows),
             incomplete=rows.incomplete,
@@ -75,6 +76,7 @@ class Moments:
             offsets=rows.offset.sum(),
             exposure=min(exposure, _LARGEST_EXPOSURE),
             saturated=saturated,
+            sites_with_fractions=has_fractions,
             outcomes=outcomes.sum(),
             squared_outcomes=(outcomes**2).sum(),
         )
@@ -112,7 +114,7 @@ class Moments:
             events=round(totals.events),
             patients=round(totals.patients),
             sites=round(totals.sites),
-            saturated=totals.saturated,
+            saturated=None if totals.sites_with_fractions else totals.saturated,
             levels=tuple(used.values()),
             columns=tuple(_column_scale(column, totals.rows, *by_key[column.key]) for column in columns),
             outcome=outcome,

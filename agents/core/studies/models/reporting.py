@@ -72,7 +72,7 @@ def result_of(layout: Layout, state: ModelState) -> ModelResult:
     }
     main, pooled, family = fits[0], layout.pooled, layout.family
     parameters = layout.parameters(layout.main)
-    log_likelihood = pooled.saturated - main.deviance / 2
+    log_likelihood = None if pooled.saturated is None else pooled.saturated - main.deviance / 2
     if family.is_least_squares:
         log_likelihood = -pooled.rows / 2 * (math.log(2 * math.pi * main.deviance / pooled.rows) + 1)
         parameters += 1  # R counts the variance.
@@ -80,13 +80,13 @@ def result_of(layout: Layout, state: ModelState) -> ModelResult:
         ratio=family.ratio,
         rows=pooled.rows,
         incomplete=pooled.incomplete,
-        events=None if family.is_least_squares else pooled.events,
+        events=None if family.is_least_squares or pooled.saturated is None else pooled.events,
         clusters=pooled.patients if layout.main.is_clustered else None,
         coefficients=tuple(_coefficients(layout, fits)),
         deviance=main.deviance if family.has_intercept else None,
         residual_freedom=layout.residual_freedom(layout.main) if family.has_intercept else None,
         log_likelihood=log_likelihood,
-        aic=2 * (parameters - log_likelihood),
+        aic=None if log_likelihood is None else 2 * (parameters - log_likelihood),
         term_tests=(*_term_tests(layout, main), *_site_test(layout, fits)),
         hazard_tests=tuple(_hazard_tests(layout, main)),
     )
@@ -188,6 +188,11 @@ def _on_omissions(layout: Layout, fits: dict[int, _Fitted], result: ModelResult)
             yield f"{names[term]} has no crude estimate, because that model {cause}."
     if layout.without_sites is not None and layout.without_sites not in fits:
         yield f"The term site has no test, because the model without it {cause}."
+    if result.log_likelihood is None:
+        yield (
+            f"{layout.regression.outcome.text} is not always a whole number, so the model has no likelihood or AIC, "
+            "and intervals without clusters depend on its unit. For a rate, model the count with an offset."
+        )
     tested = {test.subject for test in result.term_tests}
     if untested := [name for name in names if name not in tested]:
         yield f"Too few clusters differ in {some_of(untested)} for a test, so do not rely on these intervals either."

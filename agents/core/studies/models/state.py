@@ -21,7 +21,7 @@ class Pooled(Frozen):
 
     Attributes:
         sites: those with rows, if each has an intercept.
-        saturated: the log-likelihood at a deviance of 0.
+        saturated: the log-likelihood at a deviance of 0. Counts that are not whole have no likelihood.
         levels: for each factor, the levels that have rows.
         outcome: the scale of a quantity less its offset, or of the times of the events.
     """
@@ -31,7 +31,7 @@ class Pooled(Frozen):
     events: int
     patients: int
     sites: int
-    saturated: float
+    saturated: float | None
     levels: tuple[tuple[NonNegativeInt, ...], ...]
     columns: tuple[Scale, ...]
     outcome: Scale

@@ -34,6 +34,7 @@ class ModelResult(Described):
     Attributes:
         ratio: the name of a coefficient's exponential, such as "odds ratio". It is empty for least squares.
         incomplete: the selected rows that are left out for a missing value.
+        log_likelihood, aic: None for a Poisson model of numbers that are not whole.
         term_tests, hazard_tests: their subject is a term, or "site", or "GLOBAL" for all terms.
     """
 
@@ -46,7 +47,7 @@ class ModelResult(Described):
     coefficients: tuple[Coefficient, ...]
     deviance: float | None = None
     residual_freedom: int | None = None
-    log_likelihood: float
-    aic: float
+    log_likelihood: float | None
+    aic: float | None
     term_tests: tuple[Significance, ...]
     hazard_tests: tuple[Significance, ...] = ()
