@@ -164,15 +164,15 @@ def reading(path: Path, raised: type[FedbusError], *caught: type[Exception], hin
 
 
 @contextmanager
-def importing(package: str, purpose: str, extra: str) -> Iterator[None]:
-    """Raise SourceMissingError if a block cannot import a package. The hint installs this extra of fedbus."""
+def importing(package: str, purpose: str, extra: str = "") -> Iterator[None]:
+    """Raise SourceMissingError if a block cannot import a package. The hint installs it, or this extra of fedbus."""
     try:
         yield
     except ImportError as error:
         # Only errors need this module, which reads the metadata of packages.
         from fedbus.bus.process.installation import install_command, naming_extra, source_of
 
-        source = source_of(package, f"fedbus[{extra}]")
+        source = source_of(package, f"fedbus[{extra}]" if extra else None)
         message = f"{purpose} needs the package {package}{naming_extra(source)}"
         raise SourceMissingError(message, hint=install_command(source)) from error
 

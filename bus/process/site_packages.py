@@ -30,6 +30,7 @@ SITE_EXTRAS = {
     "photos": ("pillow", "pillow-heif", *_TABLES),
     "texts": ("tokenizers", *_TABLES),
     "parquet": ("polars", *_TABLES),
+    "spss-stata-sas": ("pyreadstat", *_TABLES),
     "arrow": ("nanoarrow", *_TABLES),
 }
 """The further packages for each kind of data."""

@@ -6,6 +6,7 @@ people, so no reader runs code from a file, and the readers of complex binary fo
 
 - Delimited text: `delimited.py`, with `dialects.py` for the separator and `layout.py` for the header.
 - Other tables: `json_tables.py`, `typed_tables.py`, `arff.py` and `libsvm.py`. `fixed/` reads without guessing.
+- SPSS, Stata and SAS: `statistical/`.
 - Arrays: `arrays.py`, `pickles.py` and `mnist.py`.
 - Prose with speakers: `chats.py` and `plays.py`.
 - Whole sources: `archives.py` and `part_names.py`.

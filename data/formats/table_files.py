@@ -19,12 +19,14 @@ from fedbus.data.formats.leading_comments import without_comments
 from fedbus.data.formats.libsvm import is_libsvm, read_libsvm
 from fedbus.data.formats.names_files import with_names
 from fedbus.data.formats.number_lists import unpack_lists
+from fedbus.data.formats.statistical.kinds import statistical_kind
+from fedbus.data.formats.statistical.reading import read_statistical
 from fedbus.data.formats.typed_tables import read_parquet, read_spreadsheet
 from fedbus.data.formats.verdicts import LABELLED_LINE, Verdict, begins_with_labels, judge
 from fedbus.data.tables.column_arrays import as_column
 from fedbus.data.tables.table import Table
 
-_FileFormat = Literal["arrays", "parquet", "spreadsheet", "text"]
+_FileFormat = Literal["arrays", "parquet", "spreadsheet", "statistical", "text"]
 _TextFormat = Literal["json", "arff", "fasttext", "libsvm", "labelled", "delimited"]
 _JSON_ENDINGS = (".json", ".jsonl", ".ndjson")
 _TEXT_ENDINGS = (".csv", ".tsv", ".tab", ".arff", *_JSON_ENDINGS)
@@ -63,7 +65,7 @@ def read_table(path: Path, *, encoding: str | None = None, sheet: str | None = N
 
     Args:
         path: the file.
-        encoding: encoding of a text file. By default, it is found out.
+        encoding: encoding of the file's texts. By default, it is found out.
         sheet: name of the sheet of a spreadsheet. By default, the longest one is read.
         typed: whether the plain numbers of a long CSV file are parsed at once, with the decimal sign that it shows.
 
@@ -81,6 +83,8 @@ def read_table(path: Path, *, encoding: str | None = None, sheet: str | None = N
             return unpack_lists(read_parquet(path))
         case "spreadsheet":
             return unpack_lists(read_spreadsheet(path, sheet=sheet))
+        case "statistical":
+            return read_statistical(path, encoding=encoding)
     return unpack_lists(_read_text_table(path, encoding, typed=typed))
 
 
@@ -91,6 +95,8 @@ def detect_format(path: Path) -> _FileFormat:
         return "parquet"
     if start.startswith(_XLS_START):
         return "spreadsheet"
+    if statistical_kind(path):
+        return "statistical"
     if array_format(path):
         return "arrays"
     if start.startswith(_ZIP_START):

@@ -43,13 +43,13 @@ def read_spreadsheet(path: Path, *, sheet: str | None = None) -> Table:
     Numbers, dates and truth values keep their type. Raises TableError if the file cannot be read or has no such sheet.
     """
     read = partial(_load_spreadsheet, sheet=sheet)
-    return _read_with_child(read, path, "python_calamine", hint="open it and save it again as .xlsx or .csv")
+    return read_with_child(read, path, "python_calamine", hint="open it and save it again as .xlsx or .csv")
 
 
-def _read_with_child(read: Callable[[Path], Table], path: Path, package: str, *, hint: str) -> Table:
-    """Return the table that a child process reads with a package. Raise TableError if that fails."""
+def read_with_child(read: Callable[[Path], Table], path: Path, *packages: str, hint: str) -> Table:
+    """Return the table that a child process reads with some packages. Raise TableError if that fails."""
     with reading(path, TableError, OSError, hint=hint):
-        table = read_in_child(read, path, growth=MEMORY_PER_BYTE, packages=[package])
+        table = read_in_child(read, path, growth=MEMORY_PER_BYTE, packages=packages)
         for name, column in table.columns.items():
             check_shape(path, name, column.shape)
     return table
@@ -104,7 +104,7 @@ def read_parquet(path: Path) -> Table:
     Raises SourceMissingError without polars, and TableError if the file cannot be read.
     """
     with importing("polars", "reading Parquet files", "parquet"):
-        return _read_with_child(_load_parquet, path, "polars", hint="write the file again, or as CSV")
+        return read_with_child(_load_parquet, path, "polars", hint="write the file again, or as CSV")
 
 
 def _load_parquet(path: Path) -> Table:
@@ -183,7 +183,7 @@ def _read_split(folder: Path) -> Table:
     features = _read_json(folder / _FEATURES).get("features") or {}
     files = [folder / file["filename"] for file in _read_json(folder / _STATE).get("_data_files", [])]
     with importing("nanoarrow", "reading a folder saved by the library datasets", "arrow"):
-        tables = [_read_with_child(_load_arrow, file, "nanoarrow", hint="save the dataset again") for file in files]
+        tables = [read_with_child(_load_arrow, file, "nanoarrow", hint="save the dataset again") for file in files]
     batches = [table.columns for table in tables if table.columns]
     if not batches:
         raise TableError(f"{folder} has no rows")

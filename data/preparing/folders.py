@@ -20,6 +20,7 @@ from fedbus.data.formats.arrays import array_format
 from fedbus.data.formats.conversion_hints import converting
 from fedbus.data.formats.mnist import is_mnist_images, read_mnist_folder
 from fedbus.data.formats.part_names import WHOLE, group_by_part
+from fedbus.data.formats.statistical.kinds import CATALOG_ENDING, statistical_kind
 from fedbus.data.formats.table_files import has_table, read_table
 from fedbus.data.formats.text_files import read_texts
 from fedbus.data.images.recognising import image_suffixes
@@ -174,9 +175,18 @@ def _tables_in(files: Iterable[Path], options: SourceOptions, note: Note) -> lis
     texts = list(filter(is_text, others))
     if not tables or (others and _size(texts) >= _size(tables)):
         return []
-    if others:
-        note(f"skipped files that are not tables: {some_of([path.name for path in others])}")
-    return tables
+    if skipped := [path.name for path in others if path.suffix.lower() != CATALOG_ENDING]:
+        note(f"skipped files that are not tables: {some_of(skipped)}")
+    return _without_originals(tables, note)
+
+
+def _without_originals(tables: list[Path], note: Note) -> list[Path]:
+    """Skip files of SPSS, Stata and SAS beside other tables. These are often their exports, with the same rows."""
+    originals = [*filter(statistical_kind, tables)]
+    if len(originals) in (0, len(tables)):
+        return tables
+    note(f"skipped files of SPSS, Stata or SAS beside other tables: {some_of([path.name for path in originals])}")
+    return [path for path in tables if path not in originals]
 
 
 def _size(files: Iterable[Path]) -> int:

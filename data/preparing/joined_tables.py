@@ -27,6 +27,7 @@ from fedbus.data.tables.column_arrays import join_columns
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.notation import Decimal, Notation, days_as_dates, find_notation
 from fedbus.data.tables.table import Table
+from fedbus.data.tables.value_labels import ValueLabels
 from fedbus.data.wording import some_of
 
 FILE_COLUMN = "file"
@@ -88,6 +89,7 @@ def join_tables(source: str, tables: Mapping[str, Table], options: SourceOptions
         numbers=np.concatenate([table.row_numbers for table in tables.values()]),
         files=file_of_row,
         classes=first.classes if all(table.classes == first.classes for table in others) else {},
+        value_labels=_joined_labels(source, tables, [name for name in common if name not in options.without]),
         label=first.label if first.label in common else None,
         user=first.user if all(table.user == first.user for table in others) else None,
         nameless=first.nameless,
@@ -101,6 +103,29 @@ def join_tables(source: str, tables: Mapping[str, Table], options: SourceOptions
             for doubt in table.doubts
         ),
     )
+
+
+def _joined_labels(source: str, tables: Mapping[str, Table], names: Sequence[str]) -> dict[str, ValueLabels]:
+    """Return the value labels on which the files agree. Raise TableError if one has labels where another has codes."""
+    joined = {}
+    for name in names:
+        found = {file: table.value_labels[name] for file, table in tables.items() if name in table.value_labels}
+        with_labels = [file for file, labels in found.items() if labels.are_categories]
+        if with_labels:
+            with_codes = [file for file in tables if file not in with_labels and _has_numbers(tables[file], name)]
+            if with_codes:
+                raise TableError(
+                    f"{source}: {name} has value labels in {with_labels[0]}, but numbers in {with_codes[0]}",
+                    hint=f"give all files the same labels, or leave the column out: --without {name!r}",
+                )
+        if len({*found.values()}) == 1:
+            (joined[name],) = {*found.values()}
+    return joined
+
+
+def _has_numbers(table: Table, name: str) -> bool:
+    content = Contents(table, Notation())[name]
+    return content.kind == "number" and content.filled > 0
 
 
 def _read_file(path: Path, options: SourceOptions) -> Table:

@@ -31,6 +31,7 @@ from fedbus.data.errors import TableError
 from fedbus.data.formats.arrays import array_format
 from fedbus.data.formats.conversion_hints import converting
 from fedbus.data.formats.part_names import TRAIN, WHOLE, group_by_part, part_name
+from fedbus.data.formats.statistical.kinds import statistical_kind
 from fedbus.data.formats.table_files import MAX_BYTES, TABLE_ENDINGS, has_table, read_table
 from fedbus.data.formats.text_files import read_texts
 from fedbus.data.preparing.named_arrays import arranged, is_label_name, user_among
@@ -157,7 +158,10 @@ def _likely_inputs(files: list[Path]) -> list[Path]:
     def is_called_x(path: Path) -> bool:
         return part_name(path.stem).rest == "x"
 
-    for has_sign in (is_called_x, has_table, _is_named_text):
+    def has_exported_table(path: Path) -> bool:
+        return has_table(path) and not statistical_kind(path)
+
+    for has_sign in (is_called_x, has_exported_table, _is_named_text, has_table):
         if inputs := list(filter(has_sign, files)):
             return inputs
     return files

@@ -40,7 +40,7 @@ def labels_of(
         return table.texts(label, "--label")
     # A file that declares the column's categories (`nominal`) has its own mark for gaps, so NA is a class there.
     marks = options.label_marks
-    if not marks and label in table.nominal:
+    if not marks and (label in table.nominal or label in table.value_labels):
         marks = "class"
     labels, notes = merged_labels(table.texts(label, "--label"), label, classes=classes, marks=marks)
     for sentence in notes:

@@ -15,6 +15,7 @@ from fedbus.data.formats.arrays import array_format
 from fedbus.data.formats.child_process import one_child
 from fedbus.data.formats.mnist import is_mnist_images, read_mnist
 from fedbus.data.formats.part_names import WHOLE
+from fedbus.data.formats.statistical.kinds import CATALOG_ENDING
 from fedbus.data.formats.table_files import read_table
 from fedbus.data.formats.text_files import join_texts, read_texts
 from fedbus.data.formats.typed_tables import is_saved, read_saved
@@ -232,6 +233,8 @@ def _unsupported_error(source: Path) -> PreparationError:
         return sound_error(source)
     if is_image(source):
         return PreparationError(f"{source} is a single image", hint="use the folder that contains the images")
+    if source.suffix.lower() == CATALOG_ENDING:
+        return PreparationError(f"{source} has only value labels", hint="name the .sas7bdat file beside it")
     if start.startswith(_ARCHIVE_STARTS):
         return PreparationError(f"{source} is an archive", hint="unpack it, and prepare the file or folder in it")
     if b"\0" not in start:

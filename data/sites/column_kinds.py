@@ -52,7 +52,8 @@ def as_measurements(name: str, contents: Contents) -> Content:
     This decides only what the summary proposes. The other cells stay misfits, about which the analyst is asked.
     """
     content = contents[name]
-    if content.kind != "words" or content.cells is None or name in contents.table.nominal:
+    is_declared = name in contents.table.nominal or name in contents.table.value_labels
+    if content.kind != "words" or content.cells is None or is_declared:
         return content
     words = [str(value) for value in content.cells.values]
     # Most columns of words have few cells that begin with a digit, and need not be parsed again.

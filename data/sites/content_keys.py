@@ -21,6 +21,7 @@ from fedbus.data.errors import ImageFileError
 from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.sites.column_kinds import is_counter, is_id_column, whole_numbers
 from fedbus.data.tables.content import Contents
+from fedbus.data.tables.labelled_cells import compared_cells
 from fedbus.data.tables.marks import NO, NONE, YES
 from fedbus.data.tables.notation import Notation, any_days_in, days_of, is_date, numbers_in, without_unit
 from fedbus.data.tables.spellings import category_key, folded
@@ -99,7 +100,7 @@ def row_keys(contents: Contents, names: Iterable[str]) -> Keys:
     table = contents.table
     keys = np.zeros(len(table), np.uint64)
     for name in names:
-        cells = table.cells(name)
+        cells = compared_cells(table, name)
         if isinstance(cells, Cells):
             cells = without_unit(cells.without(NONE))
             # The code of gaps is -1, which chooses the last element.
@@ -127,7 +128,7 @@ def exact_row_keys(contents: Contents, keys: Keys) -> Keys:
     """
     keys = keys.copy()
     for name in contents:
-        gaps = _gaps(contents.table.cells(name)).reshape(len(keys), -1)
+        gaps = _gaps(compared_cells(contents.table, name)).reshape(len(keys), -1)
         if gaps.any():
             keys += gaps.sum(axis=1, dtype=np.uint64) * text_keys([name])
     return keys

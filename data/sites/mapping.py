@@ -79,11 +79,18 @@ class _Map:
             return self.names.get(name, name)
 
         columns = dict(table.columns)
+        value_labels = {name: labels for name, labels in table.value_labels.items() if name in columns}
         for name in self.values.keys() & columns.keys():
             columns[name] = self._column(table, name)
+            if name in value_labels:
+                labels = value_labels.pop(name).freeing(self.values[name].values())
+                # If the rules have replaced all labels, the column is like one of a CSV file.
+                if any(map(labels.find, set(columns[name].tolist()))):
+                    value_labels[name] = labels
         return replace(
             table.with_columns({renamed(name): cells for name, cells in columns.items()}),
             classes={renamed(name): classes for name, classes in table.classes.items() if name not in self.values},
+            value_labels={renamed(name): labels for name, labels in value_labels.items()},
             nameless=frozenset(map(renamed, table.nameless)),
             nominal=frozenset(map(renamed, table.nominal)),
             label=table.label and renamed(table.label),

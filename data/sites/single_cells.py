@@ -18,12 +18,13 @@ from numpy.typing import NDArray
 
 from fedbus.data.sites.column_kinds import has_id_name
 from fedbus.data.tables.content import CellKind, read_as
+from fedbus.data.tables.labelled_cells import Declared as Declared
+from fedbus.data.tables.labelled_cells import declared_cells
 from fedbus.data.tables.marks import NO, NONE, YES, is_gap
 from fedbus.data.tables.notation import Notation, days_in, is_date, numbers_in, without_unit
 from fedbus.data.tables.schema import (
     CategoryColumn,
     ClassLabel,
-    Column,
     DateColumn,
     NumberColumn,
     QuantityLabel,
@@ -34,7 +35,6 @@ from fedbus.data.tables.table import Cells, Table, as_text, distinct_cells
 
 Floats = NDArray[np.float64]
 Mask = NDArray[np.bool]
-Declared = Column | ClassLabel | QuantityLabel
 KeyOf = Callable[[str], str]
 Source = Cells | NDArray[Any]
 """The cells of a column: the distinct ones if it has text, or else a typed array."""
@@ -83,10 +83,24 @@ class ReadColumn:
 
 def read_column(column: Declared, table: Table, notation: Notation) -> ReadColumn:
     """Read a column of a table. Its cells must have as many numbers as the schema declares, which is usually one."""
-    source = table.cells(column.name)
-    if isinstance(column, ClassLabel) and any(map(is_gap, column.classes)):
+    source = declared_cells(table, column)
+    is_labelled = column.name in table.value_labels
+    if isinstance(column, ClassLabel) and any(map(is_gap, column.classes)) and not is_labelled:
         source = _with_marks(table, column)
     return _read(column, source, notation)
+
+
+def are_among(table: Table, name: str, listed: Sequence[float | str], notation: Notation) -> Mask:
+    """Return which cells of a column have one of some words or numbers, or a value label or code among them."""
+    is_listed = np.zeros(len(table), bool)
+    if numbers := [value for value in listed if not isinstance(value, str)]:
+        is_listed |= _are_codes(numbers_of("number", table.cells(name), notation), numbers)
+    if listed:
+        words = tuple(as_text(value) or "" for value in listed)
+        # The limits of a schema's categories do not apply here.
+        as_categories = CategoryColumn.model_construct(name=name, categories=words)
+        is_listed |= read_column(as_categories, table, notation).values < len(words)
+    return is_listed
 
 
 def values_of(column: Declared, cells: Source, notation: Notation) -> Floats:

@@ -181,6 +181,10 @@ class Contents(Mapping[str, Content]):
         if name not in self._read:
             cells = self.table.cells(name)
             content = _content_of(cells, self.notation)
+            labels = self.table.value_labels.get(name)
+            if labels and content.kind != "yes-no":
+                # Labels such as "10 mg" are categories, and no share of "refused" turns a measurement into words.
+                content = read_as("words" if labels.are_categories else "number", cells, self.notation)
             # A file can declare a column as nominal. Its numbers are then codes of categories, and are read as words.
             # A column of only two codes stays numeric, because one input can represent it without one-hot encoding.
             is_coded = name in self.table.nominal and (content.distinct > 2 or content.unreadable > 0)

@@ -15,6 +15,7 @@ from numpy.typing import NDArray
 from fedbus.data.errors import TableError
 from fedbus.data.tables.columns import width_of
 from fedbus.data.tables.content import READABLE_SHARE, CellKind, Content, Contents, read_as
+from fedbus.data.tables.labelled_cells import declared_cells
 from fedbus.data.tables.schema import CategoryColumn, Column, DateColumn, NumberColumn, names_of
 from fedbus.data.tables.spellings import category_key
 from fedbus.data.tables.table import Table, as_text
@@ -56,9 +57,9 @@ def encode(table: Table, columns: Sequence[Column], contents: Contents, *, known
         kind: CellKind = "words" if isinstance(column, CategoryColumn) else column.type
         content = contents[column.name]
         unit = column.unit if isinstance(column, NumberColumn) else ""
-        if content.kind != kind or content.unit != unit:
+        if content.kind != kind or content.unit != unit or column.name in table.value_labels:
             # The cells suggest another type or unit than the schema has. The schema decides, so parse them again.
-            content = read_as(kind, table.cells(column.name), contents.notation, unit=unit)
+            content = read_as(kind, declared_cells(table, column), contents.notation, unit=unit)
         if isinstance(column, CategoryColumn):
             unknown += _encode_words(column, content, target, known)
             continue

@@ -6,6 +6,7 @@ import math
 from collections.abc import Iterable, Mapping
 
 import numpy as np
+from numpy.typing import NDArray
 
 from fedbus.data.errors import TableError
 from fedbus.data.tables.content import Contents
@@ -48,16 +49,26 @@ def parse_codes(values: Iterable[str | float], table: Table, label: str) -> GapC
 def without_codes(contents: Contents, codes: GapCodes) -> Table:
     """Return the table with empty cells in place of the codes, or the same object if no cell has one.
 
-    Only columns of numbers change.
+    Only columns of numbers, or with value labels, change.
     """
     table = contents.table
     changed = {}
     for name, cells in table.columns.items():
-        if not codes.get(name) or contents[name].kind != "number":
+        if not codes.get(name):
             continue
-        numbers = contents[name].numbers
-        # Compare in the column's precision, because -999.9 in float32 does not equal -999.9 in float64.
-        coded = np.isin(numbers, np.array(codes[name], np.result_type(numbers, np.float32)))
+        coded = _are_coded(contents, name, codes[name])
         if coded.any():
             changed[name] = np.where(coded, "" if cells.dtype == object else np.nan, cells)
     return table.with_columns({**table.columns, **changed}) if changed else table
+
+
+def _are_coded(contents: Contents, name: str, codes: tuple[float, ...]) -> NDArray[np.bool]:
+    cells = contents.table.columns[name]
+    if labels := contents.table.value_labels.get(name):
+        coded_cells = {label.cell if (label := labels.find(code)) else code for code in codes}
+        return np.array([cell in coded_cells for cell in cells.tolist()], bool)
+    if contents[name].kind != "number":
+        return np.zeros(len(cells), bool)
+    numbers = contents[name].numbers
+    # Compare in the column's precision, because -999.9 in float32 does not equal -999.9 in float64.
+    return np.isin(numbers, np.array(codes, np.result_type(numbers, np.float32)))

@@ -16,6 +16,7 @@ from numpy.typing import NDArray
 from fedbus.data.errors import TableError
 from fedbus.data.tables.marks import GAPS
 from fedbus.data.tables.spellings import folded, plain
+from fedbus.data.tables.value_labels import ValueLabels
 from fedbus.data.wording import listed, some_of
 
 _MIN_SCORE = 0.6
@@ -143,6 +144,7 @@ class Table:
         numbers: number of each row in the file, if they are not 1, 2, and so on.
         files: name of the file of each row, if the table was read from several files.
         classes: class names for columns with class ids.
+        value_labels: the codes and labels behind the cells of some columns.
         label: name of the column with the label, if it has been found.
         user: name of the column with the user of each row, if the format has one.
         nameless: names of columns that have no name in the file.
@@ -161,6 +163,7 @@ class Table:
     numbers: Sequence[int] | NDArray[np.int64] = ()
     files: Sequence[str] = ()
     classes: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    value_labels: Mapping[str, ValueLabels] = field(default_factory=dict)
     label: str | None = None
     user: str | None = None
     nameless: frozenset[str] = frozenset()
@@ -271,6 +274,7 @@ class Table:
             self.with_columns({renamed[name]: column for name, column in self.columns.items()}),
             nameless=frozenset(renamed[name] for name in self.nameless),
             classes={renamed[name]: classes for name, classes in self.classes.items()},
+            value_labels={renamed[name]: labels for name, labels in self.value_labels.items() if name in renamed},
             nominal=frozenset(renamed[name] for name in self.nominal if name in renamed),
             label=renamed.get(self.label or ""),
             user=renamed.get(self.user or ""),

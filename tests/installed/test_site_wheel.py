@@ -106,6 +106,8 @@ async def test_an_invited_site_installs_little_and_trains_with_own_code_and_with
     polars.read_csv(shell.folder / "bern.csv").write_parquet(shell.folder / "bern.parquet")
     missing = await site.output("fedbus site join --show --data bern.parquet", code=1)
     assert re.search(r"fedbus-site\[parquet\] .*\n.*pip install .*polars", missing)
+    (shell.folder / "bern.dta").write_text("<stata_dta>")
+    assert "fedbus-site[spss-stata-sas]" in await site.output("fedbus site join --show --data bern.dta", code=1)
     bern = await site.start(f"{join} {shlex.join(forget)}")
     lyon = await federation.join("lyon", *forget)
     await bern.says("is connected")

@@ -34,7 +34,7 @@ def find_format(path: Path, without: Collection[str], usual: Notation | None = N
         usual: the notation of a similar file, which decides where the cells do not.
 
     Raises:
-        NoPlainTableError: the path is a folder, or has prose or a sparse table.
+        NoPlainTableError: the path is a folder, or has prose, a sparse table, or data of SPSS, Stata or SAS.
         TableError: the file cannot be read, or its header or notation is unclear.
     """
     table_format = _find_structure(path)
@@ -56,6 +56,10 @@ def _find_structure(path: Path) -> TableFormat:
     match file_format:
         case "parquet":
             return TableFormat(kind="Parquet", ending=ending)
+        case "statistical":
+            # One damaged character fails such a file, and programs derive its codes and types from all rows.
+            hint = "export it as CSV, because in a file of SPSS, Stata or SAS, one row can change how others are read"
+            raise NoPlainTableError(f"{path} has no fixed format", hint=hint)
         case "arrays":
             return TableFormat(kind="arrays", ending=ending)
         case "spreadsheet":

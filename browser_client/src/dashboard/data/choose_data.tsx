@@ -118,7 +118,7 @@ function DropArea(props: {
       </span>
       {!isSmall && (
         <small>
-          <span class="wide">CSV, Excel, Parquet, JSON and other tables, images, texts. </span>Up to{' '}
+          <span class="wide">CSV, Excel, SPSS, Parquet and other tables, images, texts. </span>Up to{' '}
           {byteSize(limits.max_bytes)} and {quantity(limits.max_files, 'files')}.
         </small>
       )}

@@ -85,7 +85,8 @@ def prepare(
     source: Annotated[
         Path,
         typer.Argument(
-            help="Table (CSV, Excel, OpenDocument, JSON, Parquet), arrays (NPZ, MATLAB, HDF5, PyTorch, "
+            help="Table (CSV, Excel, OpenDocument, JSON, Parquet, SPSS, Stata, SAS), "
+            "arrays (NPZ, MATLAB, HDF5, PyTorch, "
             "pickle), text file, folder of these or of images, folder with the files of MNIST or CIFAR, ZIP or tar "
             "file of these, or folder written by save_to_disk of the library datasets."
         ),

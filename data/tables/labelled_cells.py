@@ -1,0 +1,78 @@
+"""Write cells that have value labels as a schema expects them: as its categories, as numbers, or as yes and no."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+from typing import Any
+
+from numpy.typing import NDArray
+
+from fedbus.data.tables.marks import NONE
+from fedbus.data.tables.notation import unit_of
+from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, NumberColumn, QuantityLabel, YesNoColumn
+from fedbus.data.tables.table import Cells, Table, distinct_cells
+from fedbus.data.tables.value_labels import ValueLabel, ValueLabels, label_key
+
+Declared = Column | ClassLabel | QuantityLabel
+_Forms = dict[ValueLabel, str | float]
+
+
+def declared_cells(table: Table, column: Declared) -> Cells | NDArray[Any]:
+    """Return `Table.cells`, with each labelled cell in the form that the declaration asks for."""
+    return _rewritten(table, column.name, lambda labels: _forms(labels, column))
+
+
+def compared_cells(table: Table, name: str) -> Cells | NDArray[Any]:
+    """Return `Table.cells` in a form that stays the same if a further row turns categories into numbers."""
+
+    def form(label: ValueLabel) -> str:
+        # A comparison of rows takes words such as "None" for gaps.
+        return f"({label.word})" if label.word.lower() in NONE else label.word
+
+    return _rewritten(table, name, lambda labels: {label: form(label) for label in labels.labels})
+
+
+def _rewritten(table: Table, name: str, forms_of: Callable[[ValueLabels], _Forms]) -> Cells | NDArray[Any]:
+    cells = table.cells(name)
+    labels = table.value_labels.get(name)
+    if labels is None:
+        return cells
+    if not isinstance(cells, Cells):
+        cells = distinct_cells(cells)
+    forms = forms_of(labels)
+    values = [forms.get(label, label.cell) if (label := labels.find(cell)) else cell for cell in cells.values]
+    return replace(cells, values=values)
+
+
+def _forms(labels: ValueLabels, column: Declared) -> _Forms:
+    match column:
+        case CategoryColumn():
+            return _listed(labels, column.categories)
+        case ClassLabel():
+            return _listed(labels, column.classes)
+        case YesNoColumn():
+            return {label: label.full_name if label.answer is None else label.answer for label in labels.labels}
+        case NumberColumn():
+            return _numbers(labels, column.unit) | _listed(labels, column.gap_codes)
+        case QuantityLabel():
+            return _numbers(labels, column.unit)
+    return {}
+
+
+def _listed(labels: ValueLabels, names: Iterable[str | float]) -> _Forms:
+    """Return the name under which each meaning is listed. If both its label and its code are, the label counts."""
+    by_key = {label_key(name): name for name in names}
+    return {label: by_key[key] for label in labels.labels for key in reversed(label.keys) if key in by_key}
+
+
+def _numbers(labels: ValueLabels, unit: str) -> _Forms:
+    """Return the number of each meaning, or else a word that is neither a number nor a mark of a gap."""
+    numbers: _Forms = {}
+    for label in labels.labels:
+        if unit and labels.are_categories:
+            # With 1 = "10 mg", only the label is an amount in this unit.
+            numbers[label] = label.cell if unit_of(str(label.cell)) == unit else label.full_name
+        else:
+            numbers[label] = label.full_name if label.number is None else label.number
+    return numbers
