@@ -23,25 +23,25 @@ class PairCounts(NamedTuple):
 
 def concordance(times: Floats, events: Floats, risks: Floats) -> float | None:
     """Return Harrell's C, or None if there is no pair."""
-    pairs, scores = pair_counts(times, events, risks, np.zeros(len(times), np.int64))
+    pairs, scores = pair_counts(times, events, risks)
     return float(scores.sum() / pairs.sum()) if pairs.any() else None
 
 
-def pair_counts(times: Floats, events: Floats, risks: Floats, strata: Integers) -> PairCounts:
-    """Count the pairs within each stratum. All arrays have the shape [n]."""
+def pair_counts(times: Floats, events: Floats, risks: Floats) -> PairCounts:
+    """Count the pairs of one stratum. All arrays have the shape [n]."""
     has_event = events > 0
     # ``ends`` orders the rows by time. A row that is censored at the time of an event has outlived it, so it gets +1.
     _, time_ranks = np.unique(times, return_inverse=True)
     ends = 2 * time_ranks + ~has_event
     pairs, scores = np.zeros((2, len(times)))
-    # Each pair is counted at the highest bit in which its two ends differ. Rows of a stratum with the same higher bits
+    # Each pair is counted at the highest bit in which its two ends differ. Rows with the same higher bits
     # form a group, in which those with this bit set end later. ``order`` keeps each group together, sorted by risk.
-    order = np.lexsort((risks, strata))
+    order = np.argsort(risks)
     for bit in reversed(range(int(ends.max(initial=0)).bit_length())):
         leading_bits = ends[order] >> bit
         is_later = leading_bits % 2 == 1
         is_earlier = has_event[order] & ~is_later
-        begins_group = _are_new(strata[order]) | _are_new(leading_bits >> 1)
+        begins_group = _are_new(leading_bits >> 1)
         groups = _runs(begins_group)
         ties = _runs(begins_group | _are_new(risks[order]))
         later, later_below = _counted(is_later, groups, ties)
