@@ -83,7 +83,8 @@ def term_label(term: PlanTerm) -> str:
 
 def factors_of(*terms: PlanTerm) -> tuple[PlanVariable, ...]:
     """Return the factors in some terms, each once."""
-    return tuple(dict.fromkeys(variable for term in terms for variable in term.variables if variable.levels))
+    variables = (variable for term in terms for variable in term.variables)
+    return tuple(dict.fromkeys(variable for variable in variables if variable.levels))
 
 
 def design_width(terms: Sequence[PlanTerm]) -> int:

@@ -19,7 +19,7 @@ from fedbus.agents.core.studies.refusals import AnalysisRefusedError
 from fedbus.agents.core.studies.wide_sums import WIDTH, widened
 
 _LARGEST_KEPT_DESIGN = 2**22
-"""A larger design matrix is built anew in each round, so that a site holds only one of them at a time."""
+"""A larger design matrix is rebuilt in each round, so that a site holds only one of them at a time."""
 
 
 class ModelPart(Part[ModelState]):

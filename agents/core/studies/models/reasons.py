@@ -5,7 +5,7 @@ FEWEST_CLUSTERS = 10
 
 REASONS = {
     "not_binary": "{subject} has other values than 0 and 1; write the event as a condition, such as `status == 2`",
-    "negative_count": "{subject} has negative values, so it is no count; declare them as missing, or change `family`",
+    "negative_count": "{subject} has negative values, which are not counts; mark them as missing, or change `family`",
     "negative_time": "{subject} has negative times; correct them, or exclude their rows with `where`",
     "offset": "the offset is too far from 0 to be a logarithm; write it as offset(log(time))",
     "no_complete_rows": "no selected row has all variables; leave out those that are often missing, or widen `where`",

@@ -161,7 +161,8 @@ def _method(layout: Layout, result: ModelResult) -> Iterator[str]:
 
 def _on_levels(layout: Layout) -> Iterator[str]:
     for factor, used in layout.used.items():
-        if unused := [quoted(level) for index, level in enumerate(factor.levels) if index not in used]:
+        unused = [quoted(level) for index, level in enumerate(factor.levels) if index not in used]
+        if unused:
             reference = f" The reference is {quoted(factor.levels[used[0]])}." if used[0] else ""
             yield f"No row of this model has {factor.text} = {some_of(unused)}.{reference}"
 
@@ -194,7 +195,8 @@ def _on_omissions(layout: Layout, fits: dict[int, _Fitted], result: ModelResult)
             "and intervals without clusters depend on its unit. For a rate, model the count with an offset."
         )
     tested = {test.subject for test in result.term_tests}
-    if untested := [name for name in names if name not in tested]:
+    untested = [name for name in names if name not in tested]
+    if untested:
         yield f"Too few clusters differ in {some_of(untested)} for a test, so do not rely on these intervals either."
     if None in fits[0].optimum.hazards:
         yield "The events have too few different times for some tests of proportional hazards."

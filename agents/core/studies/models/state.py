@@ -10,7 +10,7 @@ from fedbus.bus.schemas.values import Frozen
 
 
 class Scale(Frozen):
-    """What is subtracted from a column, and by what it is then divided."""
+    """A standardised column is (value - centre) / spread."""
 
     centre: float = 0.0
     spread: PositiveFloat = 1.0
