@@ -58,12 +58,10 @@ class Analysis(ABC, Generic[EntryT, State]):
     Attributes:
         state_type: its defaults are the first state.
         reasons: for each kind of its refusals, the cause and what to do, with a field ``{subject}``.
-        has_comparable_subsets: whether its own subsets add up the same values, so that their difference tells anything.
     """
 
     state_type: type[State]
     reasons: ClassVar[Mapping[str, str]] = {}
-    has_comparable_subsets: ClassVar[bool] = True
 
     def __init__(self, entry: EntryT, plan: StudyPlan) -> None:
         self.entry = entry

@@ -24,7 +24,8 @@ MAX_STUDY_ROUNDS = 25
 """Each round reveals more about a site's rows, so sites enforce this too. Most plans need fewer than half as many."""
 MAX_GROUPS = 50
 """Most levels by which a baseline table or curves are divided."""
-MAX_BASELINE_COUNTS = 10_000
+MAX_BASELINE_COUNTS = 2_500
+"""Most levels times groups. The time to hide small cells grows with its square."""
 MAX_BASELINE_MEANS = 500
 MAX_CURVE_STEPS = 20_000
 """Most steps of all groups' curves together."""

@@ -36,19 +36,24 @@ def with_alternatives(counts: Integers, minimum: int) -> Integers:
     for line, column in np.argwhere(is_small):
         if varies[line, column]:
             continue
-        up, down = (_costs(truth, truth + change, is_small | varies, minimum) for change in (gain, -gain))
+        up, down = (_costs(truth, truth + change, varies, minimum) for change in (gain, -gain))
         cost, cycle = _cheapest_cycle(up, down, line, column)
         reverse_cost, reverse = _cheapest_cycle(down, up, line, column)
-        change = gain * (-reverse if reverse_cost < cost - _COST_IF_HIDDEN else cycle)
+        is_reverse_better = reverse_cost < cost - _COST_IF_HIDDEN
+        change = gain * (-reverse if is_reverse_better else cycle)
         varies |= change != 0
         tables.append(truth + change)
     return np.array(tables)
 
 
-def _costs(truth: Integers, changed: Integers, is_hidden: Mask, minimum: int) -> Floats:
+def _costs(truth: Integers, changed: Integers, varies: Mask, minimum: int) -> Floats:
     """Return what readers lose if each cell has its changed value in an alternative."""
-    costs = np.where(is_hidden, _COST_IF_HIDDEN, 1 + _COST_OF_SIZE * truth / truth.max())
-    costs[are_small(truth, minimum) != are_small(changed, minimum)] += _COST_OF_CROSSING
+    is_small = are_small(truth, minimum)
+    costs: Floats = 1 + _COST_OF_SIZE * truth / truth.max()
+    costs[varies] = _COST_IF_HIDDEN
+    # These still need an alternative, and one cycle can serve several of them.
+    costs[is_small & ~varies] = _COST_IF_HIDDEN / 2
+    costs[is_small != are_small(changed, minimum)] += _COST_OF_CROSSING
     # Readers would hardly believe in this alternative, because zeros are printed as a rule.
     costs[changed == 0] += 2 * _COST_OF_CROSSING
     costs[changed < 0] = np.inf

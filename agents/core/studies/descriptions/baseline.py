@@ -5,7 +5,7 @@ As in a linear fit, a few missing values make no small cell at a site. The resul
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property, partial
 
@@ -17,7 +17,6 @@ from fedbus.agents.core.studies.analysis import Analysis, Part, SmallCount, Step
 from fedbus.agents.core.studies.descriptions.baseline_cells import BaselineCells, Cells, is_nearly_constant
 from fedbus.agents.core.studies.descriptions.counting import (
     ALL_ROWS,
-    COUNT_REASONS,
     are_small,
     as_counts,
     cross_table,
@@ -64,9 +63,13 @@ class _BaselinePart(Part[BaselineState]):
     table: Integers
     moments: list[SiteMoments]
     row_sets: Mapping[str, Mask]
+    summed: Mapping[str, Sequence[PlanVariable]]
 
     def subsets(self) -> Mapping[str, Mask]:
         return self.row_sets
+
+    def summed_over(self, phrase: str) -> Sequence[PlanVariable]:
+        return self.summed[phrase]
 
     def counts(self) -> Floats:
         return self.table.ravel().astype(np.float64)
@@ -76,7 +79,7 @@ class _BaselinePart(Part[BaselineState]):
             rough = np.ravel([moments.rough() for moments in self.moments])
             return np.concatenate([[self.ungrouped], self.counts(), widened(rough)])
         if len(state.scales) != len(self.moments) or any(scale.unit <= 0 for scale in state.scales):
-            raise AnalysisRefusedError("step")
+            raise ValueError("the scales do not fit the table")
         return widened(np.ravel(list(map(SiteMoments.around, self.moments, state.scales))))
 
 
@@ -84,8 +87,6 @@ class BaselineAnalysis(Analysis[BaselineEntry, BaselineState]):
     """Describes each variable in all rows that have it. Rows without a group are only counted."""
 
     state_type = BaselineState
-    reasons = COUNT_REASONS
-    has_comparable_subsets = False
 
     @property
     def _groups(self) -> tuple[str, ...]:
@@ -115,6 +116,8 @@ class BaselineAnalysis(Analysis[BaselineEntry, BaselineState]):
         lines = [cross_table([groups[is_used]], (width,))]
         moments: list[SiteMoments] = []
         row_sets = group_subsets(by, frame, is_used)
+        factors = tuple(variable for variable in self.entry.variables if variable.levels)
+        summed = dict.fromkeys(row_sets, factors)
         for variable in self.entry.variables:
             is_filled = are_complete([variable], frame, is_used)
             values = values_of(variable.expression, frame)
@@ -133,9 +136,10 @@ class BaselineAnalysis(Analysis[BaselineEntry, BaselineState]):
                 while phrase in row_sets:
                     phrase += f" ({len(row_sets)})"
                 row_sets[phrase] = is_summed
+                summed[phrase] = (variable,)
             lines.append(np.transpose(counts))
         ungrouped = int(np.count_nonzero(is_selected & ~is_used))
-        return _BaselinePart(ungrouped, np.vstack(lines), moments, row_sets)
+        return _BaselinePart(ungrouped, np.vstack(lines), moments, row_sets, summed)
 
     def _in_group(self, group: int) -> str:
         return f" in the group {quoted(self._groups[group])}" if self.entry.by else ""
@@ -205,7 +209,7 @@ class BaselineAnalysis(Analysis[BaselineEntry, BaselineState]):
         for variable, block in blocks:
             filled = block.sum(axis=0) if variable.levels else block[0]
             if (filled > sizes).any():
-                raise AnalysisRefusedError("impossible_counts")
+                raise ValueError("a group has more values than rows")
 
     def _rows_of_means(self, counts: Integers) -> list[int]:
         _, blocks = self._unpacked(counts)

@@ -18,7 +18,7 @@ _SMALL = BaselineCell(rows=None, is_small=True)
 _HIDDEN = BaselineCell(rows=None)
 _PERCENT_DECIMALS = (1, 0)
 _STEPS_IN_DEVIATION = 3
-"""A mean that is rounded to fewer steps in a standard deviation says too little."""
+"""Rounding keeps at least so many steps in a standard deviation, so that a mean stays useful."""
 
 
 def is_nearly_constant(rows: int, unusual: int, minimum: int) -> bool:
@@ -113,7 +113,7 @@ class BaselineCells:
         return _with_rounded(cell, _PERCENT_DECIMALS, percent=percents)
 
     def _is_safe(self, moments: Moments, unusual: int) -> bool:
-        """Return whether a mean rests on enough rows, and is no small count in disguise."""
+        """Return whether a mean has enough rows, and does not reveal the count of a rare value."""
         rows = moments.rows
         # Only 0 and 1 have this variance. Sites whose own rows are all alike cannot see that one of them is rare.
         ones = round(rows * moments.mean)

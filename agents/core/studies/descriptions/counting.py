@@ -10,14 +10,10 @@ import numpy as np
 from fedbus.agents.core.fits.interface import Floats, Integers
 from fedbus.agents.core.studies.expressions import Frame, Mask, values_of
 from fedbus.agents.core.studies.plan import PlanVariable
-from fedbus.agents.core.studies.refusals import AnalysisRefusedError
 from fedbus.data.wording import quoted
 
 ALL_ROWS = "Overall"
 """The name of the group that has all rows."""
-COUNT_REASONS = {
-    "impossible_counts": "the sites' counts contradict each other. Check that no site changes its file, and run again",
-}
 
 
 def group_names(by: PlanVariable | None) -> tuple[str, ...]:
@@ -46,9 +42,9 @@ def cross_table(indices: Sequence[Integers], shape: tuple[int, ...]) -> Integers
 
 
 def as_counts(total: Floats) -> Integers:
-    """Return a total as integers. Raise AnalysisRefusedError if it cannot be one of counts."""
+    """Return a total as integers. Raise ValueError if it cannot be one of counts."""
     if (total < 0).any() or (total != np.rint(total)).any():
-        raise AnalysisRefusedError("impossible_counts")
+        raise ValueError("a count is negative or fractional")
     return total.astype(np.int64)
 
 

@@ -18,7 +18,6 @@ import numpy as np
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.studies.analysis import Analysis, Part, SmallCount, StepGuard, are_complete, are_selected
 from fedbus.agents.core.studies.descriptions.counting import (
-    COUNT_REASONS,
     are_small,
     as_counts,
     group_indices,
@@ -38,7 +37,6 @@ from fedbus.bus.schemas.values import Frozen
 from fedbus.data.wording import listed, number_of
 
 _REASONS = {
-    **COUNT_REASONS,
     "negative_time": "{subject} has negative times. Have the site correct them, or exclude them with 'where'",
     "not_an_event": "{subject} has other values than 0 and 1. Name the event, as in Surv(time, status == 2)",
     "beyond_grid": (
@@ -179,7 +177,7 @@ class CurvesAnalysis(Analysis[CurvesEntry, CurvesState]):
         totals, counts, log_rank = np.split(total, [len(_Totals._fields), -log_rank_length(groups)])
         table = LifeTable(*as_counts(counts).reshape(-1, groups, steps))
         if (table.most_censored < 0).any():
-            raise AnalysisRefusedError("impossible_counts")
+            raise ValueError("the counts contradict each other")
         reached = np.count_nonzero(table.halves.any(axis=0))
         if not reached:
             raise AnalysisRefusedError("no_rows")
@@ -241,6 +239,6 @@ class CurvesAnalysis(Analysis[CurvesEntry, CurvesState]):
         if empty := [name for name in group_names(self.entry.by) if name not in drawn]:
             yield f"Groups without rows have no curve: {listed(empty)}."
         if len(curves) > 1 and not is_tested:
-            yield "There is no log-rank test, because no site has events that compare two groups."
+            yield "There is no log-rank test, because no site has an event while two groups are at risk."
         if any(curve.points[-1].survival.value == 0 for curve in curves):
             yield "A survival of 0 has no interval."

@@ -10,7 +10,7 @@ import numpy as np
 
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.studies.analysis import Analysis, Part, SmallCount, StepGuard, are_selected
-from fedbus.agents.core.studies.descriptions.counting import COUNT_REASONS, as_counts
+from fedbus.agents.core.studies.descriptions.counting import as_counts
 from fedbus.agents.core.studies.expressions import Frame, Mask
 from fedbus.agents.core.studies.plan import FlowEntry
 from fedbus.agents.core.studies.results.descriptions import FlowResult, FlowStep
@@ -42,7 +42,6 @@ class FlowAnalysis(Analysis[FlowEntry, FlowState]):
     """Applies the criteria in their order, in one round."""
 
     state_type = FlowState
-    reasons = COUNT_REASONS
 
     @property
     def releases(self) -> str:

@@ -26,7 +26,7 @@ def step_count(entry: CurvesEntry) -> int:
 
 
 def grid_times(entry: CurvesEntry) -> Floats:
-    """Return the time of each step. The last step is shorter if ``until`` is no multiple of ``every``."""
+    """Return the time of each step. The last step is shorter if ``until`` is not a multiple of ``every``."""
     every = Decimal(repr(entry.every))
     times = np.array([float(every * step) for step in range(step_count(entry) + 1)])
     if entry.until is not None:

@@ -87,4 +87,4 @@ def _survival(events: Integers, exposed: Floats) -> Floats:
 
 
 def _shares(events: Integers, wholes: Floats) -> Floats:
-    return events / np.where(wholes > 0, wholes, np.inf)
+    return np.asarray(events / np.where(wholes > 0, wholes, np.inf), np.float64)
