@@ -62,6 +62,10 @@ class PlanFamily:
         """Return whether some rows' own intercept would be infinite."""
         return events == 0
 
+    def cluster_correction(self, patients: int, rows: int, residual_freedom: int) -> float:
+        """Return the factor of the sandwich estimator: the default of ``sandwich::vcovCL``, or of ``coxph``."""
+        return patients / (patients - 1)
+
 
 class RowFamily(PlanFamily):
     """A family whose rows are independent."""
@@ -82,6 +86,9 @@ class RowFamily(PlanFamily):
 class _Gaussian(RowFamily):
     def has_no_estimate(self, rows: float, events: float) -> bool:
         return rows == 0
+
+    def cluster_correction(self, patients: int, rows: int, residual_freedom: int) -> float:
+        return patients / (patients - 1) * (rows - 1) / residual_freedom
 
     def terms(self, predictors: Floats, outcomes: Floats) -> RowTerms:
         return least_squares_terms(predictors, outcomes)
@@ -151,6 +158,9 @@ class _Cox(PlanFamily):
     def check(self, outcomes: Floats, name: str) -> None:
         if (outcomes < 0).any():
             raise AnalysisRefusedError("negative_time", name)
+
+    def cluster_correction(self, patients: int, rows: int, residual_freedom: int) -> float:
+        return 1.0
 
 
 _SANDWICH = "used the sandwich estimator, multiplied by G / (G - 1) for G clusters"

@@ -133,7 +133,9 @@ def _optimum(layout: Layout, variant: Variant, step: NewtonStep, details: Floats
     score_products, by_time, pearson = np.split(details, np.cumsum(variant.detail_lengths)[:-1])
     covariance = step.covariance * _dispersion(layout, variant, step.deviance)
     if variant.is_clustered:
-        middle = score_products.reshape(step.covariance.shape) * _cluster_correction(layout, variant)
+        pooled = layout.pooled
+        correction = layout.family.cluster_correction(pooled.patients, pooled.rows, layout.residual_freedom(variant))
+        middle = score_products.reshape(step.covariance.shape) * correction
         covariance = product(step.covariance, product(middle, step.covariance))
     return Optimum(
         deviance=step.deviance,
@@ -141,15 +143,6 @@ def _optimum(layout: Layout, variant: Variant, step: NewtonStep, details: Floats
         pearson=pearson.sum(),
         hazards=tuple(_hazard_statistics(layout, step, by_time)) if variant.tests_hazards else (),
     )
-
-
-def _cluster_correction(layout: Layout, variant: Variant) -> float:
-    """Return the factor that ``sandwich::vcovCL`` applies by default. ``coxph`` applies none."""
-    pooled = layout.pooled
-    correction = 1.0 if layout.regression.event else pooled.patients / (pooled.patients - 1)
-    if layout.family.is_least_squares:
-        correction *= (pooled.rows - 1) / layout.residual_freedom(variant)
-    return correction
 
 
 def _hazard_statistics(layout: Layout, step: NewtonStep, by_time: Floats) -> Iterator[float | None]:
