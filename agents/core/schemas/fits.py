@@ -80,7 +80,7 @@ OBSTACLES: dict[RemarkKind, str] = {
     "few_rows": "the complete rows are too few for a minimum of {minimum}, or for so many coefficients",
     "misfits": "{column} has cells that do not fit the schema",
     "small_cells": "{column} has a group of fewer than {minimum} rows",
-    "rare_words": "{column} has words with fewer than {minimum} rows, and the plan lists a rare or absent word",
+    "rare_words": "{column} has a word with fewer than {minimum} rows",
     "close_subsets": "a set of rows differs by fewer than {minimum} from one of {column}",
     "earlier_subsets": "a set of rows may differ by fewer than {minimum} from one of an earlier study",
     "missing_column": "the column {column} is missing or withheld",

@@ -8,10 +8,12 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
+from fedbus.agents.core.schemas.fits import OBSTACLES
 from fedbus.agents.core.schemas.real_users import PROBLEMS, WITHHELD
 from fedbus.data.wording import number_of, one_line
 from fedbus.tools.sites.audit import SENT_LOG, SHOWN_DIGEST, NoteKind, check_site_folder
 from fedbus.tools.sites.budget import Ledger
+from fedbus.tools.sites.studies.numbering import numbered
 
 _NOTES: dict[NoteKind, str] = {
     "asked": "{study}: asked by {by} (content {digest})",
@@ -69,13 +71,22 @@ def _message_text(path: str, message: dict[str, Any]) -> str:
             budget = f", and that ε = {message['budget']['left']:g} is left" if message.get("budget") else ""
             return f"told the coordinator that the summary {state}{budget}"
         case "/site/joined" if message.get("problem"):
-            return f"{message['run']}: told the coordinator that {PROBLEMS[message['problem']]}"
+            return f"{message['run']}: told the coordinator that {PROBLEMS[message['problem']]}{_on_plan(message)}"
         case "/site/joined":
             counts = f", and sent its number of examples ({message['examples']:,})" if message.get("examples") else ""
-            return f"{message['run']}: joined{counts}"
+            return f"{message['run']}: joined{counts}{_on_plan(message)}"
         case "/site/evaluations":
             return _scores_text(message["event"])
     return f"sent a message to {path}"
+
+
+def _on_plan(joined: dict[str, Any]) -> str:
+    """Describe the remarks of a join on the analyses of a plan."""
+    remarks = [remark for remark in (joined.get("fit") or {}).get("remarks", ()) if remark.get("analyses")]
+    withheld = [index for remark in remarks if remark["kind"] in OBSTACLES for index in remark["analyses"]]
+    subjects = dict.fromkeys(remark["column"] for remark in remarks if remark.get("column"))
+    text = f"; withholds {numbered(withheld)}" if withheld else ""
+    return f"{text}; sent remarks on {', '.join(map(repr, subjects))}" if subjects else text
 
 
 def _scores_text(event: dict[str, Any]) -> str:

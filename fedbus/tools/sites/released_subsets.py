@@ -100,9 +100,10 @@ class ReleasedSubsets:
         repeated = set()
         for study in self._studies():
             hashes = self._hashes_for(study)
+            has_same_rows = self._has_same_rows(study)
             is_own = self._is_own(study)
             for name, rows in asked.items():
-                for question, count in self._differences(study, hashes, rows):
+                for question, count in self._differences(study, hashes, rows, has_same_rows=has_same_rows):
                     if count == 0 and question == rows.question:
                         repeated.add(name)
                     elif 0 < count < self._setup.min_count and not is_own:
@@ -139,7 +140,9 @@ class ReleasedSubsets:
             np.savez(file, **study._asdict())
         self._forget_oldest()
 
-    def _differences(self, study: _Study, hashes: Keys | None, rows: AskedRows) -> Iterator[tuple[str, int]]:
+    def _differences(
+        self, study: _Study, hashes: Keys | None, rows: AskedRows, *, has_same_rows: bool
+    ) -> Iterator[tuple[str, int]]:
         """Yield the question and the differing rows of each earlier set with a common column and a similar size."""
         size = int(np.count_nonzero(rows.mask))
         positions = np.flatnonzero(np.abs(study.sizes - size) < self._setup.min_count).tolist()
@@ -149,11 +152,16 @@ class ReleasedSubsets:
         now = size if hashes is None else np.sort(hashes[rows.mask])
         for position in positions:
             before = study.hashes_of(position)
-            yield str(study.questions[position]), 0 if np.array_equal(before, now) else differing_rows(before, now)
+            count = 0 if np.array_equal(before, now) else differing_rows(before, now)
+            if has_same_rows:
+                # No row was edited, so each row that leaves the set is another one than those that enter it.
+                count = 2 * count - abs(len(before) - size)
+            yield str(study.questions[position]), count
 
     def _is_own(self, study: _Study) -> bool:
-        if not self._shared_plan or str(study.plan) != self._shared_plan:
-            return False
+        return bool(self._shared_plan) and str(study.plan) == self._shared_plan and self._has_same_rows(study)
+
+    def _has_same_rows(self, study: _Study) -> bool:
         hashes = self._hashes_for(study)
         return hashes is not None and np.array_equal(np.sort(hashes), study.hashes)
 

@@ -26,7 +26,7 @@ _BEFORE_INSTALLING = """\
 #   Windows PowerShell:      py -3.14 -m venv .venv; $env:Path = "$PWD\\.venv\\Scripts;$env:Path"
 #   Windows Command Prompt:  py -3.14 -m venv .venv && .venv\\Scripts\\activate
 # On Windows, put your version in place of 3.14 (py --list). If python3 is too old or new, write python3.14 or the like.
-# Install fedbus. Keep [tables] for CSV or Excel, or write [parquet], [photos] or [texts].
+# Install fedbus. Keep [tables] for CSV or Excel, or write [spss-stata-sas], [parquet], [photos] or [texts].
 # Leave it out if only your own code can read your data.
 # This program comes from the coordinator, and can read your data."""
 _CHECK_OF_RELEASE = "# To check that it is unchanged, compare its sha256 with SHA256SUMS from the publisher of fedbus."

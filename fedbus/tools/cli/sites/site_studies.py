@@ -92,7 +92,7 @@ def refuse(name: StudyName, out: Folder = Path()) -> None:
 def _check_small_cells(book: StudyBook, request: Request) -> None:
     name = request.name
     if request.small_cells is None:
-        message = f"{name} has no small cells to approve: only a plan, or a linear or additive model without noise can have any"
+        message = f"{name} has no small cells to approve: only a plan or a fit without noise can have any"
         raise WrongUsageError(message, hint="leave --small-cells out, or wait until the site has read its data")
     if not book.has_shown_small_cells(request):
         message = f"you have not seen the small cells of {name}, so nothing was approved"

@@ -25,9 +25,10 @@ from fedbus.data.wording import number_of, short
 from fedbus.tools.sites.fits.guards import step_objection
 from fedbus.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.tools.sites.released_subsets import AskedRows, ReleasedSubsets
+from fedbus.tools.sites.studies.numbering import numbered
 from fedbus.tools.sites.studies.plain_words import PlainWords, name_in_words
 from fedbus.tools.sites.studies.reading import ReadFrame
-from fedbus.tools.sites.studies.screen import is_kept_back, numbered
+from fedbus.tools.sites.studies.screen import is_kept_back
 
 _SHOWN_VARIABLE = 80
 _ROUNDS_TO_FIRST_STEP = 2
@@ -47,12 +48,19 @@ class Judged:
 
     Attributes:
         found: all its obstacles.
-        holding: those that keep the site from answering, as far as the analyst may learn them.
+        unapproved: those that stop it without ``--small-cells``, as far as the analyst may learn them.
+        holding: those that stop it under the present decision.
     """
 
     columns: list[str]
     found: list[Obstacle] = field(default_factory=list)
+    unapproved: list[Obstacle] = field(default_factory=list)
     holding: list[Obstacle] = field(default_factory=list)
+
+    @property
+    def lasting(self) -> list[Obstacle]:
+        """The obstacles that no approval lifts."""
+        return [obstacle for obstacle in self.found if obstacle.kind in BEYOND_APPROVAL]
 
 
 class StudyAdmission:
@@ -90,7 +98,8 @@ class StudyAdmission:
         self._compare_within_plan()
         self.parts: list[Part[Any] | None] = []
         for index, judged in enumerate(self.judged):
-            judged.holding = self._holding(index)
+            judged.unapproved = self._without_approval(index)
+            judged.holding = judged.lasting if run.has_approved_small_cells else judged.unapproved
             is_answered = judged_parts[index] is not None and not judged.holding
             self.parts.append(self._asked[index].part_of(read.frame) if is_answered else None)
 
@@ -142,17 +151,23 @@ class StudyAdmission:
             return None
         if self.setup.min_count > 1:
             judged.found += self._small_cells(index, part)
-            if not judged.found and (objection := _first_step_objection(analysis, part, self.setup.min_count)):
+            may_step = not judged.found and any(mask.any() for mask in part.subsets().values())
+            if may_step and (objection := _first_step_objection(analysis, part, self.setup.min_count)):
                 judged.found.append(Obstacle("few_rows", "", objection))
         return part
 
     def _small_cells(self, index: int, part: Part[Any]) -> Iterator[Obstacle]:
         counts = part.counts()
+        if not counts.any():
+            return
         as_asked = self._asked[index].small_cells(counts, self.setup.min_count)
         for cell in self._reworded[index].small_cells(counts, self.setup.min_count):
             subject = next(as_asked, cell).subject
             if cell.subject:
-                yield Obstacle("small_cells", subject, f"{short(cell.subject, _SHOWN_VARIABLE)}: {cell.counts}")
+                heading = (
+                    "" if cell.counts.startswith(f"{cell.subject} =") else f"{short(cell.subject, _SHOWN_VARIABLE)}: "
+                )
+                yield Obstacle("small_cells", subject, heading + cell.counts)
             else:
                 yield Obstacle("few_rows", "", cell.counts)
 
@@ -195,42 +210,47 @@ class StudyAdmission:
             self.judged[index].found.append(Obstacle("earlier_subsets", "", sentence))
 
     def _compare_within_plan(self) -> None:
-        subsets = SiteSubsets(self.masks, self.setup.min_count)
+        minimum = self.setup.min_count
+        subsets = SiteSubsets(self.masks, minimum)
+        # Two small cells are usually close too, which the operator need not read.
+        large = SiteSubsets({subset: mask for subset, mask in self.masks.items() if mask.sum() >= minimum}, minimum)
         admitted: list[int] = []
         for index, judged in enumerate(self.judged):
             self.run.check()
             # An analysis that is stopped anyway blocks no other. Approving it would also release its pairs with those.
             is_stopped = bool(judged.found)
-            if pair := subsets.close_pair(index, range(len(self.judged)) if is_stopped else admitted):
+            if is_stopped:
+                pair = large.close_pair(index, range(len(self.judged)))
+            else:
+                pair = subsets.close_pair(index, admitted)
+            if pair:
                 other = f"{_rows_in_words(pair.other)} of {numbered([pair.other.analysis])}"
                 name = "" if is_stopped else self.plan.entries[pair.other.analysis].name
                 judged.found.append(Obstacle("close_subsets", name, _difference_in_words(pair.own, pair.rows, other)))
             if not judged.found:
                 admitted.append(index)
 
-    def _holding(self, index: int) -> list[Obstacle]:
+    def _without_approval(self, index: int) -> list[Obstacle]:
         found = self.judged[index].found
-        lasting = [obstacle for obstacle in found if obstacle.kind in BEYOND_APPROVAL]
-        if self.run.has_approved_small_cells:
-            return lasting
         # Any other obstacle could depend on whether the guess is right, so the analyst must not learn of it.
         if guesses := [obstacle for obstacle in found if obstacle.kind == "rare_words"]:
-            return self._holding_in_total(index) if self.is_shared else guesses
+            return self._guess_in_total(index) if self.is_shared else guesses
         if self.is_shared:
             # The total has no counts of earlier studies, and all other sites may have the same rows as then.
-            return lasting or [obstacle for obstacle in found if obstacle.kind == "earlier_subsets"]
+            return [obstacle for obstacle in found if obstacle.kind in (*BEYOND_APPROVAL, "earlier_subsets")]
+        # The pair of an analysis that is stopped anyway has no subject, because its partner may have a guessed word.
         return [obstacle for obstacle in found if obstacle.subject or obstacle.kind != "close_subsets"]
 
-    def _holding_in_total(self, index: int) -> list[Obstacle]:
+    def _guess_in_total(self, index: int) -> list[Obstacle]:
         """Take the sets of an analysis with a guessed word for close to any earlier study, unless it repeats one."""
         record = self._record
         if record and record.has_other_studies() and self._question(index) not in record.questions():
-            return [Obstacle("earlier_subsets", "", "")]
+            return [Obstacle("earlier_subsets", "", "rare words may set these rows apart from an earlier study's")]
         return []
 
 
 def _rows_in_words(subset: Subset) -> str:
-    return f"the rows {short(subset.phrase, _SHOWN_VARIABLE)}".strip()
+    return f"the rows ({short(subset.phrase, _SHOWN_VARIABLE)})" if subset.phrase else "the rows"
 
 
 def _difference_in_words(own: Subset, rows: int, other: str) -> str:

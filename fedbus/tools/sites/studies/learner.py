@@ -20,9 +20,10 @@ from fedbus.tools.sites.fits.guards import StepRecord, check_total, step_objecti
 from fedbus.tools.sites.learner import LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained
 from fedbus.tools.sites.participant import OwnCells, Participant
 from fedbus.tools.sites.studies.admission import StudyAdmission
+from fedbus.tools.sites.studies.numbering import numbered
 from fedbus.tools.sites.studies.reading import read_frame
 from fedbus.tools.sites.studies.remarks import answer_of, own_cells_of
-from fedbus.tools.sites.studies.screen import checked_study, numbered, requested_study
+from fedbus.tools.sites.studies.screen import checked_study, requested_study
 
 log = logging.getLogger(__name__)
 

@@ -155,7 +155,7 @@ def _read_noting_facts(column: DeclaredColumn, files: Sequence[Contents], setup:
     rare_words = sum((part.read.texts(np.flatnonzero(part.has_rare_word)) for part in parts), Counter[str]())
     if rare_words and not np.any([part.listed_words() for part in parts], axis=0).all():
         counts = listed(f"{quoted(word)} in {number_of(rows, 'rows')}" for word, rows in rare_words.items())
-        read.guessed[name] = ColumnFact("rare_words", name, f"an answer would confirm or rule out rare words: {counts}")
+        read.guessed[name] = ColumnFact("rare_words", name, f"the plan could test for rare words: {counts}")
     read.facts.extend(_on_misfits(column, parts))
     read.facts.extend(_doubts(column, values, setup.min_count))
     return values

@@ -21,7 +21,7 @@ from fedbus.data.checks.repeated_persons import has_many_repeats
 from fedbus.data.wording import quoted, short
 from fedbus.tools.sites.participant import OwnCells
 from fedbus.tools.sites.studies.admission import StudyAdmission
-from fedbus.tools.sites.studies.screen import numbered
+from fedbus.tools.sites.studies.numbering import numbered
 
 MAX_ANSWER_BYTES = 60_000
 """The gateway takes a join of 64 KiB."""
@@ -99,18 +99,18 @@ def _with_repeated_persons(admission: StudyAdmission) -> Iterator[int]:
 def own_cells_of(admission: StudyAdmission) -> OwnCells:
     """Return the sentences for the approval screen, each once with all its analyses."""
     small = []
-    refused = []
+    others = []
     for index, judged in enumerate(admission.judged):
-        for obstacle in judged.found:
-            if obstacle.kind in BEYOND_APPROVAL:
-                refused.append((f"refused, because {obstacle.sentence}", index))
-            else:
-                small.append((obstacle.sentence, index))
+        others += [(f"refused, because {obstacle.sentence}", index) for obstacle in judged.lasting]
+        to_decide = judged.unapproved if admission.is_shared else judged.found
+        small += [(obstacle.sentence, index) for obstacle in to_decide if obstacle.kind not in BEYOND_APPROVAL]
+        if admission.is_shared and judged.found and not judged.lasting:
+            others.append(("small cells or nearly equal sets of rows here go into the masked total", index))
     if admission.read.persons:
         _, column = admission.read.persons
         sentence = f"values of {quoted(column)} recur; if these are persons, the intervals are too narrow"
-        refused += [(sentence, index) for index in _with_repeated_persons(admission)]
-    return OwnCells(_by_analyses(small), [*(fact.sentence for fact in admission.read.facts), *_by_analyses(refused)])
+        others += [(sentence, index) for index in _with_repeated_persons(admission)]
+    return OwnCells(_by_analyses(small), [*(fact.sentence for fact in admission.read.facts), *_by_analyses(others)])
 
 
 def _by_analyses(sentences: Iterable[tuple[str, int]]) -> list[str]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Mapping
 
 from pydantic import ValidationError
 
@@ -30,6 +30,7 @@ from fedbus.agents.core.views.contents import contents_of
 from fedbus.artifacts.manifest import TRAINABLE
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
 from fedbus.tools.sites.outdated import unreadable_error
+from fedbus.tools.sites.studies.numbering import numbered
 from fedbus.tools.sites.studies.plain_words import PlainWords, cell_in_words, name_in_words, number_in_words
 
 _TYPES = {"number": "numbers", "yes-no": "yes or no", "date": "dates", "id": "only groups the rows, and never leaves"}
@@ -59,15 +60,6 @@ def is_kept_back(entry: Entry, setup: SiteSetup) -> bool:
     return setup.keeps_scores and isinstance(entry, ValidationEntry | CalibrationEntry)
 
 
-def numbered(indices: Iterable[int]) -> str:
-    """Name analyses by their numbers on the screen, such as "analyses 1, 3-7"."""
-    numbers = sorted({index + 1 for index in indices})
-    firsts = [number for number in numbers if number - 1 not in numbers]
-    lasts = [number for number in numbers if number + 1 not in numbers]
-    spans = [str(first) if first == last else f"{first}-{last}" for first, last in zip(firsts, lasts, strict=True)]
-    return f"{'analysis' if len(numbers) == 1 else 'analyses'} {', '.join(spans)}"
-
-
 def plan_lines(plan: StudyPlan) -> Iterator[str]:
     """Yield a line for the columns, for the rows, and for each analysis."""
     names_by_reading = defaultdict(list)
@@ -86,18 +78,28 @@ def sent_lines(plan: StudyPlan, setup: SiteSetup) -> Iterator[str]:
         "sends on joining: its number of rows, which analyses it refuses and for which column, and doubts about columns"
     )
     reworded = PlainWords(plan).reworded_plan()
-    indices_by_release = defaultdict(list)
+    releases_by_kind = defaultdict[str, dict[int, str]](dict)
     for index, entry in enumerate(reworded.entries):
         release = "nothing (--keep-scores)" if is_kept_back(entry, setup) else analysis_of(entry, reworded).releases
-        indices_by_release[release].append(index)
-    for release, indices in indices_by_release.items():
-        yield f"sends for {numbered(indices)}: {release}"
+        releases_by_kind[entry.kind][index] = release
+    for releases in releases_by_kind.values():
+        yield f"sends for {numbered(releases)}: {'; '.join(_each_clause_once(releases))}"
     yield f"rounds: at most {MAX_STUDY_ROUNDS}; the site runs no code from the coordinator"
     readers = "results: the coordinator and every site of the study get them, and the totals of each round"
     by_site = [index for index, entry in enumerate(plan.entries) if isinstance(entry, SiteEffectsEntry)]
     if by_site and not plan.is_masked:
         readers += f"; for {numbered(by_site)}, they all see this site's own estimates under its name"
     yield readers
+
+
+def _each_clause_once(releases: Mapping[int, str]) -> Iterator[str]:
+    """Yield the clauses of similar analyses. One that only some of them have names these."""
+    indices_by_clause = defaultdict(list)
+    for index, release in releases.items():
+        for clause in release.split("; "):
+            indices_by_clause[clause].append(index)
+    for clause, indices in indices_by_clause.items():
+        yield clause if len(indices) == len(releases) else f"{clause} ({numbered(indices)})"
 
 
 def _reading_of(column: DeclaredColumn) -> Iterator[str]:

@@ -1,0 +1,59 @@
+"""Live sites wait with the small cells of a plan, and one approval at each decides which analyses take place."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pandas as pd
+import pytest
+
+from fedbus.agents.core.schemas.events import UserJoined
+from tests.commands.conftest import Shell
+from tests.commands.federation import Federation, patients
+
+PLAN = """
+[models.all]
+formula = "pressure ~ age"
+family = "gaussian"
+[models.exposed]
+formula = "pressure ~ exposed"
+family = "gaussian"
+[models.younger]
+formula = "ill ~ 1"
+family = "binomial"
+where = "age < 95"
+"""
+
+
+@pytest.mark.large
+async def test_one_approval_at_each_site_decides_on_a_plan(shell: Shell) -> None:
+    federation = await Federation.of(shell, "bern", "lyon")
+    for name, exposed, oldest in (("bern", 4, 70), ("lyon", 50, 98)):
+        rows = patients(0, 200)
+        rows["exposed"] = (rows.index < exposed).astype(int)
+        rows.loc[7, "age"] = oldest
+        rows.loc[100:129, "ill"] = None
+        rows.to_csv(shell.folder / f"{name}.csv", index=False)
+    (shell.folder / "plan.toml").write_text(PLAN)
+    await asyncio.gather(federation.join("bern", "--ask"), federation.join("lyon"))
+    await shell.run("site", "schema", "--label", "ill")
+    linear = ("--like", "schema.json", "--model", "linear")
+    await shell.run("run", "start", "--name", "odds", "--sites", "lyon", "--start-round", *linear)
+    await federation.until("odds")
+
+    await federation.start("paper", "--plan", "plan.toml")
+    watch = await shell.start("watch", "paper")
+    await watch.says("models.younger: waiting at lyon")
+    await federation.until("paper", UserJoined, user="bern", problem="undecided")
+    screen = await shell.run("site", "studies", "paper", "-o", "bern", COLUMNS="200")
+    assert "- analysis 2: exposed: " in screen
+    assert "to answer only the others: fedbus site approve paper" in screen
+    screen = await shell.run("site", "studies", "paper", "-o", "lyon", COLUMNS="200")
+    assert "analysis 3: only 1 row apart: the rows here, and rows that went into the study odds" in screen
+
+    await shell.run("site", "approve", "paper", "--small-cells", "-o", "bern")
+    await shell.run("site", "approve", "paper", "-o", "lyon")
+    await federation.sites["lyon"].says("the report is in")
+    assert {*pd.read_csv(shell.folder / "lyon/paper/report/coefficients.csv").model} == {"all", "exposed"}
+    audit = await shell.run("site", "audit", "-o", "lyon", COLUMNS="200")
+    assert "paper: joined, and sent its number of examples (200); withholds analysis 3" in audit
