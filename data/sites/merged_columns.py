@@ -196,10 +196,14 @@ def _numbers_or_dates(name: str, shown: BySite, *, are_dates: bool) -> Input | N
 
 
 def _categories(name: str, columns: BySite, remarks: Remarks) -> CategoryColumn:
-    """Unite the sites' frequent words, and keep the most frequent ones as categories.
+    """Unite the sites' frequent words, and keep the most frequent ones as categories."""
+    report_spellings(name, columns, remarks)
+    words = [*sites_by_value(columns, category_key)]
+    return CategoryColumn(name=name, categories=tuple(sorted(words[:MAX_CATEGORIES])))
 
-    Report a site that shares none of its words with another one, unless the column names sites or regions.
-    """
+
+def report_spellings(name: str, columns: BySite, remarks: Remarks) -> None:
+    """Report a site that shares none of its words with another one, unless the column names sites or regions."""
     sites_by_word = sites_by_value(columns, category_key)
     if len(columns) > 1 and not names_regions(name, columns):
         is_any_apart = False
@@ -211,7 +215,6 @@ def _categories(name: str, columns: BySite, remarks: Remarks) -> CategoryColumn:
                 remarks.conflict(f"{name} has {own} only at {site}; it may use other spellings")
         if not is_any_apart and (codings := other_codings(columns)):
             remarks.check(f"{name} has {codings}; if these are other spellings, let the sites use --map")
-    return CategoryColumn(name=name, categories=tuple(sorted([*sites_by_word][:MAX_CATEGORIES])))
 
 
 def _without_deviation(name: str, columns: BySite, shown: BySite, check: Note) -> Input | LeftOutColumn:

@@ -69,7 +69,7 @@ def merge(summaries: Mapping[str, Summary], choice: LabelChoice, remarks: Remark
     """
     kind = mode(summary.data for summary in summaries.values())
     sites = _sites_of_kind(summaries, kind, remarks.conflict)
-    columns = {name: with_estimates(by_site) for name, by_site in _columns_by_name(sites).items()}
+    columns = {name: with_estimates(by_site) for name, by_site in columns_by_name(sites).items()}
     columns = {name: with_common_type(by_site) for name, by_site in columns.items()}
     label = choice.name or usual_label(columns)
     has_only_text = kind == "running text" or list(columns) == [TEXT_COLUMN]
@@ -156,7 +156,7 @@ def _text_schema(texts: Mapping[str, BySite], label: ClassLabel) -> ExampleSchem
     return ExampleSchema(kind="texts", tokens=tokens, text=name, label=label.name, classes=label.classes)
 
 
-def _columns_by_name(sites: Mapping[str, Summary]) -> dict[str, BySite]:
+def columns_by_name(sites: Mapping[str, Summary]) -> dict[str, BySite]:
     """Match the sites' columns, whatever the case and the blanks of their names. Each gets its usual spelling."""
     by_key = defaultdict[str, dict[str, SiteColumn]](dict)
     for site, summary in sites.items():

@@ -40,10 +40,11 @@ class _Scale(NamedTuple):
     deviation: float
 
 
-def in_usual_unit(name: str, columns: BySite, conflict: Note) -> BySite:
+def in_usual_unit(name: str, columns: BySite, conflict: Note, *, advice: str = "") -> BySite:
     """Return the summaries of a column from the sites that use its usual unit. Other units would spoil the scaling.
 
     Report the other sites as a conflict. Also report a site whose column has one value that is unusual elsewhere.
+    `advice` replaces what the report says about the schema.
 
     Evidence: a site's mean is far from the usual one, and its deviation differs by about the same factor.
     Limits: it misses small factors, such as miles for kilometres, and columns around 0. Very different patients can
@@ -66,15 +67,15 @@ def in_usual_unit(name: str, columns: BySite, conflict: Note) -> BySite:
     largest = scales[ranked[-1]]
     if not (odd or _are_far_apart(smallest.mean, largest.mean, smallest.deviation)):
         return columns
-    advice = "if so, convert it there and write the schema again"
+    for_schema = "if so, convert it there and write the schema again"
     if odd:
-        advice = (
+        for_schema = (
             'the schema has the range of the other sites; unless you widen its "low" and "high", '
             f"{listed(odd)} must convert it"
         )
     conflict(
         f"{name} has the mean {smallest.mean:.4g} at {ranked[0]} and {largest.mean:.4g} at {ranked[-1]}; they may use "
-        f"other units; {advice}"
+        f"other units; {advice or for_schema}"
     )
     return {site: column for site, column in columns.items() if site not in odd}
 

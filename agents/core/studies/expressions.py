@@ -45,6 +45,12 @@ class Constant(Frozen):
     value: FiniteFloat
 
 
+class Missing(Frozen):
+    """A missing value in each row, as R's ``NA``."""
+
+    node: Literal["missing"] = "missing"
+
+
 class ColumnValue(Frozen):
     """The value in one of ``StudyPlan.columns``."""
 
@@ -58,7 +64,9 @@ class SiteIndex(Frozen):
     node: Literal["site"] = "site"
 
 
-Arithmetic = Literal["+", "-", "*", "/", "^", "log", "log2", "log10", "log1p", "exp", "sqrt", "abs", "pmin", "pmax"]
+Arithmetic = Literal[
+    "+", "-", "*", "/", "^", "log", "log2", "log10", "log1p", "exp", "sqrt", "abs", "floor", "pmin", "pmax"
+]
 Logic = Literal["==", "!=", "<", "<=", ">", ">=", "&", "|", "!", "is.na", "ifelse"]
 FunctionName = Arithmetic | Logic
 
@@ -121,7 +129,9 @@ class Bands(Frozen):
         return self
 
 
-Expression = Annotated[Constant | ColumnValue | SiteIndex | Call | Among | Groups | Bands, Field(discriminator="node")]
+Expression = Annotated[
+    Constant | Missing | ColumnValue | SiteIndex | Call | Among | Groups | Bands, Field(discriminator="node")
+]
 
 
 def operands_of(expression: Expression) -> tuple[Expression, ...]:
@@ -150,6 +160,8 @@ def values_of(expression: Expression, frame: Frame) -> Floats:
     match expression:
         case Constant():
             return np.full(frame.rows, expression.value)
+        case Missing():
+            return np.full(frame.rows, np.nan)
         case ColumnValue():
             return frame.columns[expression.name]
         case SiteIndex():
@@ -232,6 +244,7 @@ FUNCTIONS: dict[FunctionName, Function] = {
     "exp": _plain(np.exp),
     "sqrt": _plain(np.sqrt),
     "abs": _plain(np.abs),
+    "floor": _plain(np.floor),
     "pmin": _plain(np.minimum, chains=True),
     "pmax": _plain(np.maximum, chains=True),
     "==": _plain(np.equal),

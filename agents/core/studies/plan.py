@@ -83,6 +83,13 @@ class Regression(Frozen):
     strata: tuple[PlanVariable, ...] = Field(default=(), max_length=limits.MAX_INTERACTION)
     cluster: Name | None = None
 
+    @property
+    def modelled(self) -> str:
+        """What its coefficients predict, such as "died=yes". A validation compares this with an earlier fit's."""
+        outcome = self.event or self.outcome
+        text = f"{outcome.text}={outcome.levels[-1]}" if outcome.levels else outcome.text
+        return f"{text} with the offset {self.offset.text}" if self.offset else text
+
 
 class _Entry(Frozen):
     """An analysis. ``name`` is its place in the file, such as "models.older", and ``where`` adds to the plan's."""
@@ -161,3 +168,5 @@ class StudyPlan(Frozen):
     columns: tuple[DeclaredColumn, ...] = Field(max_length=limits.MAX_COLUMNS)
     where: Criteria = ()
     entries: tuple[Entry, ...] = Field(min_length=1, max_length=limits.MAX_ANALYSES)
+    definitions: tuple[tuple[Name, Text], ...] = Field(default=(), max_length=limits.MAX_COLUMNS)
+    """The name and the text of each derived variable, for printing."""

@@ -1,0 +1,242 @@
+"""Settle how the sites read a column: as the plan declares it, and otherwise as their summaries describe it.
+
+A declaration wins over the summaries. They hide rare values, and show the labels of a file whose codes it can name.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from datetime import date
+from typing import Literal
+
+from fedbus.agents.core.studies.expressions import ColumnValue
+from fedbus.agents.core.studies.plan import DeclaredColumn
+from fedbus.data.sites.codings import other_codings, report_reversed
+from fedbus.data.sites.column_types import guessed_type, with_common_type
+from fedbus.data.sites.merged_columns import report_spellings
+from fedbus.data.sites.noisy_merging import with_estimates
+from fedbus.data.sites.open_points import has_unnamed_values, shown_codes
+from fedbus.data.sites.region_columns import names_regions
+from fedbus.data.sites.remarks import Remarks, sites_that
+from fedbus.data.sites.single_cells import word_key
+from fedbus.data.sites.sums import BySite, by_value, difference, numbers_among, sites_by_value
+from fedbus.data.sites.units import in_usual_unit
+from fedbus.data.wording import Note, listed, quoted
+from fedbus.tools.plans.mistakes import MistakeError, nearest
+from fedbus.tools.plans.plan_file import Declaration
+from fedbus.tools.plans.values import Category, Value, are_yes_and_no, code_text, days_of, sorted_as_in_r, truth_of
+
+ColumnType = Literal["number", "yes-no", "date", "category"]
+_TYPES: dict[str, ColumnType] = {"number": "number", "yes-no": "yes-no", "date": "date", "words": "category"}
+"""The type for each one that a summary with values can have."""
+_USUAL_PAIRS = [
+    pair.split("/")
+    for pair in ("no/yes", "No/Yes", "NO/YES", "N/Y", "n/y", "FALSE/TRUE", "False/True", "false/true", "0/1")
+]
+"""If the summaries show only one word of such a pair, the other level gets the other word."""
+
+
+class PlanColumn:
+    """A column as sites get it (``declared``) and as formulas use it (``value``). It can raise MistakeError."""
+
+    def __init__(self, name: str, declaration: Declaration, by_site: BySite, note: Note) -> None:
+        self.may_lack_levels = False
+        self._name = name
+        self._declaration = declaration
+        self._note = note
+        self._by_site = with_common_type(with_estimates(by_site))
+        self._shown = {site: column for site, column in self._by_site.items() if column.shows_values}
+        self._missing = {word_key(code_text(code)) for code in declaration.missing}
+        self._words = [word for word in sites_by_value(self._shown, word_key) if word_key(word) not in self._missing]
+        self._check_usable()
+        names = self._declared_names()
+        kind = self._declared_type(names) or self._shown_type()
+        categories: tuple[Category, ...] = ()
+        if kind == "category":
+            categories = self._categories(names)
+        else:
+            self._note_differences(kind)
+        low, high = self._range(kind)
+        self.declared = DeclaredColumn(
+            name=name,
+            type=kind,
+            categories=tuple(category.code for category in categories),
+            low=low,
+            high=high,
+            unit=self._unit() if kind == "number" else "",
+            missing=tuple(map(code_text, declaration.missing) if categories else declaration.missing),
+            misfits=declaration.misfits,
+        )
+        if kind == "number":
+            self.value = self._number()
+        elif kind == "date":
+            self.value = Value("date", ColumnValue(name=name), is_varied=True)
+        else:
+            self.value = Value("factor", ColumnValue(name=name), categories=categories or self._no_and_yes(names))
+
+    def rely_on_shown_values(self) -> None:
+        """Accept the summaries' values as all its levels, unless a site surely has another, and would refuse."""
+        if has_unnamed_values([*self._words, *self._missing], self._by_site):
+            raise MistakeError(
+                f"{self._name} has rare values besides {listed(sorted_as_in_r(self._words))}, which the summaries "
+                'hide; list all its categories in [variables], or list some and add misfits = "missing"'
+            )
+        self.may_lack_levels = any(column.hidden or column.noise for column in self._by_site.values())
+
+    def _check_usable(self) -> None:
+        if any(len(column.sums) > 1 for column in self._by_site.values()):
+            raise MistakeError(f"{self._name} has several numbers in each cell; let the sites export one in a column")
+        withholding = [site for site, column in self._by_site.items() if column.type not in _TYPES]
+        if withholding:
+            message = (
+                f"{sites_that(withholding, 'takes', 'take')} {self._name} for an id or free text; to use it other "
+                f"than as a cluster, join there with --allow {quoted(self._name)}"
+            )
+            if len(withholding) == len(self._by_site):
+                raise MistakeError(message)
+            self._note(message)
+
+    def _declared_names(self) -> dict[str, str]:
+        """Return the name of each declared category by its code."""
+        categories = self._declaration.categories
+        codes = [code_text(code) for code in categories]
+        taken = {*self._missing}
+        for code in codes:
+            if word_key(code) in taken:
+                raise MistakeError(f"{quoted(code)} is listed twice among the categories and missing, in any case")
+            taken.add(word_key(code))
+        return categories if isinstance(categories, dict) else {code: code for code in codes}
+
+    def _declared_type(self, names: Mapping[str, str]) -> ColumnType | None:
+        kind = self._declaration.type
+        if names:
+            # This type accepts each site's own spelling of yes and no.
+            if are_yes_and_no(names) and (kind == "yes-no" or (kind is None and self._shows_yes_no())):
+                return "yes-no"
+            if kind not in (None, "category"):
+                raise MistakeError(f'these categories do not fit type = "{kind}"; delete one of the two keys')
+            return "category"
+        if self._declaration.range and kind is None:
+            return "date" if isinstance(self._declaration.range[0], date) else "number"
+        return kind
+
+    def _shows_yes_no(self) -> bool:
+        is_guessed = any(column.type == "yes-no" and column.count for column in self._by_site.values())
+        has_many_values = any(column.frequent is None for column in self._shown.values())
+        return is_guessed and not has_many_values and None not in map(truth_of, self._words)
+
+    def _shown_type(self) -> ColumnType:
+        name = self._name
+        if self._shown and self._shows_yes_no():
+            return "yes-no"
+        advice = 'declare it in [variables], with type = "number" or categories such as { 1 = "Male", 2 = "Female" }'
+        if differing := difference(self._shown):
+            self._unit()
+            raise MistakeError(f"{name} has {differing}; let the sites agree with --map, or {advice}")
+        described = self._shown or {site: column for site, column in self._by_site.items() if column.type in _TYPES}
+        kind = _TYPES.get(guessed_type(described)) if described else None
+        if kind is None:
+            raise MistakeError(f"no summary shows the type of {name}; {advice}")
+        if kind == "number" and (codings := self._other_codings()):
+            raise MistakeError(f"{codings}, or if each code means the same everywhere, {advice}")
+        return kind
+
+    def _other_codings(self) -> str:
+        codings = other_codings(self._shown)
+        if not codings or names_regions(self._name, self._shown):
+            return ""
+        return f"{self._name} has different codes ({codings}); let the sites agree with --map"
+
+    def _unit(self) -> str:
+        units = {site: column.unit for site, column in self._by_site.items() if column.unit}
+        if len({*units.values()}) > 1:
+            raise MistakeError(f"{self._name} has different units ({by_value(units)}); let the sites convert it")
+        return max(units.values(), default="")
+
+    def _range(self, kind: ColumnType) -> tuple[float | None, float | None]:
+        ends = self._declaration.range
+        if not ends:
+            return None, None
+        if kind != ("date" if isinstance(ends[0], date) else "number"):
+            raise MistakeError(f'this range does not fit the type "{kind}"; delete it')
+        low, high = (days_of(end) if isinstance(end, date) else end for end in ends)
+        if not low < high:
+            raise MistakeError("a range must have its lower limit first, and then a higher one")
+        return (None if math.isinf(low) else low), (None if math.isinf(high) else high)
+
+    def _categories(self, names: Mapping[str, str]) -> tuple[Category, ...]:
+        if names:
+            self._check_listed(names)
+        elif not self._words:
+            raise MistakeError(f"no summary shows the categories of {self._name}; list them in [variables]")
+        elif self._declaration.misfits == "missing":
+            raise MistakeError("rare categories would count as missing without notice; list the categories too")
+        else:
+            names = {word: word for word in sorted_as_in_r(self._words)}
+            self.rely_on_shown_values()
+        # An analyst who merges codes has seen their spellings.
+        if len({*names.values()}) == len(names):
+            with_words = {site: column for site, column in self._shown.items() if column.frequent}
+            report_spellings(self._name, with_words, Remarks(self._note, self._note))
+        return tuple(Category(index, code, name) for index, (code, name) in enumerate(names.items()))
+
+    def _check_listed(self, names: Mapping[str, str]) -> None:
+        known = {*map(word_key, [*names, *names.values()])}
+        unlisted = [word for word in self._words if word_key(word) not in known]
+        if not unlisted:
+            return
+        finding = f"the sites have {listed(map(quoted, unlisted))} in {self._name}, which its categories lack"
+        shown_keys = {*map(word_key, self._words)}
+        unseen = [code for code in names if word_key(code) not in shown_keys]
+        # The summary of a labelled file has words, while the plan can list their numbers, or the other way round.
+        may_be_labels = bool(numbers_among(names)) != bool(numbers_among(unlisted))
+        if may_be_labels:
+            self._note(f"{finding}; that is right only if their files link these codes and labels")
+        elif self._declaration.misfits == "missing":
+            self._note(f"{finding}, so these cells count as missing")
+        elif unseen:
+            raise MistakeError(f"{finding}, and no summary has {quoted(unseen[0])}{nearest(unseen[0], unlisted)}")
+        else:
+            raise MistakeError(f"{finding}; list all codes under categories or missing")
+
+    def _no_and_yes(self, names: Mapping[str, str]) -> tuple[Category, ...]:
+        if not names:
+            words = [word for word in self._words if truth_of(word) is not None]
+            if not are_yes_and_no(words):
+                words = next((pair for word in words for pair in _USUAL_PAIRS if word in pair), _USUAL_PAIRS[0])
+            names = {word: word for word in sorted(words, key=lambda word: bool(truth_of(word)))}
+        return tuple(Category(1 if truth_of(code) else 0, code, name) for code, name in names.items())
+
+    def _number(self) -> Value:
+        shown = self._shown.values()
+        has_many = any(column.frequent is None for column in shown)
+        named = [] if has_many else numbers_among(self._words)
+        low = -math.inf if self.declared.low is None else self.declared.low
+        high = math.inf if self.declared.high is None else self.declared.high
+        numbers = tuple(sorted({number for number in named if low <= number <= high}))
+        # Codes for missing values are part of the sums, which then prove nothing.
+        sums_agree = all(column.has_only(0, 1) for column in shown) or bool(self._missing and numbers)
+        has_third_value = has_many or has_unnamed_values(["0", "1", *self._missing], self._shown)
+        is_flag = bool(shown) and sums_agree and not has_third_value and self._declaration.type is None
+        is_varied = has_many or len(numbers) > 2
+        return Value("number", ColumnValue(name=self._name), numbers=numbers, is_flag=is_flag, is_varied=is_varied)
+
+    def _note_differences(self, kind: ColumnType) -> None:
+        name = self._name
+        with_misfits = [site for site, column in self._by_site.items() if column.misfits]
+        if with_misfits and self._declaration.misfits == "stop" and not self._missing:
+            self._note(
+                f'{name} has cells at {listed(with_misfits)} that do not fit the type "{kind}"; an analysis that meets '
+                'one is refused, unless you declare misfits = "missing"'
+            )
+        if kind == "date" or not self._shown or names_regions(name, self._shown):
+            return
+        report_reversed(name, self._shown, self._note)
+        if kind != "number" or self._missing:
+            return
+        in_usual_unit(name, self._shown, self._note, advice="if so, convert it there and start again")
+        if codings := self._other_codings():
+            self._note(codings)
+        if codes := ", ".join(shown_codes(self._by_site)):
+            self._note(f"{name} has {codes}, far from its other values; if that is a code, declare missing = [{codes}]")

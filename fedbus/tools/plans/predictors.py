@@ -1,0 +1,94 @@
+"""Build the linear predictor that a validation scores. Each column of the design must get exactly one coefficient."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from fedbus.agents.core.studies.expressions import Constant, Expression
+from fedbus.agents.core.studies.limits import MAX_MODEL_COEFFICIENTS
+from fedbus.agents.core.studies.models.design import INTERCEPT, DesignColumn, design_columns
+from fedbus.agents.core.studies.plan import PlanTerm, Regression
+from fedbus.data.wording import quoted, some_of
+from fedbus.tools.plans.formulas import ModelFormula
+from fedbus.tools.plans.mistakes import MistakeError, Mistakes, Place, nearest
+from fedbus.tools.plans.scope import Scope
+from fedbus.tools.plans.values import Value, call, joined
+
+
+class GivenCoefficient(NamedTuple):
+    """A coefficient under its name in R. Only an earlier fit's file tells its ``reference``."""
+
+    name: str
+    estimate: float
+    reference: str | None = None
+
+
+def with_predictor(formula: ModelFormula, given: Sequence[GivenCoefficient], place: Place, scope: Scope) -> Regression:
+    """Return the regression whose only term is the linear predictor. ``place`` is that of the coefficients."""
+    regression = formula.regression
+    design = design_columns(regression.terms)
+    columns = {column.name: column for column in design}
+    if len(columns) < len(design):
+        raise MistakeError("two coefficients of the formula have the same name; rename a category")
+    names = [*columns] if regression.family == "cox" else [INTERCEPT, *columns]
+    if len(given) > len(names) + MAX_MODEL_COEFFICIENTS:
+        raise MistakeError(f"the formula has only {len(names)} coefficients, but {len(given):,} are given")
+    estimates: dict[str, float] = {}
+    with Mistakes() as mistakes:
+        for coefficient in given:
+            with mistakes.at(place / coefficient.name):
+                name = _name_in_design(coefficient.name, names, formula)
+                if name in estimates:
+                    raise MistakeError(f"{quoted(name)} has two coefficients")
+                estimates[name] = coefficient.estimate
+                if name in columns and coefficient.reference is not None:
+                    _check_reference(columns[name], coefficient.reference, formula)
+        if lacking := [repr(name) for name in names if name not in estimates]:
+            advice = "give each one, and declare the categories with the original model's reference first"
+            mistakes.add(f"there is no coefficient for {some_of(lacking)}; {advice}", place)
+    summands: list[Expression] = [Constant(value=estimates.get(INTERCEPT, 0))]
+    summands += [
+        call("*", estimates[column.name], *(coding.expression for coding in column.codings)) for column in design
+    ]
+    total = joined("+", summands)
+    predictor = scope.variable(Value("number", total, "linear predictor"), total)
+    return regression.model_copy(update={"terms": (PlanTerm(variables=(predictor,)),)})
+
+
+def level_named(value: Value, word: str) -> str | None:
+    """Return the level that a word names in any spelling, such as "yes" for Y. It must name all of it."""
+    found = value.matching(word)
+    is_whole_level = found and found == [category for category in value.categories if category.name == found[0].name]
+    return found[0].name if is_whole_level else None
+
+
+def _name_in_design(given: str, names: Sequence[str], formula: ModelFormula) -> str:
+    if given in names:
+        return given
+    spellings = {*map(_bare, _spellings(given, formula))}
+    matches = [name for name in names if _bare(name) in spellings]
+    if len(matches) == 1:
+        return matches[0]
+    raise MistakeError(f"the formula has no coefficient {quoted(given)}{nearest(given, names)}")
+
+
+def _spellings(given: str, formula: ModelFormula) -> Iterator[str]:
+    yield given
+    for text, value in formula.values.items():
+        if given.startswith(text) and (level := level_named(value, given.removeprefix(text))):
+            yield text + level
+
+
+def _bare(name: str) -> str:
+    return "".join(name.split()).replace("`", "").replace("'", '"')
+
+
+def _check_reference(column: DesignColumn, reference: str, formula: ModelFormula) -> None:
+    factors = [formula.values[coding.variable.text] for coding in column.codings if coding.reference is not None]
+    is_respelt = len(factors) == 1 and level_named(factors[0], reference) == column.reference
+    if reference != column.reference and not is_respelt:
+        raise MistakeError(
+            f"the earlier fit compares {column.name} with {quoted(reference)}, but this plan with "
+            f"{quoted(column.reference)}; declare the same categories, with the same one first"
+        )
