@@ -61,6 +61,7 @@ NOT_QUICK = (
     "tests/unit/tools/sites/test_exact_fits.py",
     "tests/unit/tools/sites/test_fits.py",
     "tests/unit/tools/sites/test_participant.py",
+    "tests/unit/tools/sites/test_plans.py",
     "tests/unit/tools/sites/test_reading.py",
     "tests/unit/tools/sites/test_site_data.py",
     "tests/unit/tools/sites/test_site_guard.py",
