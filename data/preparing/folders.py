@@ -175,7 +175,8 @@ def _tables_in(files: Iterable[Path], options: SourceOptions, note: Note) -> lis
     texts = list(filter(is_text, others))
     if not tables or (others and _size(texts) >= _size(tables)):
         return []
-    if skipped := [path.name for path in others if path.suffix.lower() != CATALOG_ENDING]:
+    skipped = [path.name for path in others if path.suffix.lower() != CATALOG_ENDING]
+    if skipped:
         note(f"skipped files that are not tables: {some_of(skipped)}")
     return _without_originals(tables, note)
 

@@ -93,7 +93,8 @@ def read_column(column: Declared, table: Table, notation: Notation) -> ReadColum
 def are_among(table: Table, name: str, listed: Sequence[float | str], notation: Notation) -> Mask:
     """Return which cells of a column have one of some words or numbers, or a value label or code among them."""
     is_listed = np.zeros(len(table), bool)
-    if numbers := [value for value in listed if not isinstance(value, str)]:
+    numbers = [value for value in listed if not isinstance(value, str)]
+    if numbers:
         is_listed |= _are_codes(numbers_of("number", table.cells(name), notation), numbers)
     if listed:
         words = tuple(as_text(value) or "" for value in listed)

@@ -41,7 +41,10 @@ def _rewritten(table: Table, name: str, forms_of: Callable[[ValueLabels], _Forms
     if not isinstance(cells, Cells):
         cells = distinct_cells(cells)
     forms = forms_of(labels)
-    values = [forms.get(label, label.cell) if (label := labels.find(cell)) else cell for cell in cells.values]
+    values = []
+    for cell in cells.values:
+        label = labels.find(cell)
+        values.append(forms.get(label, label.cell) if label else cell)
     return replace(cells, values=values)
 
 
@@ -63,7 +66,12 @@ def _forms(labels: ValueLabels, column: Declared) -> _Forms:
 def _listed(labels: ValueLabels, names: Iterable[str | float]) -> _Forms:
     """Return the name under which each meaning is listed. If both its label and its code are, the label counts."""
     by_key = {label_key(name): name for name in names}
-    return {label: by_key[key] for label in labels.labels for key in reversed(label.keys) if key in by_key}
+    forms: _Forms = {}
+    for label in labels.labels:
+        matches = [by_key[key] for key in label.keys if key in by_key]
+        if matches:
+            forms[label] = matches[0]
+    return forms
 
 
 def _numbers(labels: ValueLabels, unit: str) -> _Forms:

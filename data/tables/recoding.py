@@ -65,7 +65,7 @@ def without_codes(contents: Contents, codes: GapCodes) -> Table:
 def _are_coded(contents: Contents, name: str, codes: tuple[float, ...]) -> NDArray[np.bool]:
     cells = contents.table.columns[name]
     if labels := contents.table.value_labels.get(name):
-        coded_cells = {label.cell if (label := labels.find(code)) else code for code in codes}
+        coded_cells = set(map(labels.cell_of, codes))
         return np.array([cell in coded_cells for cell in cells.tolist()], bool)
     if contents[name].kind != "number":
         return np.zeros(len(cells), bool)

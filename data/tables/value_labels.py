@@ -59,7 +59,12 @@ class ValueLabels:
         """Return the meaning of a cell, a code or a label."""
         return self._by_key.get(label_key(name))
 
+    def cell_of(self, name: str | float) -> str | float:
+        """Return what the table has for a code or a label."""
+        label = self.find(name)
+        return label.cell if label else name
+
     def freeing(self, new_cells: Iterable[str]) -> ValueLabels:
         """Drop the meanings of codes that become cells themselves, so that these count as they are written."""
-        taken = {label for cell in new_cells if (label := self.find(cell)) and label_key(label.cell) != label_key(cell)}
+        taken = {self.find(cell) for cell in new_cells if label_key(self.cell_of(cell)) != label_key(cell)}
         return replace(self, labels=tuple(label for label in self.labels if label not in taken))

@@ -30,7 +30,7 @@ Files = dict[str, bytes]
 
 _STEM = SITE_DISTRIBUTION.replace("-", "_")
 WHEEL_NAME = f"{_STEM}-{{version}}-py3-none-any.whl"
-_SHIPPED = ("*.py", "*.pyi", "py.typed", "old_names.txt", "*/first_vocabulary.json", "services/*")
+_SHIPPED = ("*.py", "*.pyi", "py.typed", "old_names.txt", "*/first_vocabulary.json", "*/paper/style.css", "services/*")
 """Patterns for the files that may go into the wheel. It is public, and a checkout can contain users' data."""
 _VIEWER = "viewer.html"
 """The template of the reports that a site writes. It contains the licence notices of its scripts."""
@@ -142,7 +142,8 @@ def _metadata(whole: Distribution, version: str) -> str:
     lines += [f"Requires-Dist: {requirements[name]}" for name in SITE_PACKAGES]
     for extra, names in SITE_EXTRAS.items():
         lines.append(f"Provides-Extra: {extra}")
-        lines += [f'Requires-Dist: {requirements[name]}; extra == "{extra}"' for name in names]
+        # After `git pull`, the metadata of an editable install can lack a new package.
+        lines += [f'Requires-Dist: {requirements.get(name, name)}; extra == "{extra}"' for name in names]
     return "\n".join([*lines, "", _DESCRIPTION])
 
 

@@ -66,7 +66,8 @@ def load(path: Path, kind: FileKind, encoding: str | None) -> Loaded:
     if kind in (SAS, TRANSPORT):
         return _with_catalog(loaded, path, encoding)
     # An old file of Stata may be cut off within its labels. But whole files also name labels that nobody has defined.
-    if lacking := [name for name in loaded.metadata.variable_to_label if name not in loaded.labels]:
+    lacking = [name for name in loaded.metadata.variable_to_label if name not in loaded.labels]
+    if lacking:
         return loaded.noting(f"{path.name} lacks the value labels of {some_of(lacking)}, so their codes are read")
     return loaded
 
@@ -140,7 +141,7 @@ def _with_catalog(loaded: Loaded, path: Path, encoding: str | None) -> Loaded:
         return loaded.noting(note)
     with reading(catalog, TableError, Exception, hint="copy it again, or remove it to read the codes without labels"):
         _, metadata = pyreadstat.read_sas7bcat(catalog.absolute(), encoding=encoding)
-    by_format = {_format_name(name): labels for name, labels in metadata.value_labels.items()}
+    by_format: dict[str, Any] = {_format_name(name): labels for name, labels in metadata.value_labels.items()}
     displays = loaded.metadata.original_variable_types
     labels = {name: by_format.get(_format_name(display), {}) for name, display in displays.items() if display}
     return loaded._replace(labels=labels).noting(f"the value labels are from {catalog.name}")

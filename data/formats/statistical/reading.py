@@ -60,8 +60,7 @@ def _column(loaded: Loaded, name: str, kind: FileKind) -> tuple[NDArray[Any], Va
         return with_labels(texts, labels) if labels else (texts, None)
 
     numbers = loaded.frame[name].to_numpy(np.float64, copy=True)
-    # Letters and NaN are the codes of missing values, such as Stata's `.a`.
-    labels = {float(code): label for code, label in labels.items() if not isinstance(code, str) and math.isfinite(code)}
+    labels = {float(code): label for code, label in labels.items() if not _is_missing(code)}
     display = metadata.original_variable_types[name] or ""
     if is_time_in_milliseconds(display):
         return numbers / 1_000, None
@@ -77,6 +76,11 @@ def _column(loaded: Loaded, name: str, kind: FileKind) -> tuple[NDArray[Any], Va
     elif kind.program == "SAS" and stored_bytes < _DOUBLE_BYTES:
         numbers = _as_typed(numbers, partial(_rounded, bits=8 * stored_bytes - _SIGN_AND_EXPONENT_BITS))
     return with_labels(numbers, labels) if labels else (numbers, None)
+
+
+def _is_missing(code: str | float) -> bool:
+    """Return whether the code of a number is NaN, or a letter as in Stata's `.a`."""
+    return isinstance(code, str) or not math.isfinite(code)
 
 
 def _as_typed(numbers: Floats, restore: Callable[[float], float]) -> Floats:
@@ -99,7 +103,9 @@ def _measurement_notes(table: Table) -> Iterator[str]:
             continue
         cells = set(table.columns[name].tolist())
         used = [label for label in labels.labels if label.cell in cells]
-        if amounts := [label.full_name for label in used if label.number is not None]:
+        amounts = [label.full_name for label in used if label.number is not None]
+        if amounts:
             yield f"{name} has labelled values that count as numbers: {some_of(amounts)}"
-        if others := [label.full_name for label in used if label.number is None]:
+        others = [label.full_name for label in used if label.number is None]
+        if others:
             yield f"{name} has labelled values that do not count as numbers: {some_of(others)}; --gap-code empties them"

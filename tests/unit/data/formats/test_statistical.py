@@ -124,6 +124,15 @@ def test_short_floats_equal_what_people_typed(tmp_path: Path) -> None:
     assert_array_equal(read_table(tmp_path / "a.dta").columns["X"], typed)
 
 
+def test_numbers_that_sas_has_cut_to_four_bytes_equal_what_people_typed(tmp_path: Path) -> None:
+    path = tmp_path / "a.xpt"
+    pyreadstat.write_xport(pandas.DataFrame({"X": [36.6]}), path, file_format_version=5)
+    # A column is described by its type, a zero, its length and its position. The last 80 bytes have the row.
+    content = path.read_bytes().replace(struct.pack(">4h", 1, 0, 8, 1), struct.pack(">4h", 1, 0, 4, 1))
+    path.write_bytes(content[:-76].ljust(len(content)))
+    assert read_table(path).columns["X"].tolist() == [36.6]
+
+
 @pytest.mark.parametrize(("ending", "options"), [(".xpt", {}), (".dta", {"version": 12})])
 @pytest.mark.parametrize(("word", "encoding"), [("Łódź", "utf-8"), ("café", "cp1252"), ("Łódź", "cp1250")])
 def test_files_without_an_encoding_are_decoded_like_texts(

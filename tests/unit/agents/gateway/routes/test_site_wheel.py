@@ -42,6 +42,7 @@ def test_the_wheel_has_valid_metadata_a_licence_the_services_and_the_manual() ->
     assert Requirement("numpy>=2.0") in metadata.requires_dist
     assert b"MIT" in (info / "licenses/LICENSE").read_bytes()
     assert (root / "fedbus/services/fedbus-site.service").exists()
+    assert (root / "fedbus/tools/analysis/paper/style.css").exists()
     assert (root / "fedbus/manual/docs/guides/site_install.md").exists()
 
 
