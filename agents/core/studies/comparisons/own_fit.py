@@ -1,7 +1,7 @@
 """Fit a regression on one site's rows alone, which often determine only some of its coefficients.
 
 The likelihood is *flat* in a direction if columns are constant or aliased, and it becomes flat where they separate the
-outcomes. Newton's steps leave such directions alone. A coefficient has an estimate if no flat direction changes it.
+outcomes. Only the other directions have to converge. A coefficient has an estimate if no flat direction changes it.
 All declared levels keep their columns, so a site without the reference level has no estimate for the other levels.
 """
 
@@ -14,7 +14,7 @@ import numpy as np
 
 from fedbus.agents.core.fits.derivatives import Derivatives
 from fedbus.agents.core.fits.interface import Floats
-from fedbus.agents.core.fits.newton import newton_step
+from fedbus.agents.core.fits.newton import NewtonStep, newton_step
 from fedbus.agents.core.studies.analysis import StepGuard
 from fedbus.agents.core.studies.models.design import DesignColumn, design_columns
 from fedbus.agents.core.studies.models.likelihoods import Evaluation, Likelihood
@@ -24,9 +24,11 @@ from fedbus.agents.core.studies.models.state import Scale
 
 _MOST_STEPS = 200
 """A separating direction needs about 25 steps to become flat. Halved steps count too."""
-_FLAT = 1e-11
-"""A flat direction has less than this share of the largest curvature. Rounding leaves up to about 1e-14."""
-_SMALLEST_CHANGE = 1e-6
+_FLAT = 1e-10
+"""A flat direction has less than this share of the largest curvature."""
+_FROZEN = 1e-13
+"""Steps go on down to this share, near rounding. A direction that stopped at ``_FLAT`` could hold another above it."""
+_SMALLEST_CHANGE = 1e-5
 """A flat direction of length 1 changes other coefficients by less, because separated rows keep a tiny weight."""
 _LONGEST_MOVE = 4.0
 """Most that a step changes moderate predictors. A longer one could overshoot to where all weights vanish."""
@@ -94,7 +96,7 @@ def _scale_of(values: Floats) -> Scale:
 
 
 def _maximised(likelihood: Likelihood, design: Floats) -> _Optimum | None:
-    """Take Newton's steps in the directions that are not flat. Return None if they do not converge."""
+    """Take Newton's steps until each direction has converged or is flat. Return None if that fails."""
     coefficients = change = np.zeros(len(design))
     deviance = math.inf
     for _ in range(_MOST_STEPS):
@@ -106,22 +108,34 @@ def _maximised(likelihood: Likelihood, design: Floats) -> _Optimum | None:
         coefficients, deviance = coefficients + change, sums.deviance
 
         curvatures, directions = np.linalg.eigh(sums.hessian)
-        is_curved = curvatures > _FLAT * max(curvatures[-1], len(likelihood.rows))
+        shares = curvatures / max(curvatures[-1], len(likelihood.rows))
+        is_curved = shares > _FLAT
         if not is_curved.any():
             return None
-        curved = directions[:, is_curved]
-        along = Derivatives(deviance, sums.gradient @ curved, np.diag(curvatures[is_curved]))
-        step = newton_step(along, coefficients @ curved, np.zeros_like(along.hessian))
-        change = curved @ step.change
+        step = _step_along(directions[:, is_curved], curvatures[is_curved], sums)
+        if step.gain < _LAST_GAIN and np.abs(step.change @ design).max() < _LAST_MOVE:
+            flat = directions[:, ~is_curved]
+            return _Optimum(coefficients + step.change, evaluation, deviance, step.covariance, flat)
 
+        is_free = shares > _FROZEN
+        change = _step_along(directions[:, is_free], curvatures[is_free], sums).change
         move = np.abs(change @ design).max()
-        if step.gain < _LAST_GAIN and move < _LAST_MOVE:
-            covariance = curved @ step.covariance @ curved.T
-            return _Optimum(coefficients + change, evaluation, deviance, covariance, directions[:, ~is_curved])
         longest = max(_LONGEST_MOVE, np.abs(coefficients @ design).max() / 2)
         if move > longest and not likelihood.rows.family.is_least_squares:
             change *= longest / move
     return None
+
+
+def _step_along(directions: Floats, curvatures: Floats, sums: Derivatives) -> NewtonStep:
+    """Return the step within some eigenvectors of the Hessian, expressed for all coefficients."""
+    along = Derivatives(sums.deviance, sums.gradient @ directions, np.diag(curvatures))
+    step = newton_step(along, np.zeros_like(curvatures), np.zeros_like(along.hessian))
+    return step._replace(
+        change=directions @ step.change,
+        gradient=sums.gradient,
+        hessian=sums.hessian,
+        covariance=directions @ step.covariance @ directions.T,
+    )
 
 
 def _variances(rows: RegressionRows, optimum: _Optimum) -> Floats:

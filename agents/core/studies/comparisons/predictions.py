@@ -15,11 +15,15 @@ from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.row_support import EXTREME_PREDICTOR
 from fedbus.agents.core.studies.analysis import SmallCount, StepGuard
 from fedbus.agents.core.studies.expressions import Among, Call, Constant, Expression, FunctionName, columns_of, nodes_of
+from fedbus.agents.core.studies.limits import MAX_LISTED_VALUES
 from fedbus.agents.core.studies.models.counts import RegressionCounts
 from fedbus.agents.core.studies.models.families import FAMILIES, RowFamily
 from fedbus.agents.core.studies.models.likelihoods import Likelihood
 from fedbus.agents.core.studies.models.rows import RegressionRows
 from fedbus.agents.core.studies.plan import PlanTerm, PlanVariable, Regression
+
+_CERTAIN = 9.0
+"""Beyond this predictor, a prediction is 0 or 1 to about four decimals. Such rows hide no others in a sum."""
 
 
 def predictor_of(regression: Regression) -> PlanVariable:
@@ -73,8 +77,9 @@ def _views(regression: Regression) -> Iterator[tuple[str, Expression]]:
             yield f"its term with {', '.join(columns)}", part
     family = FAMILIES[regression.family]
     if family.is_binary or family.has_counts:
-        capped = _call("pmin", predictor, Constant(value=EXTREME_PREDICTOR))
-        ratio = _call("exp", _call("pmax", capped, Constant(value=-EXTREME_PREDICTOR)))
+        highest = _CERTAIN if family.is_binary else EXTREME_PREDICTOR
+        capped = _call("pmin", predictor, Constant(value=highest))
+        ratio = _call("exp", _call("pmax", capped, Constant(value=-_CERTAIN)))
         risk = _call("/", ratio, _call("+", ratio, Constant(value=1)))
         yield "the prediction", risk if family.is_binary else ratio
     else:
@@ -101,7 +106,7 @@ def _references(predictor: Expression) -> Iterator[Expression]:
             case Call(function="==", operands=(factor, Constant(value=level))):
                 levels[factor].add(level)
     for factor, values in levels.items():
-        yield Among(of=factor, values=tuple(sorted(values)))
+        yield Among(of=factor, values=tuple(sorted(values)[:MAX_LISTED_VALUES]))
 
 
 def _call(function: FunctionName, *operands: Expression) -> Call:

@@ -213,7 +213,7 @@ def scores_of(entry: ValidationEntry, plan: StudyPlan) -> Iterator[Score]:
     predictor = predictor_of(entry.regression)
 
     def model_with(**changes: object) -> ModelAnalysis:
-        regression = entry.regression.model_copy(update={"has_site_intercepts": False, **changes})
+        regression = entry.regression.model_copy(update=changes)
         return ModelAnalysis(ModelEntry(name=entry.name, where=entry.where, regression=regression), plan, is_bare=True)
 
     if family.is_binary:
