@@ -76,7 +76,9 @@ class CalibrationAnalysis(Analysis[CalibrationEntry, CalibrationState]):
     """The points of a calibration plot."""
 
     state_type = CalibrationState
-    reasons = REASONS
+    reasons = REASONS | {
+        "step": "at some site, many predicted risks are nearly 0 or 1; check the coefficients and the units"
+    }
 
     @cached_property
     def _counts(self) -> PredictorCounts:
@@ -102,7 +104,8 @@ class CalibrationAnalysis(Analysis[CalibrationEntry, CalibrationState]):
         yield from self._counts.small_cells(of_predictor, minimum)
         unit = "rows" if self.entry.regression.cluster is None else "patients"
         named = zip(_NAMES, map(round, of_bands.tolist()), strict=True)
-        if small := [f"{name} in {number_of(count, unit)}" for name, count in named if 0 < count < minimum]:
+        small = [f"{name} in {number_of(count, unit)}" for name, count in named if 0 < count < minimum]
+        if small:
             yield SmallCount(predictor_of(self.entry.regression).text, ", ".join(small))
 
     def sums_length(self, state: CalibrationState) -> int:

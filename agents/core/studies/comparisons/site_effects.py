@@ -221,7 +221,8 @@ class SiteEffectsAnalysis(Analysis[SiteEffectsEntry, SiteEffectsState]):
         assert pooling.common is not None
         assert pooling.random is not None
         slots = dict(zip(self.plan.sites, state.slots, strict=False))
-        able = {site: estimate for site, slot in slots.items() if (estimate := slot.estimates[index])}
+        estimates = {site: slot.estimates[index] for site, slot in slots.items()}
+        able = {site: estimate for site, estimate in estimates.items() if estimate}
         weights = sum(map(pooling.weight_of, able.values()))
         sites = []
         for site, estimate in able.items():
