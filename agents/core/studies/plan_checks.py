@@ -1,4 +1,4 @@
-"""Check the structure of a plan beyond its types. Sites do so too, because anybody can have written the tree."""
+"""Check the structure of a plan beyond its types. Each site repeats this check on the tree that it receives."""
 
 from __future__ import annotations
 

@@ -112,7 +112,8 @@ class PlanColumn:
         kind = self._declaration.type
         if names:
             # This type accepts each site's own spelling of yes and no.
-            if are_yes_and_no(names) and (kind == "yes-no" or (kind is None and self._shows_yes_no())):
+            is_yes_no = kind == "yes-no" if kind else self._shows_yes_no()
+            if is_yes_no and are_yes_and_no(names):
                 return "yes-no"
             if kind not in (None, "category"):
                 raise MistakeError(f'these categories do not fit type = "{kind}"; delete one of the two keys')
@@ -134,7 +135,8 @@ class PlanColumn:
         if differing := difference(self._shown):
             self._unit()
             raise MistakeError(f"{name} has {differing}; let the sites agree with --map, or {advice}")
-        described = self._shown or {site: column for site, column in self._by_site.items() if column.type in _TYPES}
+        usable = {site: column for site, column in self._by_site.items() if column.type in _TYPES}
+        described = self._shown or usable
         kind = _TYPES.get(guessed_type(described)) if described else None
         if kind is None:
             raise MistakeError(f"no summary shows the type of {name}; {advice}")
@@ -204,7 +206,8 @@ class PlanColumn:
         if not names:
             words = [word for word in self._words if truth_of(word) is not None]
             if not are_yes_and_no(words):
-                words = next((pair for word in words for pair in _USUAL_PAIRS if word in pair), _USUAL_PAIRS[0])
+                pairs = (pair for pair in _USUAL_PAIRS if {*pair} & {*self._words})
+                words = next(pairs, _USUAL_PAIRS[0])
             names = {word: word for word in sorted(words, key=lambda word: bool(truth_of(word)))}
         return tuple(Category(1 if truth_of(code) else 0, code, name) for code, name in names.items())
 
@@ -216,7 +219,8 @@ class PlanColumn:
         high = math.inf if self.declared.high is None else self.declared.high
         numbers = tuple(sorted({number for number in named if low <= number <= high}))
         # Codes for missing values are part of the sums, which then prove nothing.
-        sums_agree = all(column.has_only(0, 1) for column in shown) or bool(self._missing and numbers)
+        has_summed_codes = bool(self._missing and numbers)
+        sums_agree = has_summed_codes or all(column.has_only(0, 1) for column in shown)
         has_third_value = has_many or has_unnamed_values(["0", "1", *self._missing], self._shown)
         is_flag = bool(shown) and sums_agree and not has_third_value and self._declaration.type is None
         is_varied = has_many or len(numbers) > 2

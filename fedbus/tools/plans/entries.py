@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from fedbus.agents.core.studies.comparisons.site_effects import FEWEST_ABLE_MASKED_SITES, FEWEST_ABLE_SITES
 from fedbus.agents.core.studies.plan import (
     BaselineEntry,
     CalibrationEntry,
@@ -27,9 +28,6 @@ from fedbus.tools.plans.scope import Scope
 from fedbus.tools.plans.syntax import Node
 from fedbus.tools.plans.terms import Expansion
 from fedbus.tools.plans.values import Value
-
-FEWEST_SITES = 2
-FEWEST_MASKED_SITES = 4
 
 
 @dataclass(frozen=True)
@@ -63,8 +61,10 @@ class EntryReader:
             return
         with located(self.place / "by_site"):
             term = formula.compared_term(self.scope.parse(section.by_site, self.place / "by_site"))
-            if len(self.scope.sites) < (FEWEST_MASKED_SITES if self.scope.is_masked else FEWEST_SITES):
-                raise MistakeError(f"this needs {FEWEST_SITES} sites, or {FEWEST_MASKED_SITES} with masks; delete it")
+            if len(self.scope.sites) < (FEWEST_ABLE_MASKED_SITES if self.scope.is_masked else FEWEST_ABLE_SITES):
+                raise MistakeError(
+                    f"this needs {FEWEST_ABLE_SITES} sites, or {FEWEST_ABLE_MASKED_SITES} with masks; delete it"
+                )
         alone = formula.regression.model_copy(update={"has_site_intercepts": False})
         yield SiteEffectsEntry(name=f"{self._name}.by_site", regression=alone, term=term)
 

@@ -28,7 +28,7 @@ def _undotted(content: object) -> object:
     """Return a table with the key ph.ecog where TOML has read a table ph with the key ecog."""
     if not isinstance(content, dict):
         return content
-    flat = {}
+    flat: dict[str, object] = {}
     for name, value in content.items():
         inner = _undotted(value)
         flat |= {f"{name}.{key}": item for key, item in inner.items()} if isinstance(inner, dict) else {name: value}
@@ -132,8 +132,8 @@ class CurvesSection(AnalysisSection):
     """``[curves.NAME]``."""
 
     formula: str = Field(description='a text such as "Surv(days, died) ~ arm"')
-    every: float = Field(gt=0, description="the positive time between two points of a curve, such as 30")
-    until: float | None = Field(None, gt=0, description="the positive time at which the curves end, such as 180")
+    every: float = Field(gt=0, description="a positive number without quotes: the time between two points")
+    until: float | None = Field(None, gt=0, description="a positive number without quotes: the end of follow-up")
 
 
 SectionT = TypeVar("SectionT", bound=Section)
@@ -147,7 +147,7 @@ def read_section(kind: type[SectionT], content: object, place: Place, mistakes: 
         example = f'{name} = {{ label = "…" }}' if kind is Declaration else f"[{place.key[0]}.NAME] above it"
         advice = f"move {name} above the first table" if name in ("title", "where") else f"write {example}"
         raise MistakeError(f"a table must come here; {advice}", place)
-    for key in content:
+    for key in map(str, content):
         if key not in fields:
             mistakes.add(f"there is no key {quoted(key)}{nearest(_OTHER_WORDS.get(key, key), fields)}", place / key)
     try:

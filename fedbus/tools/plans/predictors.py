@@ -44,7 +44,8 @@ def with_predictor(formula: ModelFormula, given: Sequence[GivenCoefficient], pla
                 estimates[name] = coefficient.estimate
                 if name in columns and coefficient.reference is not None:
                     _check_reference(columns[name], coefficient.reference, formula)
-        if lacking := [repr(name) for name in names if name not in estimates]:
+        lacking = [repr(name) for name in names if name not in estimates]
+        if lacking:
             advice = "give each one, and declare the categories with the original model's reference first"
             mistakes.add(f"there is no coefficient for {some_of(lacking)}; {advice}", place)
     summands: list[Expression] = [Constant(value=estimates.get(INTERCEPT, 0))]
@@ -59,8 +60,10 @@ def with_predictor(formula: ModelFormula, given: Sequence[GivenCoefficient], pla
 def level_named(value: Value, word: str) -> str | None:
     """Return the level that a word names in any spelling, such as "yes" for Y. It must name all of it."""
     found = value.matching(word)
-    is_whole_level = found and found == [category for category in value.categories if category.name == found[0].name]
-    return found[0].name if is_whole_level else None
+    if not found:
+        return None
+    level = found[0].name
+    return level if found == value.matching(level) else None
 
 
 def _name_in_design(given: str, names: Sequence[str], formula: ModelFormula) -> str:

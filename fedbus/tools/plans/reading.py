@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -36,6 +37,7 @@ _ANALYSES: dict[str, tuple[type[AnalysisSection], Callable[[EntryReader, Any], I
     "curves": (CurvesSection, EntryReader.curves),
     "validations": (ValidationSection, EntryReader.validation),
 }
+_BLANKS_AROUND_KEY = re.compile(r"^[\w \t\xa0.=-]+", re.MULTILINE)
 _TOML_HINT = """put texts, and keys with signs or accents, into straight quotes, as in where = 'arm == "B"'"""
 
 
@@ -48,7 +50,8 @@ def read_plan(
     """
     source, content = _read_file(path)
     summaries = {site: summaries[site] for site in sites if site in summaries}
-    if others := [site for site, summary in summaries.items() if summary.data != "table"]:
+    others = [site for site, summary in summaries.items() if summary.data != "table"]
+    if others:
         raise PlanError(f"a plan needs a table, but there is none at {listed(others)}", hint="leave these sites out")
     notes: list[str] = []
     scope = Scope(summaries, sites, is_masked=is_masked, note=notes.append)
@@ -57,8 +60,6 @@ def read_plan(
             plan = _plan_of(content, scope, path.parent)
     except MistakeError as error:
         raise plan_error(error, path, source) from None
-    if silent := [site for site in sites if site not in summaries]:
-        note(f"there is no summary from {listed(silent)} yet, so the plan is not checked against the columns there")
     if uncertain := scope.with_uncertain_levels():
         note(
             f"the summaries may hide rare categories of {listed(uncertain, len(uncertain))}; an analysis that meets "
@@ -75,7 +76,8 @@ def _read_file(path: Path) -> tuple[str, dict[str, Any]]:
             content = stream.read(MAX_PLAN_BYTES + 1)
         if len(content) > MAX_PLAN_BYTES:
             raise PlanError(f"{path} has more than {MAX_PLAN_BYTES >> 10} KiB", hint="divide it into several plans")
-        source = decode(content).text
+        # Text from a web page or an e-mail can have no-break spaces around its keys, where TOML forbids them.
+        source = _BLANKS_AROUND_KEY.sub(lambda blanks: blanks[0].replace("\xa0", " "), decode(content).text)
         return source, parse_toml(source)
     except OSError as error:
         raise PlanError(f"{path} cannot be read: {error.strerror or error}") from None
