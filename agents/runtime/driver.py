@@ -270,8 +270,8 @@ class Driver(ABC):
 
     async def _store_progress(self, solved: Solved) -> FitProgress:
         if study := solved.study:
-            stored = await self.store_result(study)
-            end = StudyEnd(result=stored, analyses=len(study.results), refused=len(study.refused))
+            stored = await self.store_result(study.result)
+            end = StudyEnd(result=stored, analyses=study.analyses, refused=study.refused)
             return FitProgress(sums=0, study=end)
         result = await self.store_result(solved.result) if solved.result else None
         return FitProgress(sums=solved.sums, result=result, begins_again=solved.begins_again)

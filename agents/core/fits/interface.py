@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -12,9 +12,7 @@ from numpy.typing import NDArray
 from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.core.strategies.strategy import StrategyBrokenError
 from fedbus.bus.errors import FedbusError
-
-if TYPE_CHECKING:
-    from fedbus.agents.core.studies.results import StudyResult
+from fedbus.bus.schemas.values import Frozen
 
 Floats = NDArray[np.float64]
 Integers = NDArray[np.int64]
@@ -47,6 +45,14 @@ class SumsTooLargeError(FedbusError):
     code = "sums_too_large"
 
 
+class SolvedStudy(NamedTuple):
+    """A ``StudyEnd`` whose result is not stored yet."""
+
+    result: Frozen
+    analyses: int
+    refused: int
+
+
 class Solved(NamedTuple):
     """The outcome of one round of a fit.
 
@@ -62,7 +68,7 @@ class Solved(NamedTuple):
     sums: int = 0
     result: FitResult | None = None
     begins_again: bool = False
-    study: StudyResult | None = None
+    study: SolvedStudy | None = None
 
 
 class Fit(Protocol[Examples]):

@@ -90,6 +90,17 @@ OBSTACLES: dict[RemarkKind, str] = {
 """The remarks that stop a linear fit, or some analyses of a plan, in words."""
 BEYOND_APPROVAL: frozenset[RemarkKind] = frozenset({"misfits", "missing_column", "unfit", "kept_scores"})
 """The obstacles that remain if the operator approves the small cells."""
+PLAN_ADVICE: dict[RemarkKind, str] = {
+    "small_cells": "for fewer small cells, merge levels, leave the variable out, or give a curve a larger 'every'",
+    "rare_words": "a plan cannot merge a site's rare words without its approval, but the site can, with --map",
+    "close_subsets": "give close analyses the same rows, for example with !is.na(COLUMN) in the plan's 'where'",
+    "earlier_subsets": "a shared minimum does not cover earlier studies, so put related analyses into one plan",
+    "missing_column": "a site renames a column with --map, and releases one that looks like an id with --allow. "
+    "In a rehearsal, rename it in the files",
+    "unfit": "the site's log names the values that do not fit. Declare them under [variables], as 'categories' or as "
+    "'missing', or exclude their rows with 'where'",
+}
+"""What the analyst can change about the obstacles of a plan."""
 
 
 class CalibrationGroup(Frozen):

@@ -58,10 +58,12 @@ class Analysis(ABC, Generic[EntryT, State]):
     Attributes:
         state_type: its defaults are the first state.
         reasons: for each kind of its refusals, the cause and what to do, with a field ``{subject}``.
+        small_cells_advice: how to avoid small cells, if merging levels does not help.
     """
 
     state_type: type[State]
     reasons: ClassVar[Mapping[str, str]] = {}
+    small_cells_advice: ClassVar[str] = ""
 
     def __init__(self, entry: EntryT, plan: StudyPlan) -> None:
         self.entry = entry

@@ -11,7 +11,7 @@ from dataclasses import replace
 
 import numpy as np
 
-from fedbus.agents.core.fits.interface import LARGEST_TOTAL, Fit, FitFailedError, Floats, Solved
+from fedbus.agents.core.fits.interface import LARGEST_TOTAL, Fit, FitFailedError, Floats, Solved, SolvedStudy
 from fedbus.agents.core.learning.threads import one_thread
 from fedbus.agents.core.schemas.fits import MAX_SUMS, FitAnswer
 from fedbus.agents.core.schemas.protection import FEWEST_MASKED_SITES
@@ -71,7 +71,8 @@ class StudyFit(Fit[StudyContributor]):
 
         if study.open_lengths:
             return Solved(study.to_bytes(), self.layout_of(study).length)
-        return Solved(study.to_bytes(), study=conclusion_of(study, self._circumstances))
+        result = conclusion_of(study, self._circumstances)
+        return Solved(study.to_bytes(), study=SolvedStudy(result, len(result.results), len(result.refused)))
 
     def _advanced(self, parent: StudyModel, index: int, total: Floats) -> AnalysisProgress:
         """Return one analysis after a round in which no site has refused it."""

@@ -6,14 +6,13 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from typing import NamedTuple
 
-from fedbus.agents.core.schemas.fits import BEYOND_APPROVAL, MAX_SUMS, OBSTACLES, FitAnswer, RemarkKind
+from fedbus.agents.core.schemas.fits import BEYOND_APPROVAL, MAX_SUMS, OBSTACLES, PLAN_ADVICE, FitAnswer, RemarkKind
 from fedbus.agents.core.schemas.protection import FEWEST_MASKED_SITES
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.studies.layout import BY_RULES, UNABLE
 from fedbus.agents.core.studies.limits import MAX_STUDY_ROUNDS
 from fedbus.agents.core.studies.model import Cause
 from fedbus.agents.core.studies.registry import AnyAnalysis
-from fedbus.agents.core.views.refusals import PLAN_ADVICE
 from fedbus.data.wording import one_line, quoted, some_of
 
 SHOWN_SITES = 8
@@ -25,8 +24,7 @@ _OF_STUDY = {
     "no_rows": "No site has a complete row that meets the criteria. Check them, and the variables with many gaps.",
     "few_masked_sites": f"Fewer than {FEWEST_MASKED_SITES} sites have rows for it, so masks would not hide their sums. "
     "Widen its criteria, or run it without masks.",
-    "small_total": "In all sites together, '{subject}' has a group of fewer than {minimum} rows. Merge levels, leave "
-    "the variable out, or give a curve a larger 'every'.",
+    "small_total": "In all sites together, '{subject}' has a group of fewer than {minimum} rows.",
     "few_in_total": "All sites together have too few rows for a minimum of {minimum}, or for so many coefficients. "
     "Widen the criteria, or use fewer terms.",
     "close_subsets": "In all sites together, a set of its rows differs by fewer than {minimum} from one of {subject}. "
@@ -60,10 +58,13 @@ def reasons_for(analysis: AnyAnalysis, index: int, causes: Collection[Cause], ru
     """Return the reasons for the refusal of the plan's analysis with this index."""
     reasons = []
     for cause in causes:
-        remarked = [*_from_remarks(index, run)] if cause.kind == BY_RULES else []
+        remarked = [*_from_remarks(analysis, index, run)] if cause.kind == BY_RULES else []
         reasons += remarked or [_in_words(cause, analysis, run)]
-        if cause.kind == "step":
-            reasons.append(_with_small_cells(run))
+    kinds = {cause.kind for cause in causes}
+    if "step" in kinds:
+        reasons.append(_with_small_cells(run))
+    if "small_total" in kinds:
+        reasons.append(_advice("small_cells", analysis))
     return tuple(dict.fromkeys(map(one_line, reasons)))
 
 
@@ -73,7 +74,7 @@ def _in_words(cause: Cause, analysis: AnyAnalysis, run: Circumstances) -> str:
     return reason.format(subject=cause.subject, sites=sites or "at least one site", minimum=run.config.share_min_count)
 
 
-def _from_remarks(index: int, run: Circumstances) -> Iterator[str]:
+def _from_remarks(analysis: AnyAnalysis, index: int, run: Circumstances) -> Iterator[str]:
     sites_by_cause = defaultdict[tuple[RemarkKind, str], list[str]](list)
     for site, answer in run.answers.items():
         for remark in answer.remarks:
@@ -85,8 +86,14 @@ def _from_remarks(index: int, run: Circumstances) -> Iterator[str]:
     kinds = dict.fromkeys(kind for kind, _ in sites_by_cause)
     if kinds.keys() & (OBSTACLES.keys() - BEYOND_APPROVAL):
         yield _with_small_cells(run)
-    for advice in filter(None, map(_ADVICE.get, kinds)):
-        yield f"{advice[0].upper()}{advice[1:]}."
+    yield from (_advice(kind, analysis) for kind in kinds if kind in _ADVICE)
+
+
+def _advice(kind: RemarkKind, analysis: AnyAnalysis) -> str:
+    if kind == "small_cells" and analysis.small_cells_advice:
+        return analysis.small_cells_advice
+    advice = _ADVICE[kind]
+    return f"{advice[0].upper()}{advice[1:]}."
 
 
 def _with_small_cells(run: Circumstances) -> str:

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from fedbus.agents.core.schemas.events import UserJoined
-from fedbus.agents.core.schemas.fits import BEYOND_APPROVAL, OBSTACLES, FitAnswer, RemarkKind
+from fedbus.agents.core.schemas.fits import BEYOND_APPROVAL, OBSTACLES, PLAN_ADVICE, FitAnswer
 from fedbus.agents.core.schemas.protection import FEWEST_MASKED_SITES
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.views.run import RunView
@@ -17,15 +17,6 @@ _SHOWN_SITES = 8
 _SHOWN_COLUMNS = 20
 _SHOWN_ANALYSES = 10
 _SHOWN_CAUSES = 25
-PLAN_ADVICE: dict[RemarkKind, str] = {
-    "small_cells": "for fewer small cells, merge levels, leave the variable out, or give a curve a larger 'every'",
-    "close_subsets": "give close analyses the same rows, for example with !is.na(COLUMN) in the plan's 'where'",
-    "earlier_subsets": "a shared minimum does not cover earlier studies, so put related analyses into one plan",
-    "missing_column": "a site renames a column with --map, and releases one that looks like an id with --allow",
-    "unfit": "the site's log names the values that do not fit. Declare them under [variables], as 'categories' or as "
-    "'missing', or exclude their rows with 'where'",
-}
-"""What the analyst can change about the obstacles of a plan."""
 _INSTEAD_OF_PLAN = (
     "noise cannot protect a plan, so a site with --epsilon refuses it, and spends nothing. Leave it out with --sites, "
     "or run --model linear or --model additive with --row-epsilon"
@@ -110,7 +101,8 @@ def _waiting_analyses(answers: Mapping[str, FitAnswer]) -> Iterator[str]:
     sites_by_state = defaultdict[tuple[int, str, str], list[str]](list)
     for site, answer in answers.items():
         for index, name in enumerate(answer.analyses):
-            if kinds := {remark.kind for remark in answer.remarks if index in remark.analyses} & {*OBSTACLES}:
+            kinds = {remark.kind for remark in answer.remarks if index in remark.analyses}
+            if not kinds.isdisjoint(OBSTACLES):
                 sites_by_state[index, name, "refused" if kinds & BEYOND_APPROVAL else "waiting"].append(site)
     names_by_state = defaultdict[tuple[str, tuple[str, ...]], list[str]](list)
     for (_, name, state), sites in sorted(sites_by_state.items()):

@@ -7,6 +7,7 @@ simulation with the full error, which a live site keeps to itself.
 from __future__ import annotations
 
 import hashlib
+import logging
 import time
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
@@ -30,6 +31,7 @@ from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref
+from fedbus.data.wording import one_line
 from fedbus.tools.run_control.run_commands import begin_run
 from fedbus.tools.run_control.run_sources import SiteSources
 from fedbus.tools.simulation.arrivals import InOrder
@@ -43,6 +45,10 @@ from fedbus.tools.sites.budget import RowBudget
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
 from fedbus.tools.sites.opening import first_summary, open_learner, participant_with
 from fedbus.tools.sites.participant import Participant
+
+_OF_MISFITS = ("unfit", "missing_column", "missing_misfits", "may_be_unlisted")
+_LOGGED_MISFITS = 10
+log = logging.getLogger(__name__)
 
 
 def rehearse(
@@ -83,6 +89,8 @@ def rehearse(
         joins = [member.joined for member in sites.members.values()]
         if lines := refusal_lines(joins, config, IN_REHEARSAL):
             raise SiteProblemError("inexact", "\n".join(lines))
+        if config.is_study:
+            _log_misfits(sites.members)
         for joined in joins:
             bus.log.append(joined)
         began = time.monotonic()
@@ -112,6 +120,18 @@ def summaries_of(data: Mapping[str, Path]) -> dict[str, bytes]:
         with _naming(name):
             summaries[name] = first_summary(SiteSetup(path)) or b""
     return summaries
+
+
+def _log_misfits(members: Mapping[str, Participant]) -> None:
+    """Log the first cells that do not fit a plan, because its refusals refer to the sites' logs."""
+    lines = []
+    for name, member in members.items():
+        answer = member.joined.fit
+        has_misfits = answer and any(remark.kind in _OF_MISFITS for remark in answer.remarks)
+        if has_misfits and (cells := member.own_cells):
+            lines += [f"{name}: {misfit}" for misfit in cells.misfits]
+    for line in lines[:_LOGGED_MISFITS]:
+        log.warning("%s", one_line(line))
 
 
 def _check_options(options: SimulationOptions) -> None:

@@ -42,6 +42,7 @@ class FlowAnalysis(Analysis[FlowEntry, FlowState]):
     """Applies the criteria in their order, in one round."""
 
     state_type = FlowState
+    small_cells_advice = "Join a criterion that excludes few rows to another one with &."
 
     @property
     def releases(self) -> str:
