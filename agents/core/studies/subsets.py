@@ -63,7 +63,7 @@ class SiteSubsets:
         return differences
 
     def close_pair(self, analysis: int, others: Collection[int]) -> ClosePair | None:
-        """Return the first set of an analysis that is close to one of its own or of these others, if there is one."""
+        """Return the first close pair within an analysis, or between it and the analyses ``others``."""
         is_compared = np.isin(self._owners, [analysis, *others])
         for position in np.flatnonzero(self._owners == analysis).tolist():
             differences = self.differences(position)

@@ -24,8 +24,8 @@ The files by subject:
 - Approvals: ``study_request.py``, ``study_book.py``, ``consent.py``, ``protections.py``, ``audit.py``.
 - The summary: ``summaries.py``, ``summary_offer.py``, ``common_schema.py``.
 - Examples: ``site_data.py``, ``encoder.py``, ``read_table.py``, ``min_count.py``, ``split_history.py``.
-- Changed data: ``data_watch.py``, ``released_data.py``.
-- Computing: ``participant.py``, ``learner.py``, ``opening.py``, the three ``*_learner.py``, and ``fits/``.
+- Changed data: ``data_watch.py``, ``released_data.py``, ``released_subsets.py``.
+- Computing: ``participant.py``, ``learner.py``, ``opening.py``, the three ``*_learner.py``, ``fits/`` and ``studies/``.
 - Noise: ``budget.py`` and ``private/``.
 - Simulated sites: ``rehearsal.py``.
 """

@@ -82,8 +82,10 @@ def _message_text(path: str, message: dict[str, Any]) -> str:
 
 def _on_plan(joined: dict[str, Any]) -> str:
     """Describe the remarks of a join on the analyses of a plan."""
-    remarks = [remark for remark in (joined.get("fit") or {}).get("remarks", ()) if remark.get("analyses")]
-    withheld = [index for remark in remarks if remark["kind"] in OBSTACLES for index in remark["analyses"]]
+    answer = joined.get("fit") or {}
+    remarks = [remark for remark in answer.get("remarks", ()) if remark.get("analyses")]
+    obstacles = [remark for remark in remarks if remark["kind"] in OBSTACLES]
+    withheld = [index for remark in obstacles for index in remark["analyses"]]
     subjects = dict.fromkeys(remark["column"] for remark in remarks if remark.get("column"))
     text = f"; withholds {numbered(withheld)}" if withheld else ""
     return f"{text}; sent remarks on {', '.join(map(repr, subjects))}" if subjects else text

@@ -68,7 +68,7 @@ class _Study(NamedTuple):
     bits: NDArray[np.uint8]
 
     def hashes_of(self, position: int) -> Keys:
-        return self.hashes[np.unpackbits(self.bits[position], count=len(self.hashes)).view(bool)]
+        return self.hashes.compress(np.unpackbits(self.bits[position], count=len(self.hashes)))
 
 
 class ReleasedSubsets:

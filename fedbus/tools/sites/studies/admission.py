@@ -180,12 +180,12 @@ class StudyAdmission:
     def _question(self, index: int) -> str:
         """Return a digest of all that decides an analysis's sums, and among which sites' sums they are hidden."""
         analysis = self._reworded[index]
-        names = self.judged[index].columns
+        declared = {column.name: column for column in self.plan.columns}
         question = analysis.plan.model_copy(
             update={
                 "title": "",
                 "sites": self.plan.sites if self.plan.is_masked else (),
-                "columns": tuple(column for name in names for column in self.plan.columns if column.name == name),
+                "columns": tuple(declared[name] for name in self.judged[index].columns),
                 "entries": (analysis.entry.model_copy(update={"name": "", "label": ""}),),
             }
         )
@@ -233,7 +233,8 @@ class StudyAdmission:
     def _without_approval(self, index: int) -> list[Obstacle]:
         found = self.judged[index].found
         # Any other obstacle could depend on whether the guess is right, so the analyst must not learn of it.
-        if guesses := [obstacle for obstacle in found if obstacle.kind == "rare_words"]:
+        guesses = [obstacle for obstacle in found if obstacle.kind == "rare_words"]
+        if guesses:
             return self._guess_in_total(index) if self.is_shared else guesses
         if self.is_shared:
             # The total has no counts of earlier studies, and all other sites may have the same rows as then.
