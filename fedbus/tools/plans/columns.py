@@ -180,6 +180,9 @@ class PlanColumn:
         # An analyst who merges codes has seen their spellings.
         if len({*names.values()}) == len(names):
             with_words = {site: column for site, column in self._shown.items() if column.frequent}
+            if self._declaration.categories and numbers_among(names):
+                # Words beside declared numbers are the labels of these codes.
+                with_words = {site: column for site, column in with_words.items() if column.type == "number"}
             report_spellings(self._name, with_words, Remarks(self._note, self._note))
         return tuple(Category(index, code, name) for index, (code, name) in enumerate(names.items()))
 

@@ -6,7 +6,6 @@ import math
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import pairwise, product
-from typing import TYPE_CHECKING
 
 from fedbus.agents.core.studies.expressions import Bands, Constant, Expression, Groups
 from fedbus.agents.core.studies.limits import MAX_LEVELS
@@ -14,17 +13,14 @@ from fedbus.data.wording import number_of, short
 from fedbus.tools.plans.literals import codes_in, is_switched_on, number_at, numbers_at
 from fedbus.tools.plans.mistakes import MistakeError, each, located
 from fedbus.tools.plans.syntax import Node
-from fedbus.tools.plans.values import Category, Value, call, categories_named, code_text, sorted_as_in_r
-
-if TYPE_CHECKING:
-    from fedbus.tools.plans.scope import Scope
+from fedbus.tools.plans.values import Category, Resolver, Value, call, categories_named, code_text, sorted_as_in_r
 
 _LABEL_DIGITS = 3
 _MOST_DIGITS = 17
 """R prints breaks with the fewest digits from three on that tell them apart. This many always do."""
 
 
-def as_factor(value: Value, scope: Scope) -> Value:
+def as_factor(value: Value, scope: Resolver) -> Value:
     """Return a value with levels. Those of a number are the values that the summaries show."""
     if value.categories:
         return value
@@ -39,7 +35,7 @@ def as_factor(value: Value, scope: Scope) -> Value:
     return _of_numbers(value, value.numbers)
 
 
-def factor(node: Node, scope: Scope) -> Value:
+def factor(node: Node, scope: Resolver) -> Value:
     """Return ``factor(x, levels, labels)``. Where R makes an unlisted value missing, it is unfit here."""
     arguments = node.arguments("x", optional=["levels", "labels"])
     value = scope.value(arguments["x"])
@@ -52,7 +48,7 @@ def factor(node: Node, scope: Scope) -> Value:
     return value
 
 
-def relevel(node: Node, scope: Scope) -> Value:
+def relevel(node: Node, scope: Resolver) -> Value:
     """Return ``relevel(x, ref)``."""
     arguments = node.arguments("x", "ref")
     value = as_factor(scope.value(arguments["x"]), scope)
@@ -63,7 +59,7 @@ def relevel(node: Node, scope: Scope) -> Value:
     return replace(value, categories=tuple(sorted(value.categories, key=lambda category: category.name != reference)))
 
 
-def cut(node: Node, scope: Scope) -> Value:
+def cut(node: Node, scope: Resolver) -> Value:
     """Return ``cut(x, breaks)``. Where R makes a number outside the breaks missing, it is unfit here."""
     arguments = node.arguments("x", "breaks", optional=["labels", "include.lowest", "right", "dig.lab"])
     value = scope.value(arguments["x"])

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 from fedbus.agents.core.studies.expressions import Constant, FunctionName, Missing
 from fedbus.data.wording import quoted
@@ -13,10 +13,7 @@ from fedbus.tools.plans.literals import number_at
 from fedbus.tools.plans.mistakes import MistakeError, each, nearest
 from fedbus.tools.plans.operators import chained, computed, prefixed
 from fedbus.tools.plans.syntax import Node
-from fedbus.tools.plans.values import Value, call, categories_named, condition, constant
-
-if TYPE_CHECKING:
-    from fedbus.tools.plans.scope import Scope
+from fedbus.tools.plans.values import Resolver, Value, call, categories_named, condition, constant
 
 ROLES = ("offset", "strata", "cluster")
 """The functions that give a term of a formula another role."""
@@ -48,7 +45,7 @@ _INSTEAD = {
 }
 
 
-def value_of(node: Node, scope: Scope) -> Value:
+def value_of(node: Node, scope: Resolver) -> Value:
     """Return the value of any node but a variable's name."""
     match node.kind:
         case "number":
@@ -75,16 +72,16 @@ def value_of(node: Node, scope: Scope) -> Value:
     return _FUNCTIONS[node.word](node, scope)
 
 
-def _argument(node: Node, scope: Scope) -> Value:
+def _argument(node: Node, scope: Resolver) -> Value:
     return scope.value(node.only_argument())
 
 
-def _of_number(node: Node, scope: Scope) -> Value:
+def _of_number(node: Node, scope: Resolver) -> Value:
     value = _argument(node, scope)
     return computed(call(cast("FunctionName", node.word), value.as_number()), value)
 
 
-def _log(node: Node, scope: Scope) -> Value:
+def _log(node: Node, scope: Resolver) -> Value:
     arguments = node.arguments("x", optional=["base"])
     value = scope.value(arguments["x"])
     logarithm = call("log", value.as_number())
@@ -93,7 +90,7 @@ def _log(node: Node, scope: Scope) -> Value:
     return computed(logarithm, value)
 
 
-def _extreme(node: Node, scope: Scope) -> Value:
+def _extreme(node: Node, scope: Resolver) -> Value:
     if any(node.tags) or len(node.operands) < 2:
         raise MistakeError(f"write {node.word}(a, b); to skip a missing value, use ifelse(is.na(a), b, …)")
     function = cast("FunctionName", node.word)
@@ -104,11 +101,11 @@ def _extreme(node: Node, scope: Scope) -> Value:
     return Value("number", call(function, *each(Value.as_number, values)))
 
 
-def _is_missing(node: Node, scope: Scope) -> Value:
+def _is_missing(node: Node, scope: Resolver) -> Value:
     return condition(call("is.na", _argument(node, scope).expression))
 
 
-def _chosen(node: Node, scope: Scope) -> Value:
+def _chosen(node: Node, scope: Resolver) -> Value:
     arguments = node.arguments("test", "yes", "no")
     question, yes, no = each(scope.value, [arguments["test"], arguments["yes"], arguments["no"]])
     test = question.as_condition()
@@ -127,7 +124,7 @@ def _chosen(node: Node, scope: Scope) -> Value:
     return value
 
 
-def _as_numeric(node: Node, scope: Scope) -> Value:
+def _as_numeric(node: Node, scope: Resolver) -> Value:
     value = _argument(node, scope)
     if not value.categories:
         return replace(value, kind="number")
@@ -138,7 +135,7 @@ def _as_numeric(node: Node, scope: Scope) -> Value:
     )
 
 
-def _as_date(node: Node, scope: Scope) -> Value:
+def _as_date(node: Node, scope: Resolver) -> Value:
     if len(node.operands) > 1:
         raise MistakeError("delete the format, because each site recognises that of its dates")
     value = _argument(node, scope)
@@ -148,7 +145,7 @@ def _as_date(node: Node, scope: Scope) -> Value:
     return Value("date", whole_days, label=value.label, is_varied=value.is_varied)
 
 
-def _time_between(node: Node, scope: Scope) -> Value:
+def _time_between(node: Node, scope: Resolver) -> Value:
     arguments = node.arguments("time1", "time2", optional=["units"])
     end, start = each(scope.value, [arguments["time1"], arguments["time2"]])
     unit = _DAYS_BY_UNIT.get(arguments["units"].text) if "units" in arguments else 1
@@ -158,7 +155,7 @@ def _time_between(node: Node, scope: Scope) -> Value:
     return computed(days if unit == 1 else call("/", days, unit), end, start)
 
 
-_FUNCTIONS: dict[str, Callable[[Node, Scope], Value]] = {
+_FUNCTIONS: dict[str, Callable[[Node, Resolver], Value]] = {
     "I": _argument,
     "log": _log,
     "cut": factors.cut,

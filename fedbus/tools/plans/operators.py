@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from itertools import compress
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 import numpy as np
 
@@ -15,15 +15,12 @@ from fedbus.data.wording import listed, short
 from fedbus.tools.plans.literals import codes_in, numbers_at
 from fedbus.tools.plans.mistakes import MistakeError, each, located
 from fedbus.tools.plans.syntax import COMPARISONS, Node
-from fedbus.tools.plans.values import Value, call, code_text, condition, constant, days_in_text, joined
-
-if TYPE_CHECKING:
-    from fedbus.tools.plans.scope import Scope
+from fedbus.tools.plans.values import Resolver, Value, call, code_text, condition, constant, days_in_text, joined
 
 _MIRRORED: dict[FunctionName, FunctionName] = {"<": ">", "<=": ">=", ">": "<", ">=": "<="}
 
 
-def prefixed(node: Node, scope: Scope) -> Value:
+def prefixed(node: Node, scope: Resolver) -> Value:
     """Return the value of ``!x``, ``-x`` or ``+x``."""
     value = scope.value(node.operands[0])
     if node.word == "!":
@@ -34,7 +31,7 @@ def prefixed(node: Node, scope: Scope) -> Value:
     return constant(-number.value) if isinstance(number, Constant) else computed(call("*", -1, number), value)
 
 
-def chained(node: Node, scope: Scope) -> Value:
+def chained(node: Node, scope: Resolver) -> Value:
     """Return the value of operands that operators join."""
     if node.joins("~"):
         raise MistakeError("~ belongs only between a formula's outcome and its terms")
@@ -70,7 +67,7 @@ def _arithmetic(operator: FunctionName, left: Value, right: Value) -> Value:
     return computed(joined(operator, numbers) if operator in ("+", "*") else call(operator, *numbers), left, right)
 
 
-def _among(node: Node, scope: Scope) -> Value:
+def _among(node: Node, scope: Resolver) -> Value:
     if len(node.operands) > 2:
         raise MistakeError("%in% cannot be chained; join conditions with &")
     subject, choices = node.operands
@@ -87,7 +84,7 @@ def _among(node: Node, scope: Scope) -> Value:
     return condition(Among(of=value.expression, values=tuple(numbers)))
 
 
-def _comparison(node: Node, scope: Scope) -> Value:
+def _comparison(node: Node, scope: Resolver) -> Value:
     first, second = node.operands
     if second.kind == "name" and not scope.has(second.word):
         subject = scope.value(first)

@@ -6,7 +6,7 @@ import unicodedata
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from datetime import date
-from typing import Literal, NamedTuple
+from typing import Literal, NamedTuple, Protocol
 
 from fedbus.agents.core.studies.expressions import Call, Constant, Expression, FunctionName, Groups, Missing
 from fedbus.data.sites.single_cells import word_key
@@ -14,6 +14,7 @@ from fedbus.data.sites.sums import number_in
 from fedbus.data.tables.marks import NO_CELLS, YES_CELLS
 from fedbus.data.wording import listed, quoted, short
 from fedbus.tools.plans.mistakes import MistakeError, nearest
+from fedbus.tools.plans.syntax import Node
 
 Code = str | float
 _EPOCH = date(1970, 1, 1)
@@ -142,6 +143,19 @@ class Value:
         if self.kind == "text":
             return Constant(value=days_in_text(self.codes[0]))
         raise MistakeError(f'{short(self.text)} is not a date; write "2020-12-31" in quotes, or declare type = "date"')
+
+
+class Resolver(Protocol):
+    """The part of a ``Scope`` with which operators and functions read their operands."""
+
+    def has(self, name: str) -> bool:
+        """Return whether a variable exists."""
+
+    def value(self, node: Node) -> Value:
+        """Return the value of an operand."""
+
+    def rely_on_shown_values(self, value: Value) -> None:
+        """Accept a number's known values as all its levels, or raise MistakeError."""
 
 
 def call(function: FunctionName, *operands: Expression | float) -> Call:

@@ -107,6 +107,7 @@ def test_differences_between_sites_are_refused_or_noted(tmp_path):
     plan = analyst.read(described("status", "smokes", "größe", declared="status.categories = [1, 2]"))
     assert [column.type for column in plan.columns] == ["category", "yes-no", "number"]
     assert "may use other units" in analyst.notes[-1]
+    assert not any("spellings" in note for note in analyst.notes)
 
 
 def test_tiny_sites_need_declared_categories(tmp_path):
