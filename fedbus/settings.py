@@ -103,8 +103,8 @@ class RunSettings(TypedDict, total=False):
     """Sites do not measure what they would reach alone. That halves their work."""
     visitors: VisitorSettings | int | None
     """Settings of a run that learns from visitors."""
-    fit: Literal["linear", "additive"] | None
-    """The model that the run solves from sums: linear or additive. Without it, the run averages trained weights."""
+    fit: Literal["linear", "additive", "plan"] | None
+    """What the run solves from sums: linear, additive or a plan. Without it, the run averages trained weights."""
     row_epsilon: float | None
     """Sites add noise to a linear or additive model, and spend this ε of their privacy budget for each row. Default:
     all that is left, if a site has a budget."""
@@ -112,16 +112,18 @@ class RunSettings(TypedDict, total=False):
     """In a masked run, up to so many sites add that noise together. Default: as many as all sites with a budget have
     agreed to."""
     share_min_count: int | None
-    """In a masked linear or additive model, this minimum of rows applies to the total. It replaces the own minimum of
-    each site that has agreed to that."""
+    """In a masked plan, linear or additive model, this minimum of rows applies to the total. It replaces the own
+    minimum of each site that has agreed to that."""
     sources: SourcesSettings
     """Files with the data and the model. Default: artifacts=None data=None model=None held_out=None
-    partition='in-order' sites=() like=None code=None initial=None python=None classes=() trusted=None."""
+    partition='in-order' sites=() like=None plan=None code=None initial=None python=None classes=() trusted=None."""
     masked: bool
     """Users mask their updates, so that the server gets only their sum. Short for --protect --noise 0 --min-users 3
     with the largest --max-update-norm. Visitors need class sums for it, and are at least 10 in a sum."""
     like: str | PathLike[str] | None
     """Schema of the data of sites or visitors. fedbus site schema writes one."""
+    plan: str | PathLike[str] | None
+    """TOML file with all analyses of a study at sites. It needs no schema."""
     code: str | PathLike[str] | None
     """Own code that trains: a Python file, or flower:FOLDER. Each site needs a copy."""
     initial: str | PathLike[str] | None
@@ -432,6 +434,8 @@ class SourcesSettings(TypedDict, total=False):
     """Add the users of these edge sites. For invited sites, use --sites."""
     like: str | PathLike[str] | None
     """Schema of the data of sites or visitors. fedbus site schema writes one."""
+    plan: str | PathLike[str] | None
+    """TOML file with all analyses of a study at sites. It needs no schema."""
     code: str | PathLike[str] | None
     """Own code that trains: a Python file, or flower:FOLDER. Each site needs a copy."""
     initial: str | PathLike[str] | None

@@ -9,6 +9,7 @@ import pytest
 
 import fedbus
 from fedbus.agents.core.schemas.events import ModelPublished, UserEvaluated, UserJoined
+from fedbus.agents.runtime.connection import read_connection
 from tests.commands.conftest import Shell
 from tests.commands.federation import Federation, only
 from tests.support.planned_trial import MAIN, RARE, SITES, VARIABLES, WHOLE, write_trial
@@ -46,7 +47,7 @@ async def test_a_masked_plan_needs_one_approval_and_equals_its_rehearsal(shell: 
     assert "accuracy" not in shown
 
 
-async def test_a_researcher_repeats_a_plan_with_other_sites_and_another_file(shell: Shell) -> None:
+async def test_a_researcher_repeats_a_plan_with_other_sites_and_another_file(shell: Shell, monkeypatch) -> None:
     federation = await Federation.of(shell, *SITES)
     write_trial(shell.folder, VARIABLES + RARE)
     await asyncio.gather(federation.join("bern"), federation.join("lyon"), federation.join("oslo", "--epsilon", "3"))
@@ -67,3 +68,10 @@ async def test_a_researcher_repeats_a_plan_with_other_sites_and_another_file(she
     for run, changes in {"fewer": ("--sites", "bern"), "other": ("--plan", "main.toml")}.items():
         await shell.run(*start, run, "--from", "first", *changes)
         assert (await federation.until(run))[-1].status == "completed"
+
+    monkeypatch.chdir(shell.folder)
+    for name, value in read_connection().env("operator").items():
+        monkeypatch.setenv(name, value)
+    async with fedbus.connect() as bus:
+        await bus.start(name="notebook", sites="bern,lyon", plan="main.toml")
+    assert (await federation.until("notebook"))[-1].status == "completed"

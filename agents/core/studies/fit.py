@@ -35,8 +35,9 @@ class StudyFit(Fit[StudyContributor]):
         self, config: RunConfig, answers: Mapping[str, FitAnswer | None] | None = None, *, is_rehearsal: bool = False
     ) -> None:
         self._minimum = config.share_min_count
-        given = {site: answer for site, answer in sorted((answers or {}).items()) if answer}
-        self._circumstances = Circumstances(config, given, is_rehearsal)
+        in_order = sorted(answers.items()) if answers else []
+        by_site = {site: answer for site, answer in in_order if answer}
+        self._circumstances = Circumstances(config, by_site, is_rehearsal)
 
     def layout_of(self, model: StudyModel) -> Layout:
         """Return the layout of the updates that a model asks for."""

@@ -1,7 +1,7 @@
 """Lay out the update of a study.
 
 It begins with the site's *stamp*, a keyed digest of its rows. A *block* for each open analysis follows: flags for the
-kinds of refusals, and then the sums. Each site has its own bit in the flags, so their total tells who has refused.
+kinds of refusals, and then the sums. Each site has its own bit in the flags, so their total identifies the sites.
 Under masks, the flags only count the sites.
 
 In the first round, a block's sums say only whether the site has rows. With a shared minimum they also have its counts,

@@ -17,8 +17,8 @@ from fedbus.data.wording import one_line, quoted, some_of
 
 SHOWN_SITES = 8
 _OF_STUDY = {
-    BY_RULES: "The rules of {sites} do not allow it. The site's log says why.",
-    UNABLE: "Its sums cannot be computed at {sites}. The site's log says why.",
+    BY_RULES: "The rules of {sites} do not allow it. The site's log has the cause.",
+    UNABLE: "Its sums cannot be computed at {sites}. The site's log has the cause.",
     "step": "A step of the fit would rest on very few rows at {sites}. Merge rare levels, or use fewer terms.",
     "too_large": "A sum is too large at {sites}. Declare a huge number such as 99999999 as missing, or rescale it.",
     "no_rows": "No site has a complete row that meets the criteria. Check them, and the variables with many gaps.",
@@ -30,7 +30,7 @@ _OF_STUDY = {
     "close_subsets": "In all sites together, a set of its rows differs by fewer than {minimum} from one of {subject}. "
     "Give both the same rows, for example with !is.na(COLUMN) in the plan's 'where'.",
     "many_rounds": f"It has not ended within {MAX_STUDY_ROUNDS} rounds. Merge rare levels, or use fewer terms.",
-    "many_sums": f"With it, a round would need more than {MAX_SUMS:,} sums. Move it to a plan of its own.",
+    "many_sums": f"With it, a round would need more than {MAX_SUMS:,} sums. Move it to a separate plan.",
     "wrong_numbers": "Its totals allow no result. Look for huge or constant values; or else a site sent wrong sums.",
 }
 """The study's own reasons, beside ``Analysis.reasons``."""
@@ -61,7 +61,8 @@ def reasons_for(analysis: AnyAnalysis, index: int, causes: Collection[Cause], ru
         remarked = [*_from_remarks(analysis, index, run)] if cause.kind == BY_RULES else []
         reasons += remarked or [_in_words(cause, analysis, run)]
     kinds = {cause.kind for cause in causes}
-    if "step" in kinds:
+    have_all_approved = all(answer.has_approved_small_cells for answer in run.answers.values())
+    if "step" in kinds and not (have_all_approved or run.config.share_min_count):
         reasons.append(_with_small_cells(run))
     if "small_total" in kinds:
         reasons.append(_advice("small_cells", analysis))
@@ -71,7 +72,7 @@ def reasons_for(analysis: AnyAnalysis, index: int, causes: Collection[Cause], ru
 def _in_words(cause: Cause, analysis: AnyAnalysis, run: Circumstances) -> str:
     reason = analysis.reasons.get(cause.kind) or _OF_STUDY.get(cause.kind, cause.kind)
     sites = some_of([analysis.plan.sites[site] for site in cause.sites], SHOWN_SITES)
-    return reason.format(subject=cause.subject, sites=sites or "at least one site", minimum=run.config.share_min_count)
+    return reason.format(subject=cause.subject, sites=sites or "one or more sites", minimum=run.config.share_min_count)
 
 
 def _from_remarks(analysis: AnyAnalysis, index: int, run: Circumstances) -> Iterator[str]:

@@ -9,6 +9,7 @@ only the *changes* to the earlier run's settings.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -30,7 +31,6 @@ from fedbus.bus.client import Bus
 from fedbus.bus.interface import EventBus
 from fedbus.bus.recording.documents import read_document
 from fedbus.bus.schemas.values import Ref
-from fedbus.data.wording import Note
 from fedbus.tools.own_code.source import code_digest
 from fedbus.tools.run_control.data_defaults import PARTITION_PATHS
 from fedbus.tools.run_control.lineage import withdrawn_sites_in
@@ -151,7 +151,9 @@ def _with_new_data(started: RunStarted, model: Ref, changes: Draft) -> PreparedR
     return replace(run, sources=DataForModel(run.files, started.artifacts, model, started.dataset))
 
 
-async def _with_new_plan(bus: EventBus, started: RunStarted, changes: Draft, note: Note) -> PreparedRun:
+async def _with_new_plan(
+    bus: EventBus, started: RunStarted, changes: Draft, note: Callable[[str], None]
+) -> PreparedRun:
     """Return a study that takes only the sites and settings of the earlier one."""
     from fedbus.tools.run_control.study_start import summaries_for_plan, with_plan
 

@@ -48,9 +48,11 @@ async def summaries_for_plan(bus: EventBus, sites: Sequence[str]) -> dict[str, b
 
 
 def _refuse_budgets(states: Sequence[SiteState]) -> None:
-    if with_budget := [state.site for state in states if state.budget]:
+    with_budget = [state.site for state in states if state.budget]
+    others = [state.site for state in states if not state.budget]
+    if with_budget:
         hint = "fit one model with noise: `sources.model=linear` with `sources.like=schema.json`"
-        if others := [state.site for state in states if not state.budget]:
+        if others:
             hint += f"; or leave these sites out: `sites={','.join(others)}`"
         names = listed(with_budget, _SHOWN_SITES)
         raise WrongUsageError(f"a plan has no noise, so the privacy budget of {names} does not allow it", hint=hint)
@@ -63,7 +65,8 @@ def with_plan(run: PreparedRun, path: Path, summaries: Mapping[str, bytes], note
     for site, content in summaries.items():
         with suppress(ValidationError):
             valid[site] = Summary.model_validate_json(content)
-    if silent := [site for site in config.sites if site not in valid]:
+    silent = [site for site in config.sites if site not in valid]
+    if silent:
         note(f"no usable summary has come from {listed(silent, _SHOWN_SITES)}, so the plan may not fit there")
     plan = read_plan(path, valid, config.sites, is_masked=config.protection is not None, note=note)
     return replace(run, sources=_sources_of(plan, config))

@@ -26,7 +26,7 @@ def check_plan_sources(request: RunRequest) -> None:
         return
     if not request.knows_sites or request.is_for_visitors:
         rehearsal = 'fedbus.simulate(sites={"lyon": "lyon.csv"}, plan=FILE)'
-        raise WrongUsageError("a plan needs sites", hint=f"add `sites=all`, or rehearse it in Python: {rehearsal}")
+        raise WrongUsageError("a plan needs sites", hint=f"use fedbus run start --sites all, or in Python {rehearsal}")
     sources = draft.without(fields.PLAN_FILE).table(fields.SOURCES)
     others = [f"`sources.{name}`" for name, value in sources.items() if value]
     if fields.EXAMPLES_PER_USER in draft:

@@ -135,4 +135,5 @@ class RunRequest:
             return request
         from fedbus.tools.run_control.study_start import summaries_for_plan
 
-        return replace(request, summaries=await summaries_for_plan(bus, draft.get(fields.SITES) or ()))
+        sites = draft.get(fields.SITES)
+        return replace(request, summaries=await summaries_for_plan(bus, sites or ()))

@@ -90,6 +90,13 @@ export const OBSTACLES = {
   few_events: '{column} has fewer than {minimum} events among the complete rows',
   few_rows: 'the complete rows are too few for a minimum of {minimum}, or for so many coefficients',
   misfits: '{column} has cells that do not fit the schema',
+  small_cells: '{column} has a group of fewer than {minimum} rows',
+  rare_words: '{column} has a word with fewer than {minimum} rows',
+  close_subsets: 'a set of rows differs by fewer than {minimum} from one of {column}',
+  earlier_subsets: 'a set of rows may differ by fewer than {minimum} from one of an earlier study',
+  missing_column: 'the column {column} is missing or withheld',
+  unfit: '{column} has values that are undefined, or that do not fit the plan',
+  kept_scores: '--keep-scores rules out validations',
 };
 /** The default minimum of rows at a site. */
 export const MIN_COUNT = 10;
@@ -208,8 +215,17 @@ export const RoundPrivacy = record({
 });
 export type RoundPrivacy = Checked<typeof RoundPrivacy>;
 
+/** The outcome of a plan. */
+export const StudyEnd = record({ result: Ref, analyses: integer(0), refused: integer(0) });
+export type StudyEnd = Checked<typeof StudyEnd>;
+
 /** What a fit needs after a model, or its result. */
-export const FitProgress = record({ sums: integer(0), result: optional(Ref), begins_again: withDefault(flag, false) });
+export const FitProgress = record({
+  sums: integer(0),
+  result: optional(Ref),
+  begins_again: withDefault(flag, false),
+  study: optional(StudyEnd),
+});
 export type FitProgress = Checked<typeof FitProgress>;
 
 /** What a head from class sums rests on. */
@@ -360,7 +376,7 @@ export const RunConfig = record({
   stop_at: optional(real),
   sites: withDefault(list(text()), []),
   visitors: optional(VisitorSpec),
-  fit: optional(literal('linear', 'additive')),
+  fit: optional(literal('linear', 'additive', 'plan')),
 });
 export type RunConfig = Checked<typeof RunConfig>;
 
@@ -510,14 +526,21 @@ export type UserEvaluated = Checked<typeof UserEvaluated>;
 /** A site's remark on its rows, for the analyst. */
 export const Remark = record({
   kind: literal('rare_values', 'rare_class', 'few_events', 'few_rows', 'misfits', 'missing_misfits', 'mostly_gaps',
-    'codes', 'repeated'),
+    'codes', 'repeated', 'small_cells', 'rare_words', 'close_subsets', 'earlier_subsets', 'missing_column', 'unfit',
+    'kept_scores', 'may_be_unlisted'),
   column: withDefault(text(), ''),
   rows: optional(integer(0)),
+  analyses: withDefault(list(integer(0)), []),
 });
 export type Remark = Checked<typeof Remark>;
 
 /** A site's answer to a fit without noise. */
-export const FitAnswer = record({ min_count: integer(0), remarks: withDefault(list(Remark), []) });
+export const FitAnswer = record({
+  min_count: integer(0),
+  remarks: withDefault(list(Remark), []),
+  analyses: withDefault(list(text()), []),
+  has_approved_small_cells: withDefault(flag, false),
+});
 export type FitAnswer = Checked<typeof FitAnswer>;
 
 /** A real user, which keeps its examples, takes part in the run, or says why it cannot. */

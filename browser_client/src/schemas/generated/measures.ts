@@ -23,5 +23,6 @@ export const TRAITS = {
   text: { classes: true, named_classes: false, quantity: false, images: false, subject: 'continues texts' },
   code: { classes: false, named_classes: false, quantity: false, images: false, subject: 'own code' },
   regression: { classes: false, named_classes: false, quantity: true, images: false, subject: 'estimates a quantity' },
+  study: { classes: false, named_classes: false, quantity: false, images: false, subject: 'a plan of analyses' },
   survival: { classes: false, named_classes: false, quantity: false, images: false, subject: 'survival times' },
 };

@@ -23,7 +23,7 @@ export const SETTING_HELP = {
   skip_alone: 'Sites do not measure what they would reach alone. That halves their work.',
   row_epsilon: 'Sites add noise to a linear or additive model, and spend this ε of their privacy budget for each row.',
   share_noise: 'In a masked run, up to so many sites add that noise together.',
-  share_min_count: 'In a masked linear or additive model, this minimum of rows applies to the total. It replaces the own minimum of each site that has agreed to that.',
+  share_min_count: 'In a masked plan, linear or additive model, this minimum of rows applies to the total. It replaces the own minimum of each site that has agreed to that.',
   masked: 'Users mask their updates, so that the server gets only their sum. Short for --protect --noise 0 --min-users 3 with the largest --max-update-norm. Visitors need class sums for it, and are at least 10 in a sum.',
   'quorum.fraction': 'Fraction of a round\'s users whose updates close it. Below 1, the result depends on timing. A round also waits for every connected site.',
   'quorum.grace_s': 'Seconds to wait for further updates after the quorum.',

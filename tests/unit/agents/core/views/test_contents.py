@@ -22,7 +22,7 @@ def test_a_run_without_labels_does_not_wait_for_them() -> None:
 
 
 def test_traits_belong_to_task_types_and_an_unknown_one_is_a_classifier() -> None:
-    assert TRAITS.keys() <= {*task_types(), "code", "survival"}
+    assert TRAITS.keys() <= {*task_types(), "code", "study", "survival"}
     assert traits_of("later") == traits_of("vectors")
 
 
