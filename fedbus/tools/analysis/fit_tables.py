@@ -9,7 +9,7 @@ from fedbus.agents.core.schemas.fits import WARNING, Effect, FitResult
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.outputs import check_output
 from fedbus.data.wording import number_of, one_line
-from fedbus.tools.analysis.paper.numbers import p_text, ratio_of
+from fedbus.tools.analysis.estimate_text import p_text, ratio_of
 from fedbus.tools.analysis.result_table import ResultTable, as_csv
 from fedbus.tools.analysis.text_tables import TextTable
 

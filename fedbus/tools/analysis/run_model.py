@@ -25,8 +25,9 @@ from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.core.views.own_labeller import own_labeller_of
 from fedbus.agents.core.views.privacy import model_privacy_in_words
 from fedbus.agents.core.views.wording import wording_of
-from fedbus.artifacts.code_manifest import AnyManifest, CodeManifest, parse_manifest
+from fedbus.artifacts.code_manifest import CodeManifest, parse_manifest
 from fedbus.artifacts.errors import ManifestError
+from fedbus.artifacts.fit_manifest import FitManifest, StudyManifest
 from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
 from fedbus.artifacts.weights import Weights, read_weights, whole_model_roles
 from fedbus.bus.interface import EventBus
@@ -86,7 +87,7 @@ class RunModel:
     run: str
     round: int
     sha256: str
-    manifest: AnyManifest
+    manifest: ArtifactManifest | CodeManifest | FitManifest
     files: Mapping[str, Path]
     weights: Weights
     content: bytes
@@ -144,6 +145,7 @@ async def fetched_model(
         raise ManifestError(
             f"another version of fedbus wrote the run's artifacts or dataset: {describe_error(error)}"
         ) from None
+    assert not isinstance(manifest, StudyManifest)
     # Only a model with an ONNX graph has further files to fetch. Fits and own code have just their parameters.
     graph = manifest if isinstance(manifest, ArtifactManifest) else None
     roles = whole_model_roles(graph) if graph else ()

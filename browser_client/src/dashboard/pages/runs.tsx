@@ -2,6 +2,7 @@
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import type { ClientLine } from '../../gateway/api';
+import { listedContents } from '../../runs/contents';
 import { MAX_RUNS } from '../compare/by_run';
 import { useModel } from '../context';
 import { capital, counted, quantity } from '../format';
@@ -35,7 +36,8 @@ export function RunsPage(): JSX.Element {
   // `further` names a metric, such as the recall, that a row shows before its accuracy. The heading must then be
   // general.
   const hasFurther = lines.some(({ result }) => result?.further);
-  const scoreHeading = hasFurther ? 'Score' : capital(sharedName(lines.map(({ kind }) => kind)));
+  const scoreName = hasFurther ? 'Score' : capital(sharedName(lines.map(({ kind }) => kind)));
+  const scoreHeading = lines.some((line) => listedContents(line).study) ? 'Result' : scoreName;
   const toggle = (run: string): void =>
     setChosen(chosen.includes(run) ? chosen.filter((other) => other !== run) : [...chosen, run]);
   return (

@@ -131,7 +131,6 @@ function Status({ line }: { line: RunLine }): JSX.Element {
   if (obstacles.some(isFault)) return <Chip kind="held up">held up</Chip>;
   if (waitsFor('client')) return <Chip kind="awaited">waiting for a device</Chip>;
   if (waitsFor('helper')) return <Chip kind="awaited">waiting for a helper</Chip>;
-  if (listedContents(line).study && waitsFor('site')) return <Chip kind="awaited">waiting for a site</Chip>;
   return <Chip kind={line.status}>{line.status}</Chip>;
 }
 

@@ -129,6 +129,7 @@ function siteTroubles(view: RunView, { sites }: Presence): string[] {
     if (withdrawn) return [];
     if (connection !== 'connected') return `${user} is ${connection}`;
     if (joined === null) return `${user} has not joined`;
+    if (view.has.study && joined.problem === 'inexact') return `${user} waits for its operator`;
     return problemOf(joined) === '' ? [] : `${user} has a problem`;
   });
 }

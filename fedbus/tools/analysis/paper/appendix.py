@@ -6,12 +6,14 @@ import contextlib
 from collections.abc import Iterator
 from datetime import date, timedelta
 
+from fedbus.agents.core.studies.expressions import Groups
 from fedbus.agents.core.studies.plan import (
     BaselineEntry,
     CurvesEntry,
     DeclaredColumn,
     Entry,
     FlowEntry,
+    PlanVariable,
     SiteEffectsEntry,
 )
 from fedbus.agents.core.studies.plan_checks import variables_of
@@ -28,14 +30,16 @@ def plan_table(study: StudyResult) -> Table:
     for entry in plan.entries:
         name = f"{entry.name} (refused)" if entry.name in refused else entry.name
         analyses.append(Row(name, ["; ".join(_definition(entry))]))
-    labels = {variable.text: variable.label for entry in plan.entries for variable in variables_of(entry)}
+    variables = {variable.text: variable for entry in plan.entries for variable in variables_of(entry)}
     columns = []
     for column in plan.columns:
-        label = labels.get(column.name, column.name)
+        variable = variables.get(column.name)
+        label = variable.label if variable else column.name
         name = column.name if label == column.name else f"{column.name} ({label})"
-        columns.append(Row(name, ["; ".join(_declaration(column))]))
+        columns.append(Row(name, ["; ".join(_declaration(column, variable))]))
     grids = [
         Grid(["Analysis", "Definition"], analyses, has_texts=True),
+        Grid(["Variable", "Value"], [Row(name, [value]) for name, value in plan.definitions], has_texts=True),
         Grid(["Column", "Read as"], columns, has_texts=True),
     ]
     return Table("Appendix. The plan", "", grids, f"Sites: {', '.join(plan.sites)}.")
@@ -65,8 +69,9 @@ def _definition(entry: Entry) -> Iterator[str]:
         yield f"where {criteria_text(entry.where)}"
 
 
-def _declaration(column: DeclaredColumn) -> Iterator[str]:
-    yield f"{column.type}: {', '.join(column.categories)}" if column.categories else column.type
+def _declaration(column: DeclaredColumn, variable: PlanVariable | None) -> Iterator[str]:
+    categories = ", ".join(_named_categories(column, variable))
+    yield f"{column.type}: {categories}" if categories else column.type
     if column.unit:
         yield f"in {column.unit}"
     for words, limit in (("at least", column.low), ("at most", column.high)):
@@ -76,6 +81,18 @@ def _declaration(column: DeclaredColumn) -> Iterator[str]:
         yield f"missing if {', '.join(map(_as_typed, column.missing))}"
     if column.misfits == "missing":
         yield "cells that do not fit count as missing"
+
+
+def _named_categories(column: DeclaredColumn, variable: PlanVariable | None) -> Iterator[str]:
+    """Yield each category, with the name that the paper gives it if that is another."""
+    categories = ("no", "yes") if column.type == "yes-no" else column.categories
+    names: dict[float, str] = dict(enumerate(variable.levels)) if variable else {}
+    if variable and isinstance(variable.expression, Groups):
+        groups = zip(variable.levels, variable.expression.groups, strict=False)
+        names = {index: name for name, group in groups for index in group}
+    for index, category in enumerate(categories):
+        name = names.get(index, category)
+        yield category if name == category else f"{category} = {name}"
 
 
 def _as_typed(value: float | str) -> str:

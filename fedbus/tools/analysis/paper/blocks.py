@@ -27,7 +27,7 @@ class Grid(NamedTuple):
 
     def html(self) -> Markup:
         """Return a table that scrolls sideways if it must."""
-        head = element("tr", *(element("th", heading, scope="col") for heading in self.headings))
+        head = element("tr", *(element("th", *_in_parts(heading), scope="col") for heading in self.headings))
         rows = []
         for row in self.rows:
             empty = [""] * (len(self.headings) - 1 - len(row.cells))
@@ -38,12 +38,14 @@ class Grid(NamedTuple):
         return element("div", table, class_="scroll", tabindex=0)
 
     def _cell(self, text: str) -> Markup:
-        """Let a number's cell break only before its brackets."""
-        if self.has_texts:
-            return element("td", text)
-        number, _, in_brackets = text.partition(" (")
-        rest = [" ", element("span", f"({in_brackets}")] if in_brackets else []
-        return element("td", element("span", number), *rest)
+        return element("td", text) if self.has_texts else element("td", *_in_parts(text))
+
+
+def _in_parts(text: str) -> list[str]:
+    """Split a text before its brackets, which is the best place for a line to break."""
+    first, _, in_brackets = text.partition(" (")
+    rest = [" ", element("span", f"({in_brackets}")] if in_brackets else []
+    return [element("span", first), *rest]
 
 
 @dataclass(frozen=True)

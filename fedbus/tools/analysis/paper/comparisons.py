@@ -15,6 +15,7 @@ from fedbus.agents.core.studies.results.comparisons import (
 )
 from fedbus.agents.core.studies.results.models import Coefficient, ModelResult
 from fedbus.data.wording import number_of
+from fedbus.tools.analysis.estimate_text import interval_of, interval_text, number_text, round_text, significance_text
 from fedbus.tools.analysis.paper.blocks import Block, Figure, Grid, Row, Table
 from fedbus.tools.analysis.paper.entries import (
     capital,
@@ -29,7 +30,6 @@ from fedbus.tools.analysis.paper.entries import (
 from fedbus.tools.analysis.paper.figures.calibration import draw_calibration
 from fedbus.tools.analysis.paper.figures.forest import Forest, ForestRow
 from fedbus.tools.analysis.paper.models import condition_text, contrast_text, measure_of, outcome_text
-from fedbus.tools.analysis.paper.numbers import interval_of, interval_text, number_text, round_text, significance_text
 
 _Model = tuple[ModelEntry, ModelResult]
 
@@ -63,7 +63,7 @@ def _exposure_rows(models: Sequence[_Model]) -> Iterator[ForestRow]:
             continue
         # A subgroup can have another usual step, so all take that of the first model.
         first, _ = estimates[0]
-        yield ForestRow(f"{first.label}, {contrast_text(first)}")
+        yield ForestRow(f"{first.label}: {contrast_text(first)}")
         for coefficient, (entry, result) in estimates:
             counts = [f"{count:,}" for count in (result.rows, result.events) if count is not None]
             yield ForestRow(
@@ -111,9 +111,13 @@ def _site_figure(entry: SiteEffectsEntry, result: SiteEffectsResult, effect: Met
         reading = "A square's area shows its weight among the random effects, and an arrow that the interval goes on"
     else:
         reading = "Masks hide each site's own estimate, so there are only the pooled effects"
+    left_out = f"Left out: {', '.join(effect.left_out)}" if effect.left_out else ""
     lead = sentences(f"Model: {title_of(entry)}", subgroup_text(entry), reading)
     return Figure(
-        f"Estimates for {outcome_text(regression)} across sites: {name}", lead, forest.draw, sentences(*result.notes)
+        f"Estimates for {outcome_text(regression)} across sites ({name})",
+        lead,
+        forest.draw,
+        sentences(*result.notes, left_out),
     )
 
 

@@ -11,8 +11,8 @@ from fedbus.agents.core.studies.results.comparisons import CalibrationResult, Si
 from fedbus.agents.core.studies.results.descriptions import BaselineCell, BaselineResult, CurvesResult, FlowResult
 from fedbus.agents.core.studies.results.inference import Described, Estimate
 from fedbus.agents.core.studies.results.models import ModelResult
+from fedbus.tools.analysis.estimate_text import interval_of, ratio_of
 from fedbus.tools.analysis.paper.entries import criteria_text, sentences, short_name
-from fedbus.tools.analysis.paper.numbers import interval_of, ratio_of
 from fedbus.tools.analysis.result_table import ResultTable
 
 StudyTableName = Literal[

@@ -15,11 +15,11 @@ from fedbus.agents.core.studies.results.descriptions import (
     CurvesResult,
     FlowResult,
 )
+from fedbus.tools.analysis.estimate_text import decimals_for, with_decimals
 from fedbus.tools.analysis.paper.blocks import Block, Figure, Grid, Row, Table
 from fedbus.tools.analysis.paper.entries import finished, sentences, size_text, subgroup_text
 from fedbus.tools.analysis.paper.figures.flow import draw_flow
 from fedbus.tools.analysis.paper.figures.survival import draw_curves, survival_ticks
-from fedbus.tools.analysis.paper.numbers import decimals_for, with_decimals
 from fedbus.tools.analysis.text_tables import NONE
 
 _GROUPS_ACROSS = 6

@@ -21,6 +21,7 @@ from fedbus.tools.analysis.paper.entries import finished, sentences, tally
 from fedbus.tools.analysis.paper.markup import Markup, element
 from fedbus.tools.analysis.paper.models import model_table
 
+_ORDER = ("refused", "flow", "baseline", "curves", "model", "site_effects", "validation", "calibration")
 _STYLE = Path(__file__).with_name("style.css")
 _PAGE = """<!doctype html>
 <html lang="en" class="fedbus-page">
@@ -62,7 +63,7 @@ class Paper:
         front += [_banner("Warning:", warning) for warning in study.warnings]
         front += [_banner("Refused", line) for line in study.refusals]
         if methods := methods_of(study):
-            front += [element("h2", "Methods"), element("p", methods, class_="methods")]
+            front += [element("h2", "Methods"), element("p", methods)]
         cards = map(block_html, [*self.blocks, plan_table(study)])
         return element("article", element("section", *front), *cards, class_="fedbus-paper")
 
@@ -76,7 +77,8 @@ def paper_of(view: RunView) -> Paper | None:
 
 def methods_of(study: StudyResult) -> str:
     """Return the paragraph of methods. It is empty if no analysis has a result."""
-    results = [result for result in study.results if isinstance(result, Described)]
+    in_order = sorted(study.results, key=lambda result: _ORDER.index(result.kind))
+    results = [result for result in in_order if isinstance(result, Described)]
     of_results = [sentence for result in results for sentence in result.method]
     return sentences(*study.method, *of_results) if results else ""
 

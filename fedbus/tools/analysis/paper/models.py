@@ -9,9 +9,7 @@ from fedbus.agents.core.studies.plan import ModelEntry, PlanVariable, Regression
 from fedbus.agents.core.studies.results.inference import Estimate, Significance
 from fedbus.agents.core.studies.results.models import Coefficient, ModelResult
 from fedbus.data.wording import number_of
-from fedbus.tools.analysis.paper.blocks import Grid, Row, Table
-from fedbus.tools.analysis.paper.entries import capital, sentences, size_text, subgroup_text, term_text, title_of
-from fedbus.tools.analysis.paper.numbers import (
+from fedbus.tools.analysis.estimate_text import (
     decimals_for,
     interval_of,
     interval_text,
@@ -20,6 +18,8 @@ from fedbus.tools.analysis.paper.numbers import (
     statistic_text,
     with_decimals,
 )
+from fedbus.tools.analysis.paper.blocks import Grid, Row, Table
+from fedbus.tools.analysis.paper.entries import capital, sentences, size_text, subgroup_text, term_text, title_of
 from fedbus.tools.analysis.text_tables import NONE
 
 INTERCEPT = "(Intercept)"
@@ -51,7 +51,9 @@ def contrast_text(coefficient: Coefficient) -> str:
     """Say what an effect compares, such as "low vs control" or "per 10"."""
     parts = []
     if coefficient.level:
-        parts.append(f"{coefficient.level} vs {coefficient.reference}" if coefficient.reference else coefficient.level)
+        # An interaction compares two effects. "low, male vs control, female" would read as a comparison of two groups.
+        has_versus = coefficient.reference and ":" not in coefficient.term
+        parts.append(f"{coefficient.level} vs {coefficient.reference}" if has_versus else coefficient.level)
     is_slope = not coefficient.level and coefficient.name != INTERCEPT
     if is_slope or coefficient.usual_step != 1:
         parts.append(f"per {round_text(coefficient.usual_step)}")
@@ -93,10 +95,12 @@ def model_table(entry: ModelEntry, result: ModelResult) -> Table:
     """Return the estimates, the tests of whole terms, and those of proportional hazards."""
     labels = {"site": "Site", "GLOBAL": "All terms"}
     labels |= {coefficient.term: coefficient.label for coefficient in result.coefficients}
+    of_terms = [_test_row(test, labels, capital(test.name)) for test in result.term_tests]
+    of_hazards = [_test_row(test, labels) for test in result.hazard_tests]
     grids = [
         _estimates(entry.regression, result),
-        _tests("Test of each term", result.term_tests, labels),
-        _tests("Proportional hazards", result.hazard_tests, labels),
+        Grid(["Whole term", "Test", "Statistic", "p"], of_terms),
+        Grid(["Proportional hazards", "Statistic", "p"], of_hazards),
     ]
     lead = sentences(
         entry.regression.text, subgroup_text(entry), size_text(result.rows, result.events, result.incomplete)
@@ -123,30 +127,25 @@ def _estimates(regression: Regression, result: ModelResult) -> Grid:
         if not first.level:
             rows.append(Row(", ".join(filter(None, [label, contrast_text(first)])), cells(first)))
             continue
-        rows.append(Row(label, kind="heading"))
         if term in factors and first.reference:
-            rows.append(Row(first.reference, ["Reference", ""] * len(names), "level"))
+            of_crude = ["Reference" if first.crude else NONE, ""] if has_crude else []
+            rows += [Row(label, kind="heading"), Row(first.reference, [*of_crude, "Reference"], "level")]
             rows += [Row(level.level, cells(level), "level") for level in levels]
         else:
+            rows.append(Row(f"{label} (reference: {first.reference})" if first.reference else label, kind="heading"))
             rows += [Row(contrast_text(level), cells(level), "level") for level in levels]
     headings = [heading for name in names for heading in (f"{name} (95% CI)", "p")]
     return Grid(["Term", *headings], rows)
 
 
-def _tests(heading: str, tests: Sequence[Significance], labels: dict[str, str]) -> Grid:
-    """Name the kind of test once if all are alike, and otherwise in each row."""
-    are_alike = len({test.name for test in tests}) == 1
-    rows = []
-    for test in tests:
-        label = labels.get(test.subject, test.subject)
-        rows.append(Row(label if are_alike else f"{label} ({test.name})", [statistic_text(test), p_text(test.p_value)]))
-    return Grid([heading, capital(tests[0].name) if are_alike else "Statistic", "p"], rows)
+def _test_row(test: Significance, labels: dict[str, str], *first_cells: str) -> Row:
+    return Row(labels.get(test.subject, test.subject), [*first_cells, statistic_text(test), p_text(test.p_value)])
 
 
 def _about_fit(regression: Regression, result: ModelResult) -> Iterator[str]:
     for coefficient in result.coefficients:
         if condition := condition_text(regression, coefficient.term, result):
-            yield f"† In the full model, the effect of {coefficient.label} holds {condition}"
+            yield f"† The effect of {coefficient.label} holds {condition}"
     for coefficient in result.coefficients:
         if coefficient.name == INTERCEPT and result.ratio:
             yield f"Intercept of the linear predictor: {interval_text(interval_of(coefficient.estimate))}"
@@ -154,6 +153,7 @@ def _about_fit(regression: Regression, result: ModelResult) -> Iterator[str]:
         freedom = "" if result.residual_freedom is None else f" on {result.residual_freedom:,} degrees of freedom"
         yield f"Deviance {with_decimals(result.deviance, max(1, decimals_for(result.deviance)))}{freedom}"
     likelihood = "Partial log-likelihood" if regression.event else "Log-likelihood"
-    yield f"{likelihood} {with_decimals(result.log_likelihood, 1)}, AIC {with_decimals(result.aic, 1)}"
+    if result.log_likelihood is not None and result.aic is not None:
+        yield f"{likelihood} {with_decimals(result.log_likelihood, 1)}, AIC {with_decimals(result.aic, 1)}"
     if result.clusters is not None:
         yield f"Standard errors allow for {number_of(result.clusters, 'clusters')} by {regression.cluster}"

@@ -12,6 +12,7 @@ from fedbus.agents.core.studies.results.comparisons import SiteEffectsResult, Va
 from fedbus.agents.core.studies.results.descriptions import CurvesResult
 from fedbus.agents.core.studies.results.models import ModelResult
 from fedbus.data.wording import one_line
+from fedbus.tools.analysis.estimate_text import interval_of, interval_text, significance_text
 from fedbus.tools.analysis.paper.entries import finished, size_text, subgroup_text, tally
 from fedbus.tools.analysis.paper.models import (
     condition_text,
@@ -21,7 +22,6 @@ from fedbus.tools.analysis.paper.models import (
     model_title,
     shown_coefficients,
 )
-from fedbus.tools.analysis.paper.numbers import interval_of, interval_text, significance_text
 from fedbus.tools.analysis.terminal_tables import plain_table
 
 _SHOWN_EFFECTS = 12

@@ -7,11 +7,12 @@ from xml.etree import ElementTree
 import pytest
 
 from fedbus.bus.process.outputs import OutputTakenError
+from fedbus.tools.analysis.estimate_text import Interval, interval_text
 from fedbus.tools.analysis.paper.document import Paper, methods_of
 from fedbus.tools.analysis.paper.figures.forest import Forest, ForestRow
 from fedbus.tools.analysis.paper.figures.panel import TALLEST, WIDE
 from fedbus.tools.analysis.paper.files import write_paper
-from fedbus.tools.analysis.paper.numbers import Interval, interval_text
+from fedbus.tools.analysis.paper.models import contrast_text
 from fedbus.tools.cli.results.report import print_study
 from tests.support.papers import awkward_study
 
@@ -38,9 +39,15 @@ def test_the_table_of_patients_adds_nothing_to_hidden_counts():
 def test_models_are_compared_for_the_same_step_and_name_their_interactions(tmp_path):
     write_paper(PAPER, tmp_path)
     figure = text_of(tmp_path / "figure-3.svg")
-    assert "age, per 10" in figure
+    assert "age: per 10" in figure
     assert figure.count("1.49 (1.23 to 1.81)") == 2
     assert "interacting (at arm = placebo)" in figure
+
+
+def test_an_interaction_is_not_worded_as_a_comparison_of_two_groups():
+    _, arm = STUDY.results[0].coefficients
+    both = arm.model_copy(update={"term": "arm:sex", "level": "low, male", "reference": "placebo, female"})
+    assert contrast_text(both) == "low, male"
 
 
 def test_files_keep_all_digits_and_notes_and_no_formula(tmp_path):

@@ -6,8 +6,8 @@ import math
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from fedbus.tools.analysis.estimate_text import round_text
 from fedbus.tools.analysis.paper.figures.panel import GAP, GRID, LINE, SOFT, Panel, text_width
-from fedbus.tools.analysis.paper.numbers import round_text
 
 _TICK_LENGTH = 4
 _STEPS = 6

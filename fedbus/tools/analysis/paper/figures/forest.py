@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from statistics import median
 from typing import NamedTuple
 
+from fedbus.tools.analysis.estimate_text import Interval, interval_text
 from fedbus.tools.analysis.paper.figures.axes import Axis, draw_bottom_axis, plain_ticks, ratio_ticks, spanning
 from fedbus.tools.analysis.paper.figures.panel import (
     ACCENT,
@@ -21,10 +22,9 @@ from fedbus.tools.analysis.paper.figures.panel import (
     Panel,
     text_width,
 )
-from fedbus.tools.analysis.paper.numbers import Interval, interval_text
 
-_FARTHEST = 4
-"""The axis reaches at most this many times as far from 0 as the median row, so that one row cannot squeeze the rest."""
+_FARTHEST = 2.5
+"""Limits are cut this many times as far from 0 as those of the median row, so that one cannot squeeze the rest."""
 _LEAST_SIDE, _MOST_SIDE, _PLAIN_SIDE = 3, 13, 7
 _ARROW = 6
 _PADDING = 1.5
@@ -76,7 +76,7 @@ class _Layout:
         self._width = width
         self._is_narrow = width < WIDE
         self._heading = f"{forest.measure} (95% CI)"
-        self._largest_weight = max(row.weight or 0 for row in forest.rows) or 1
+        self._largest_weight = max((row.weight for row in forest.rows if row.weight), default=1)
         self._cell_ends: list[float] = []
         room = width - max(map(text_width, [self._heading, *map(self._effect_text, forest.rows)]))
         if self._is_narrow:
@@ -155,8 +155,9 @@ def _draw_arrows(panel: Panel, axis: Axis, interval: Interval, y: float) -> None
 def _ticks(forest: Forest) -> dict[float, str]:
     intervals = [row.interval for row in forest.rows if row.interval]
     reach = _FARTHEST * median(max(map(abs, interval)) for interval in intervals)
-    shown = [0.0]
+    shown = [0.0, *(interval.value for interval in intervals)]
     for row in forest.rows:
-        shown += [value for value in row.interval or () if row.is_pooled or abs(value) <= reach]
+        if row.interval:
+            shown += [value for value in row.interval if row.is_pooled or abs(value) <= reach]
     choose = ratio_ticks if forest.is_ratio else plain_ticks
     return choose(min(shown), max(shown))

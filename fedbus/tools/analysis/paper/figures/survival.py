@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from fedbus.agents.core.studies.results.descriptions import CurvesResult, SurvivalCurve
+from fedbus.tools.analysis.estimate_text import round_text, significance_text
 from fedbus.tools.analysis.paper.entries import capital, size_text
 from fedbus.tools.analysis.paper.figures.axes import Axis, draw_axes, left_margin, percent_ticks, round_step, spanning
 from fedbus.tools.analysis.paper.figures.panel import COLOURS, GAP, LINE, Panel, Point, text_width
-from fedbus.tools.analysis.paper.numbers import round_text, significance_text
 
 _PATTERNS = (None, "7 3", "2 2", "9 3 2 3", "4 4", "12 3")
 """They tell the curves apart without colours."""

@@ -1,0 +1,92 @@
+"""The paper of a study in the dashboard, in files, at a site and in Python."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pandas as pd
+import pytest
+from playwright.async_api import Browser, expect
+
+import fedbus
+from fedbus.tools.analysis.paper.document import Paper
+from tests.browser.test_dashboard import AXE, go, problems_of
+from tests.browser.test_sites_page import shell as shell
+from tests.commands.conftest import Shell
+from tests.commands.federation import Federation
+from tests.support.papers import awkward_study
+
+pytestmark = [pytest.mark.asyncio(loop_scope="session"), pytest.mark.large]
+PHONE = {"width": 375, "height": 800}
+LACKING = re.compile("accuracy|training|trained|held.out|scores|Download model|NaN|undefined", re.IGNORECASE)
+PLAN = """
+title = "Age <b>and</b> illness"
+[models.main]
+formula = "ill ~ age"
+family = "binomial"
+by_site = "age"
+[models.nobody]
+formula = "ill ~ age"
+family = "binomial"
+where = "age > 200"
+[validations.published]
+formula = "ill ~ age"
+family = "binomial"
+coefficients = { "(Intercept)" = -7, age = 0.13 }
+"""
+CUT_TEXTS = """() => [...document.querySelectorAll('svg text')].filter((text) => {
+    const own = text.getBoundingClientRect();
+    const card = text.closest('section').getBoundingClientRect();
+    return own.width > 0 && (own.left < card.left || own.right > card.right);
+}).length"""
+
+
+async def test_an_awkward_paper_fits_a_phone(chromium: Browser, tmp_path: Path) -> None:
+    file = tmp_path / "report.html"
+    file.write_text(Paper(awkward_study(steps=2000), "trial").page())
+    page = await chromium.new_page(viewport=PHONE, color_scheme="dark")
+    await page.goto(file.as_uri())
+    await expect(page.locator("h1")).to_contain_text('=<b>&"</main>')
+    await expect(page.locator(".narrow rect").first).to_have_css("color", "rgb(156, 151, 255)")
+    assert await page.evaluate("document.documentElement.scrollWidth") == PHONE["width"]
+    assert await page.evaluate(CUT_TEXTS) == 0
+    await page.close()
+
+
+async def test_a_study_shows_its_waiting_sites_and_then_one_paper_everywhere(chromium: Browser, shell: Shell) -> None:
+    federation = await Federation.of(shell, "bern", "lyon")
+    await federation.join_all()
+    (shell.folder / "plan.toml").write_text(PLAN)
+    await federation.start("trial", "--plan", "plan.toml")
+    page = await chromium.new_page(viewport=PHONE)
+    await page.goto((await shell.run("dashboard")).split()[0])
+    await expect(page.locator("main")).to_contain_text("a plan of analyses")
+    await expect(page.locator("main")).not_to_contain_text(LACKING, use_inner_text=True)
+    await go(page, "runs/trial")
+    await expect(page.locator("#run-status")).to_contain_text("bern waits for its operator, lyon waits")
+    await expect(page.locator("main")).not_to_contain_text(LACKING, use_inner_text=True)
+
+    for site in federation.sites:
+        await shell.run("site", "studies", "trial", "-o", site)
+        await shell.run("site", "approve", "trial", "--small-cells", "-o", site)
+    assert re.search("odds ratio.*refused models.nobody", await shell.run("watch", "trial"), re.DOTALL)
+    await expect(page.locator(".paper h1")).to_have_text("Age <b>and</b> illness", timeout=60_000)
+    await expect(page.locator(".paper h2")).to_contain_text(["Logistic", "across sites", "Validation", "Calibration"])
+    await expect(page.locator(".paper .wide").first).to_be_hidden()
+    await page.evaluate(AXE.read_text())
+    assert await problems_of(page) == []
+    await page.close()
+
+    await shell.run("record", "trial", "-o", "trial.jsonl.gz")
+    recording = fedbus.load_recording(shell.folder / "trial.jsonl.gz")
+    _, *files = recording.save_report(shell.folder / "out")
+    await federation.sites["bern"].says("trial/report")
+    (at_site,) = (shell.folder / "bern").rglob("report")
+    for file in files:
+        assert file.read_bytes() == (at_site / file.name).read_bytes()
+        if file.suffix == ".csv":
+            assert recording.table(file.stem).shape == pd.read_csv(file).shape
+    assert recording._repr_html_() == recording.report()._repr_html_()
+    for command in (("model", "export", "trial", "-o", "model"), ("report", "trial", "--compare", "trial")):
+        assert "trial is a study" in await shell.run(*command, code=1)
