@@ -83,7 +83,7 @@ def _estimate(survival: float, error_of_log: float) -> Estimate:
 
 
 def _survival(events: Integers, exposed: Floats) -> Floats:
-    return np.cumprod(1 - _shares(events, exposed), axis=-1)
+    return np.asarray(np.cumprod(1 - _shares(events, exposed), axis=-1), np.float64)
 
 
 def _shares(events: Integers, wholes: Floats) -> Floats:

@@ -167,10 +167,18 @@ def _on_levels(layout: Layout) -> Iterator[str]:
             yield f"No row of this model has {factor.text} = {some_of(unused)}.{reference}"
 
 
+def _has_single_events(layout: Layout) -> bool:
+    """Return whether all counts are 0 or 1. Only then does each event add -1 to the saturated log-likelihood."""
+    saturated = layout.pooled.saturated
+    return saturated is not None and round(saturated) == -layout.pooled.events
+
+
 def _on_errors(layout: Layout, main: _Fitted) -> Iterator[str]:
     freedom = layout.residual_freedom(layout.main)
     dispersion = main.optimum.pearson / freedom
-    if dispersion > _CLEAR_DISPERSION and significance("", "", main.optimum.pearson, freedom).p_value < _CLEAR_P_VALUE:
+    is_chance = significance("", "", main.optimum.pearson, freedom).p_value >= _CLEAR_P_VALUE
+    # If each row's time ends with its only event, Pearson's χ² is large even for a true model.
+    if dispersion > _CLEAR_DISPERSION and not is_chance and not _has_single_events(layout):
         yield (
             f"The counts are overdispersed: Pearson's χ² is {dispersion:,.1f} times its degrees of freedom, so the "
             "intervals are too narrow. For robust ones, set cluster to a column that identifies patients."

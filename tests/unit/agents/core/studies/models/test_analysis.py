@@ -150,6 +150,13 @@ def test_huge_counts_and_squared_years_need_at_most_ten_rounds(monkeypatch):
     assert "overdispersed" in result.notes[0]
 
 
+def test_deaths_in_person_time_are_not_called_overdispersed():
+    years = np.random.default_rng(0).exponential(1, len(TABLE))
+    table = TABLE.assign(visits=years < 2, log_years=np.log(np.minimum(years, 2)))
+
+    assert not fitted(table, "poisson", "arm", offset=variable("log_years")).notes
+
+
 @pytest.mark.parametrize(
     ("family", "changes", "kind", "subject"),
     [
