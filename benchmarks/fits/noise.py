@@ -19,12 +19,12 @@ import numpy as np
 
 from benchmarks import tables
 from benchmarks.common import write
-from fedbus.agents.core.fits.families.logistic import log_probabilities
 from fedbus.agents.core.fits.formula import Rows, formula_of
 from fedbus.agents.core.fits.interface import UNIT
 from fedbus.agents.core.fits.model import TableModel, read_model
 from fedbus.agents.core.fits.noisy.fit import NoisyFit
 from fedbus.agents.core.fits.registry import fit_named
+from fedbus.agents.core.fits.row_terms import log_probabilities
 from fedbus.agents.core.privacy.masks import RandomBytes
 from fedbus.agents.core.privacy.row_budget import cost_of, with_noise
 from fedbus.data.dataset import DatasetManifest

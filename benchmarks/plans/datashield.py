@@ -20,6 +20,8 @@ MODELS = {
     "gaussian": ("CNSIM", "LAB_TSC ~ LAB_TRIG"),
     "poisson": ("SURVIVAL/EXPAND_MISSING", "survtime ~ 1 + time.id + female"),
 }
+DECLARATIONS = {"poisson": 'variables."time.id".type = "number"'}
+"""Sites would take this column for an id."""
 COLUMNS = ["rows", "incomplete", "residual_freedom", "deviance"]
 EXPECTED = {
     "binomial": [7485, 1894, 7480, 1036.031],
@@ -35,7 +37,8 @@ def fitted(family: str, checkout: Path) -> list[float]:
     sites = {f"study{number}": file for number, file in enumerate(files, 1)}
     with tempfile.TemporaryDirectory() as work:
         plan = Path(work, "plan.toml")
-        plan.write_text(f'[models.test]\nformula = "{formula}"\nfamily = "{family}"\n')
+        declaration = DECLARATIONS.get(family, "")
+        plan.write_text(f'{declaration}\n[models.test]\nformula = "{formula}"\nfamily = "{family}"\n')
         models = fedbus.simulate(sites=sites, plan=plan).table("models")
     return [round(models[column].item(), 3) for column in COLUMNS]
 

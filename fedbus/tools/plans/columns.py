@@ -93,8 +93,8 @@ class PlanColumn:
                 f"{sites_that(withholding, 'takes', 'take')} {self._name} for an id or free text; to use it other "
                 f"than as a cluster, join there with --allow {quoted(self._name)}"
             )
-            if len(withholding) == len(self._by_site):
-                raise MistakeError(message)
+            if len(withholding) == len(self._by_site) and not self._declared_type(self._declared_names()):
+                raise MistakeError(f"{message}. For a rehearsal, declare its type in [variables]")
             self._note(message)
 
     def _declared_names(self) -> dict[str, str]:

@@ -45,6 +45,7 @@ from fedbus.tools.sites.budget import RowBudget
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
 from fedbus.tools.sites.opening import first_summary, open_learner, participant_with
 from fedbus.tools.sites.participant import Participant
+from fedbus.tools.sites.studies.screen import requested_study
 
 _OF_MISFITS = ("unfit", "missing_column", "missing_misfits", "may_be_unlisted")
 _LOGGED_MISFITS = 10
@@ -84,6 +85,7 @@ def rehearse(
             site_run = SiteRun(name, started, dataset, sources.manifest, folder / name, sites.file_of)
             site_run = replace(site_run, has_approved_small_cells=approves_small_cells)
             with _naming(name):
+                setup = replace(setup, allowed=_planned_columns(site_run))
                 learner = learners.enter_context(closing(open_learner(setup, site_run)))
                 sites.members[name] = participant_with(setup, site_run, learner)
         joins = [member.joined for member in sites.members.values()]
@@ -120,6 +122,12 @@ def summaries_of(data: Mapping[str, Path]) -> dict[str, bytes]:
         with _naming(name):
             summaries[name] = first_summary(SiteSetup(path)) or b""
     return summaries
+
+
+def _planned_columns(run: SiteRun) -> tuple[str, ...]:
+    """Return the columns that a plan analyses. Its reader has warned of those for which live sites need --allow."""
+    columns = requested_study(run).plan.columns if run.started.config.is_study else ()
+    return tuple(column.name for column in columns if column.type != "id")
 
 
 def _log_misfits(members: Mapping[str, Participant]) -> None:
