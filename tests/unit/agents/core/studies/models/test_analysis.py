@@ -13,7 +13,7 @@ from fedbus.agents.core.studies.models.design import design_columns, design_widt
 from fedbus.agents.core.studies.models.state import ModelState
 from fedbus.agents.core.studies.plan import PlanTerm, StudyPlan
 from fedbus.agents.core.studies.refusals import AnalysisRefusedError
-from tests.support.analyses import frames_of
+from tests.support.analyses import frames_of, variable
 from tests.unit.agents.core.studies.models.made_up import OUTCOMES, column, entry_of, fitted, patients
 
 TABLE = patients()
