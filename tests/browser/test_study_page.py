@@ -72,7 +72,7 @@ async def test_a_study_shows_its_waiting_sites_and_then_one_paper_everywhere(chr
         await shell.run("site", "approve", "trial", "--small-cells", "-o", site)
     assert re.search("odds ratio.*refused models.nobody", await shell.run("watch", "trial"), re.DOTALL)
     await expect(page.locator(".paper h1")).to_have_text("Age <b>and</b> illness", timeout=60_000)
-    await expect(page.locator(".paper h2")).to_contain_text(["Logistic", "across sites", "Validation", "Calibration"])
+    await expect(page.locator(".paper h2")).to_contain_text(["logistic", "across sites", "validation", "calibration"])
     await expect(page.locator(".paper .wide").first).to_be_hidden()
     await page.evaluate(AXE.read_text())
     assert await problems_of(page) == []

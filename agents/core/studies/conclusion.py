@@ -72,6 +72,8 @@ def _method(study: StudyModel, run: Circumstances) -> Iterator[str]:
     elif run.minimum > 1:
         size = minima[0] if len(minima) == 1 else f"{minima[0]} to {minima[-1]}"
         yield f"A minimum cell size of {size} applied at each site."
+    if run.minimum > 1:
+        yield "Smaller counts, such as those of rows left out, can still appear in the results or follow from them."
     if approving := sum(answer.has_approved_small_cells for answer in run.answers.values()):
         yield f"Smaller cells were approved for this study at {number_of(approving, 'sites')}."
 

@@ -144,6 +144,8 @@ class ValidationEntry(_Entry):
 
     kind: Literal["validation"] = "validation"
     regression: Regression
+    coefficients: tuple[tuple[Text, FiniteFloat], ...] = Field(default=(), max_length=limits.MAX_MODEL_COEFFICIENTS + 1)
+    """Their names and values, for printing."""
 
 
 class CalibrationEntry(_Entry):

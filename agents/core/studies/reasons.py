@@ -9,9 +9,11 @@ from typing import NamedTuple
 from fedbus.agents.core.schemas.fits import BEYOND_APPROVAL, MAX_SUMS, OBSTACLES, PLAN_ADVICE, FitAnswer, RemarkKind
 from fedbus.agents.core.schemas.protection import FEWEST_MASKED_SITES
 from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.studies.expressions import Bands, nodes_of
 from fedbus.agents.core.studies.layout import BY_RULES, UNABLE
 from fedbus.agents.core.studies.limits import MAX_STUDY_ROUNDS
 from fedbus.agents.core.studies.model import Cause
+from fedbus.agents.core.studies.plan_checks import variables_of
 from fedbus.agents.core.studies.registry import AnyAnalysis
 from fedbus.data.wording import one_line, quoted, some_of
 
@@ -27,8 +29,8 @@ _OF_STUDY = {
     "small_total": "In all sites together, '{subject}' has a group of fewer than {minimum} rows.",
     "few_in_total": "All sites together have too few rows for a minimum of {minimum}, or for so many coefficients. "
     "Widen the criteria, or use fewer terms.",
-    "close_subsets": "In all sites together, a set of its rows differs by fewer than {minimum} from one of {subject}. "
-    "Give both the same rows, for example with !is.na(COLUMN) in the plan's 'where'.",
+    "close_subsets": "In all sites together, the rows of {subject} differ by fewer than {minimum}. Give both the same "
+    "rows: move their own criteria to the plan's 'where', and add !is.na(COLUMN) for a column with gaps.",
     "many_rounds": f"It has not ended within {MAX_STUDY_ROUNDS} rounds. Merge rare levels, or use fewer terms.",
     "many_sums": f"With it, a round would need more than {MAX_SUMS:,} sums. Move it to a separate plan.",
     "wrong_numbers": "Its totals allow no result. Look for huge or constant values; or else a site sent wrong sums.",
@@ -88,6 +90,13 @@ def _from_remarks(analysis: AnyAnalysis, index: int, run: Circumstances) -> Iter
     if kinds.keys() & (OBSTACLES.keys() - BEYOND_APPROVAL):
         yield _with_small_cells(run)
     yield from (_advice(kind, analysis) for kind in kinds if kind in _ADVICE)
+    if "unfit" in kinds and _has_bands(analysis):
+        yield "If a value is outside the bands of cut(), add include.lowest = TRUE, or widen the breaks."
+
+
+def _has_bands(analysis: AnyAnalysis) -> bool:
+    variables = [*analysis.plan.where, *variables_of(analysis.entry)]
+    return any(isinstance(node, Bands) for variable in variables for node in nodes_of(variable.expression))
 
 
 def _advice(kind: RemarkKind, analysis: AnyAnalysis) -> str:

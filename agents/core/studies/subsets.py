@@ -103,18 +103,23 @@ class SharedSubsets:
         return differences[self._pairs]
 
     def refusals(self, total: Floats, still_open: Collection[int], minimum: int) -> dict[int, Refusal]:
-        """Return the refusals among the open analyses by index. Each names the other analysis of its pair."""
-        owners = np.array([subset.analysis for subset in self._subsets], int)
-        is_close = are_close(total, minimum)
-        first, second = (owners[positions[is_close]] for positions in self._pairs)
-        pairs = zip(np.maximum(first, second).tolist(), np.minimum(first, second).tolist(), strict=True)
+        """Return the refusals among the open analyses by index. Each names the two sets of its pair."""
+        pairs = np.transpose(self._pairs)[are_close(total, minimum)].tolist()
+        by_analyses: dict[tuple[int, int], tuple[Subset, Subset]] = {}
+        for first, second in pairs:
+            other, own = sorted([self._subsets[first], self._subsets[second]])
+            by_analyses.setdefault((own.analysis, other.analysis), (own, other))
         remaining = {*still_open}
         refusals = {}
-        for later, earlier in sorted({*pairs}):
+        for (later, earlier), pair in sorted(by_analyses.items()):
             if {later, earlier} <= remaining:
                 remaining.remove(later)
-                refusals[later] = Refusal(kind="close_subsets", subject=self._plan.entries[earlier].name)
+                refusals[later] = Refusal(kind="close_subsets", subject=" and ".join(map(self._name, pair)))
         return refusals
+
+    def _name(self, subset: Subset) -> str:
+        name = self._plan.entries[subset.analysis].name
+        return f"{name} ({subset.phrase})" if subset.phrase else name
 
 
 @lru_cache(_CACHED_PLANS)

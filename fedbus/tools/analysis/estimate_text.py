@@ -1,4 +1,4 @@
-"""Round estimates, ratios and tests as journals print them. The dashboard's fit/numbers.ts has the same rules."""
+"""Round estimates, ratios and tests as journals print them."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def p_text(p_value: float | None) -> str:
 
 
 def interval_text(interval: Interval, *, is_ratio: bool = False) -> str:
-    """Return a text such as "0.98 (0.91 to 1.05)", with enough digits to tell the limits apart."""
+    """Return a text such as "0.98 (0.91 to 1.05)", with equal decimals that tell the limits apart."""
     spread = interval.high - interval.low
     # The spread of a logarithm is relative already.
     size = 1.0 if is_ratio else max(abs(interval.low), abs(interval.high))
@@ -77,7 +77,13 @@ def interval_text(interval: Interval, *, is_ratio: bool = False) -> str:
     if 0 < spread < size:
         digits = min(_MOST_DIGITS, 1 + decimals_for(spread / size, 2))
         digits = max(_USUAL_DIGITS, digits if is_ratio else digits - 1)
-    value, low, high = (_ratio_text(limit, digits) if is_ratio else number_text(limit, digits) for limit in interval)
+    numbers = Interval(*map(ratio_of, interval)) if is_ratio else interval
+    sizes = numbers if is_ratio else (size,)
+    if min(sizes) >= _SMALLEST_PLAIN and max(sizes) < _LARGEST_PLAIN:
+        decimals = _ratio_decimals(numbers.low, digits) if is_ratio else decimals_for(size, digits)
+        value, low, high = (with_decimals(number, decimals) for number in numbers)
+    else:
+        value, low, high = (number_text(number, digits) for number in numbers)
     return f"{value} ({low} to {high})"
 
 
@@ -93,10 +99,11 @@ def significance_text(test: Significance) -> str:
     return f"{statistic_text(test)}, p {size}"
 
 
-def _ratio_text(logarithm: float, digits: int) -> str:
-    ratio = ratio_of(logarithm)
+def _ratio_decimals(ratio: float, digits: int) -> int:
+    if ratio < _SMALLEST_FRACTION:
+        return decimals_for(ratio, digits - 1)
     # Give 0.98 as many decimals as 1.02.
-    return with_decimals(ratio, digits - 1) if _SMALLEST_FRACTION <= ratio < 1 else number_text(ratio, digits)
+    return decimals_for(max(1.0, ratio), digits)
 
 
 def _with_minus(text: str) -> str:

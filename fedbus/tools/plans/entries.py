@@ -95,7 +95,8 @@ class EntryReader:
             else:
                 raise MistakeError("this only chooses from a file of coefficients; delete it", self.place / "model")
             regression = with_predictor(formula, given, place, self.scope)
-        yield ValidationEntry(name=self._name, regression=regression)
+        coefficients = tuple((coefficient.name, coefficient.estimate) for coefficient in given)
+        yield ValidationEntry(name=self._name, regression=regression, coefficients=coefficients)
         if regression.family == "binomial":
             yield CalibrationEntry(name=f"{self._name}.calibration", regression=regression)
 

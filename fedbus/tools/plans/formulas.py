@@ -93,6 +93,7 @@ class ModelFormula:
 
     def _add_terms(self, expansion: Expansion) -> None:
         each(lambda term: self._add_term(term, expansion), expansion.terms)
+        self._drop_absorbed_terms()
         width = design_width([*self._terms.values()])
         if width > MAX_MODEL_COEFFICIENTS:
             raise MistakeError(
@@ -100,7 +101,18 @@ class ModelFormula:
                 "leave out terms"
             )
         if self._is_survival and not self._terms:
-            raise MistakeError("Cox's model needs a term besides the site; for survival alone, write [curves.NAME]")
+            raise MistakeError(
+                "Cox's model needs a term besides site and strata; for survival alone, write [curves.NAME]"
+            )
+
+    def _drop_absorbed_terms(self) -> None:
+        """Drop the terms for which R prints NA, because they are strata too. The others keep their coding."""
+        texts = {stratum.text for stratum in self._strata}
+        expressions = {stratum.expression for stratum in self._strata}
+        for key, term in list(self._terms.items()):
+            if all(variable.text in texts or variable.expression in expressions for variable in term.variables):
+                del self._terms[key]
+                self._scope.note(f"{term_name(term)} has no coefficient in a model whose strata absorb it")
 
     def _add_term(self, term: Term, expansion: Expansion) -> None:
         nodes = expansion.nodes_of(term)
@@ -128,6 +140,8 @@ class ModelFormula:
             variable = input_variable(value, self._scope)
             if len(variable.levels) == 1:
                 raise MistakeError(f"{node.text} has only the level {quoted(value.levels[0])}; list all in [variables]")
+        if value.kind == "date":
+            return variable.model_copy(update={"label": f"{variable.label} in days"})
         return variable
 
     def _add_role(self, node: Node) -> None:

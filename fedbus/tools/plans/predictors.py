@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from fedbus.agents.core.studies.expressions import Constant, Expression
+from fedbus.agents.core.studies.expressions import Constant, Expression, Groups
 from fedbus.agents.core.studies.limits import MAX_MODEL_COEFFICIENTS
-from fedbus.agents.core.studies.models.design import INTERCEPT, DesignColumn, design_columns
+from fedbus.agents.core.studies.models.design import INTERCEPT, DesignColumn, UsedLevels, design_columns, factors_of
 from fedbus.agents.core.studies.plan import PlanTerm, Regression
 from fedbus.data.wording import quoted, some_of
 from fedbus.tools.plans.formulas import ModelFormula
@@ -27,7 +27,8 @@ class GivenCoefficient(NamedTuple):
 def with_predictor(formula: ModelFormula, given: Sequence[GivenCoefficient], place: Place, scope: Scope) -> Regression:
     """Return the regression whose only term is the linear predictor. ``place`` is that of the coefficients."""
     regression = formula.regression
-    design = design_columns(regression.terms)
+    used = _fewer_levels(formula, given)
+    design = design_columns(regression.terms, used)
     columns = {column.name: column for column in design}
     if len(columns) < len(design):
         raise MistakeError("two coefficients of the formula have the same name; rename a category")
@@ -52,9 +53,35 @@ def with_predictor(formula: ModelFormula, given: Sequence[GivenCoefficient], pla
     summands += [
         call("*", estimates[column.name], *(coding.expression for coding in column.codings)) for column in design
     ]
+    for factor, levels in used.items():
+        # This is 0 for these levels, and unfit for the others, which would otherwise count as the reference.
+        summands.append(Groups(of=factor.expression, groups=(tuple(levels),)))
+        others = some_of([quoted(level) for index, level in enumerate(factor.levels) if index not in levels])
+        scope.note(f"the earlier fit has no {factor.text} = {others}; its validation's 'where' must exclude such rows")
     total = joined("+", summands)
     predictor = scope.variable(Value("number", total, "linear predictor"), total)
     return regression.model_copy(update={"terms": (PlanTerm(variables=(predictor,)),)})
+
+
+def _fewer_levels(formula: ModelFormula, given: Sequence[GivenCoefficient]) -> UsedLevels:
+    """Return the levels that an earlier fit names, for the factors that have more in this plan."""
+    references = {
+        _bare(name): coefficient.reference for coefficient in given for name in _spellings(coefficient.name, formula)
+    }
+    terms = formula.regression.terms
+    named = {factor: set[str | None]() for factor in factors_of(*terms)}
+    for column in design_columns(terms):
+        reference = references.get(_bare(column.name))
+        if reference is None:
+            continue
+        codings = [coding for coding in column.codings if coding.level is not None]
+        for coding in codings:
+            named[coding.variable].add(coding.named(coding.level))
+        compared = [coding.variable for coding in codings if coding.reference is not None]
+        for factor, word in zip(compared, reference.split(", ", len(compared) - 1), strict=False):
+            named[factor].add(level_named(formula.values[factor.text], word))
+    used = {factor: sorted(map(factor.levels.index, filter(None, names))) for factor, names in named.items()}
+    return {factor: levels for factor, levels in used.items() if 1 < len(levels) < len(factor.levels)}
 
 
 def level_named(value: Value, word: str) -> str | None:

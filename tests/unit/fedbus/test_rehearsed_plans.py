@@ -5,6 +5,7 @@ import pytest
 
 import fedbus
 from fedbus.agents.core.studies.results import StudyResult
+from fedbus.tools.analysis.paper.document import Paper
 from fedbus.tools.analysis.replay.dry_run import DryRun
 from fedbus.tools.sites.common_schema import merged_schema
 from fedbus.tools.sites.rehearsal import summaries_of
@@ -81,13 +82,15 @@ def test_a_shared_minimum_refuses_only_what_the_total_does_not_hide(tmp_path):
     small = model("small", "days ~ I(age > 87)", "ill >= 0")
     close = model("close", "days ~ age", "age <= 87")
     local = model("local", "days ~ age", "rare == 1")
-    trial = write_trial(tmp_path, VARIABLES + MAIN + small + close + local)
+    by_arm = model("by_arm", "days ~ arm", "age < ifelse(arm == 'drug', 85, 70)")
+    trial = write_trial(tmp_path, VARIABLES + MAIN + small + close + local + by_arm)
     trial_rows("lyon").assign(rare=0).to_csv(trial["sites"]["lyon"], index=False)
 
     refused = result_of(fedbus.simulate(**trial, masked=True, share_min_count=10)).refused
-    assert [*refused] == ["models.small", "models.close", "models.local"]
+    assert [*refused] == ["models.small", "models.close", "models.local", "models.by_arm"]
+    assert "models.main (arm = drug)" in refused["models.by_arm"].reasons[0]
     assert "'I(age > 87)' has a group of fewer than 10" in refused["models.small"].reasons[0]
-    assert "fewer than 10 from one of models.main" in refused["models.close"].reasons[0]
+    assert "models.close and models.main differ by fewer than 10" in refused["models.close"].reasons[0]
     assert "Fewer than 3 sites" in refused["models.local"].reasons[0]
 
 
@@ -115,3 +118,12 @@ def test_a_code_for_missing_values_becomes_a_warning(tmp_path):
 def test_settings_that_contradict_a_plan_are_refused(tmp_path, settings, message):
     with pytest.raises(fedbus.FedbusError, match=message):
         fedbus.simulate(**write_trial(tmp_path, VARIABLES + MAIN) | settings)
+
+
+def test_the_report_has_given_coefficients_advice_on_bands_and_the_limits_of_hiding(tmp_path):
+    bands = MAIN.replace("age", "cut(days, c(1, 50, 100))")
+    given = MAIN.replace("models", "validations") + 'coefficients = { "(Intercept)" = -3, armdrug = 0, age = 0.0512 }'
+    plan = f'baseline.columns = ["age > 87"]\n{VARIABLES}{bands}{given}'
+    page = Paper(result_of(fedbus.simulate(**write_trial(tmp_path, plan), approve_small_cells=True)), "trial").page()
+    for text in ("<td>0.0512</td>", "main.<wbr/>calibration", "include.lowest", "may still follow", "can still appear"):
+        assert text in page

@@ -2,7 +2,7 @@
 
 The likelihood is *flat* in a direction if columns are constant or aliased, and it becomes flat where they separate the
 outcomes. Only the other directions have to converge. A coefficient has an estimate if no flat direction changes it.
-All declared levels keep their columns, so a site without the reference level has no estimate for the other levels.
+All sites use the same columns, so a site without the reference level has no estimate for the other levels.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from fedbus.agents.core.fits.derivatives import Derivatives
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.newton import NewtonStep, newton_step
 from fedbus.agents.core.studies.analysis import StepGuard
-from fedbus.agents.core.studies.models.design import DesignColumn, design_columns
+from fedbus.agents.core.studies.models.design import DesignColumn, UsedLevels, design_columns
 from fedbus.agents.core.studies.models.likelihoods import Evaluation, Likelihood
 from fedbus.agents.core.studies.models.reasons import FEWEST_CLUSTERS
 from fedbus.agents.core.studies.models.rows import RegressionRows
@@ -57,11 +57,11 @@ class _Optimum(NamedTuple):
     flat: Floats
 
 
-def own_estimates(rows: RegressionRows, guard: StepGuard) -> dict[DesignColumn, OwnEstimate]:
+def own_estimates(rows: RegressionRows, used: UsedLevels, guard: StepGuard) -> dict[DesignColumn, OwnEstimate]:
     """Return the estimates of the columns for which the site is able."""
     if rows.family.has_no_estimate(len(rows), rows.events.sum()):
         return {}
-    columns = design_columns(rows.regression.terms)
+    columns = design_columns(rows.regression.terms, used)
     design = rows.design(columns)
     scales = [_scale_of(values) for values in design]
     for values, scale in zip(design, scales, strict=True):

@@ -51,6 +51,8 @@ ScoreSums = Callable[[ScoreState, StepGuard], Floats]
 class Score(ABC):
     """One figure of a validation. It advances like an ``Analysis``, and can be refused by itself."""
 
+    first_state = ScoreState()
+
     def __init__(self, key: str, label: str, method: str) -> None:
         self.key = key
         self.label = label
@@ -167,6 +169,12 @@ class _Concordance(_Ratio):
             raise AnalysisRefusedError("no_pairs")
 
 
+class _ConcordanceOfRates(_Concordance):
+    """It is refused at once. An event can end the follow-up, so a good model can expect fewer in the rows with one."""
+
+    first_state = ScoreState(refusal="exposure")
+
+
 def _ranks(predictors: Floats) -> Floats:
     if not len(predictors):
         return predictors
@@ -218,6 +226,8 @@ def scores_of(entry: ValidationEntry, plan: StudyPlan) -> Iterator[Score]:
 
     if family.is_binary:
         yield _Concordance("auc", "AUC within sites", _OF_PAIRS)
+    elif family.has_counts and entry.regression.offset:
+        yield _ConcordanceOfRates("concordance", "Concordance", _OF_PAIRS)
     else:
         yield _Concordance("concordance", "Concordance within sites", _OF_PAIRS)
     if family.has_counts:

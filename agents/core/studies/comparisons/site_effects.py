@@ -12,11 +12,12 @@ from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.studies.analysis import Analysis, Part, SmallCount, StepGuard
 from fedbus.agents.core.studies.comparisons.meta_analysis import Pooling, Stage, pooled
 from fedbus.agents.core.studies.comparisons.own_fit import OwnEstimate, own_estimates
+from fedbus.agents.core.studies.comparisons.survey import Findings, Survey
 from fedbus.agents.core.studies.expressions import Frame, Mask
 from fedbus.agents.core.studies.models.counts import RegressionCounts
-from fedbus.agents.core.studies.models.design import DesignColumn, design_columns, term_label, term_name
-from fedbus.agents.core.studies.models.families import FAMILIES
-from fedbus.agents.core.studies.models.reasons import FEWEST_CLUSTERS, REASONS
+from fedbus.agents.core.studies.models.design import DesignColumn, term_label, term_name
+from fedbus.agents.core.studies.models.families import FAMILIES, RISK_RATIO, may_model_risks
+from fedbus.agents.core.studies.models.reasons import FEWEST_CLUSTERS, REASONS, WIDE_RISK_INTERVALS
 from fedbus.agents.core.studies.models.rows import RegressionRows
 from fedbus.agents.core.studies.plan import SiteEffectsEntry
 from fedbus.agents.core.studies.refusals import AnalysisRefusedError
@@ -41,21 +42,35 @@ class _Slot(Frozen):
 
 
 class SiteEffectsState(Frozen):
-    """After the first round, it has a pooling for each coefficient, and without masks a slot for each site."""
+    """The findings come first, then a pooling for each coefficient, and without masks a slot for each site."""
 
     poolings: tuple[Pooling, ...] = ()
     slots: tuple[_Slot, ...] = ()
+    findings: Findings | None = None
+
+    @property
+    def models_risks(self) -> bool:
+        """Whether the effects are risk ratios."""
+        return bool(self.findings and self.findings.models_risks)
+
+    @property
+    def is_first(self) -> bool:
+        """Whether it asks for the survey."""
+        return not (self.findings or self.poolings)
 
 
 class _Exchange(ABC):
-    """How the estimates of so many coefficients and sites reach the aggregator."""
+    """How the estimates of so many sites reach the aggregator."""
 
     releases: str
     fewest_sites: int
 
-    def __init__(self, coefficients: int, sites: int) -> None:
-        self._coefficients = coefficients
+    def __init__(self, survey: Survey, sites: int) -> None:
+        self._survey = survey
         self._sites = sites
+
+    def _coefficients(self, state: SiteEffectsState) -> int:
+        return len(self._survey.columns(state.findings))
 
     @abstractmethod
     def length(self, state: SiteEffectsState) -> int:
@@ -77,7 +92,7 @@ class _InSlots(_Exchange):
     fewest_sites = FEWEST_ABLE_SITES
 
     def length(self, state: SiteEffectsState) -> int:
-        return 0 if state.poolings else self._sites * (1 + 2 * self._coefficients)
+        return 0 if state.poolings else self._sites * (1 + 2 * self._coefficients(state))
 
     def numbers(self, state: SiteEffectsState, site: int, rows: int, estimates: _Estimates) -> Floats:
         slots = np.zeros(self.length(state)).reshape(self._sites, -1)
@@ -93,7 +108,7 @@ class _InSlots(_Exchange):
             slots.append(_Slot(rows=round(numbers[0]), estimates=estimates))
         by_coefficient = zip(*(slot.estimates for slot in slots), strict=True)
         poolings = tuple(pooled(of_sites, self.fewest_sites) for of_sites in by_coefficient)
-        return SiteEffectsState(poolings=poolings, slots=tuple(slots))
+        return SiteEffectsState(findings=state.findings, poolings=poolings, slots=tuple(slots))
 
 
 class _InTotals(_Exchange):
@@ -106,7 +121,7 @@ class _InTotals(_Exchange):
     fewest_sites = FEWEST_ABLE_MASKED_SITES
 
     def _poolings(self, state: SiteEffectsState) -> tuple[Pooling, ...]:
-        return state.poolings or (Pooling(),) * self._coefficients
+        return state.poolings or (Pooling(),) * self._coefficients(state)
 
     def length(self, state: SiteEffectsState) -> int:
         return sum(pooling.length for pooling in self._poolings(state))
@@ -122,16 +137,16 @@ class _InTotals(_Exchange):
         for pooling in self._poolings(state):
             sums, total = np.split(total, [pooling.length])
             poolings.append(pooling.advanced(sums, self.fewest_sites))
-        return SiteEffectsState(poolings=tuple(poolings))
+        return SiteEffectsState(findings=state.findings, poolings=tuple(poolings))
 
 
 class _SiteEffectsPart(Part[SiteEffectsState]):
-    def __init__(self, rows: RegressionRows, site: int, columns: Sequence[DesignColumn], exchange: _Exchange) -> None:
+    def __init__(self, rows: RegressionRows, site: int, survey: Survey, exchange: _Exchange) -> None:
         self._rows = rows
         self._site = site
-        self._columns = columns
+        self._survey = survey
         self._exchange = exchange
-        self._estimates: _Estimates | None = None
+        self._estimates: dict[Findings | None, _Estimates] = {}
         self._answered: dict[tuple[int, Stage], Pooling] = {}
 
     def subsets(self) -> Mapping[str, Mask]:
@@ -141,15 +156,24 @@ class _SiteEffectsPart(Part[SiteEffectsState]):
         return RegressionCounts(self._rows.regression).of(self._rows)
 
     def sums(self, state: SiteEffectsState, guard: StepGuard) -> Floats:
+        if state.is_first:
+            return self._survey.of(self._rows)
         # Totals for many values of τ² would determine the estimates of more sites.
         for index, pooling in enumerate(state.poolings):
             if self._answered.setdefault((index, pooling.stage), pooling) != pooling:
                 raise ValueError("the state repeats a stage with other weights")
         with np.errstate(all="ignore"):
-            if self._estimates is None:
-                by_column = own_estimates(self._rows, guard)
-                self._estimates = [by_column.get(column) for column in self._columns]
-            return widened(self._exchange.numbers(state, self._site, len(self._rows), self._estimates))
+            if state.findings not in self._estimates:
+                self._estimates[state.findings] = self._estimated(state.findings, guard)
+            return widened(self._exchange.numbers(state, self._site, len(self._rows), self._estimates[state.findings]))
+
+    def _estimated(self, findings: Findings | None, guard: StepGuard) -> _Estimates:
+        used = self._survey.used(findings)
+        has_own_levels = all(np.isin(self._rows.values(factor), levels).all() for factor, levels in used.items())
+        if self._estimates or not has_own_levels:
+            raise ValueError("the state has other levels than before, or than the site")
+        by_column = own_estimates(self._rows, used, guard)
+        return [by_column.get(column) for column in self._survey.columns(findings)]
 
 
 class SiteEffectsAnalysis(Analysis[SiteEffectsEntry, SiteEffectsState]):
@@ -164,13 +188,13 @@ class SiteEffectsAnalysis(Analysis[SiteEffectsEntry, SiteEffectsState]):
     }
 
     @cached_property
-    def _columns(self) -> list[DesignColumn]:
-        return [column for column in design_columns(self.entry.regression.terms) if column.term == self.entry.term]
+    def _survey(self) -> Survey:
+        return Survey(self.entry)
 
     @cached_property
     def _exchange(self) -> _Exchange:
         kind = _InTotals if self.plan.is_masked else _InSlots
-        return kind(len(self._columns), len(self.plan.sites))
+        return kind(self._survey, len(self.plan.sites))
 
     @cached_property
     def _counts(self) -> RegressionCounts:
@@ -179,12 +203,13 @@ class SiteEffectsAnalysis(Analysis[SiteEffectsEntry, SiteEffectsState]):
     @property
     def releases(self) -> str:
         """All that a site sends for it."""
-        return self._exchange.releases
+        of_outcome = ", and whether all outcomes are 0 or 1" if may_model_risks(self.entry.regression) else ""
+        return f"{self._exchange.releases}; which levels of the term have rows{of_outcome}"
 
     def part_of(self, frame: Frame) -> Part[SiteEffectsState]:
         """Select a site's complete rows."""
         rows = RegressionRows(self.entry.regression, self.criteria, frame)
-        return _SiteEffectsPart(rows, frame.site, self._columns, self._exchange)
+        return _SiteEffectsPart(rows, frame.site, self._survey, self._exchange)
 
     @property
     def counts_length(self) -> int:
@@ -196,11 +221,13 @@ class SiteEffectsAnalysis(Analysis[SiteEffectsEntry, SiteEffectsState]):
         return self._counts.small_cells(counts, minimum)
 
     def sums_length(self, state: SiteEffectsState) -> int:
-        """Return the length of all slots, or of the open poolings' sums."""
-        return WIDTH * self._exchange.length(state)
+        """Return the length of the survey, of all slots, or of the open poolings' sums."""
+        return self._survey.length if state.is_first else WIDTH * self._exchange.length(state)
 
     def advanced(self, state: SiteEffectsState, total: Floats) -> SiteEffectsState:
         """Return the next state. Raise AnalysisRefusedError if no coefficient has enough able sites."""
+        if state.is_first:
+            return SiteEffectsState(findings=self._survey.findings(total))
         state = self._exchange.advanced(state, narrowed(total))
         if all(pooling.sites < self._exchange.fewest_sites for pooling in state.poolings):
             raise AnalysisRefusedError("few_able_sites", term_name(self.entry.regression.terms[self.entry.term]))
@@ -210,14 +237,14 @@ class SiteEffectsAnalysis(Analysis[SiteEffectsEntry, SiteEffectsState]):
         """Return the meta-analyses of the coefficients with enough able sites."""
         effects = (self._meta_analysis(state, index) for index, pooling in enumerate(state.poolings) if pooling.common)
         return SiteEffectsResult(
-            ratio=FAMILIES[self.entry.regression.family].ratio,
+            ratio=RISK_RATIO if state.models_risks else FAMILIES[self.entry.regression.family].ratio,
             effects=tuple(effects),
             method=tuple(self._method()),
             notes=tuple(self._notes(state)),
         )
 
     def _meta_analysis(self, state: SiteEffectsState, index: int) -> MetaAnalysis:
-        column, pooling = self._columns[index], state.poolings[index]
+        column, pooling = self._survey.columns(state.findings)[index], state.poolings[index]
         assert pooling.common is not None
         assert pooling.random is not None
         slots = dict(zip(self.plan.sites, state.slots, strict=False))
@@ -228,11 +255,9 @@ class SiteEffectsAnalysis(Analysis[SiteEffectsEntry, SiteEffectsState]):
         for site, estimate in able.items():
             share = pooling.weight_of(estimate) / weights
             sites.append(SiteEffect(site=site, rows=slots[site].rows, estimate=wald_estimate(*estimate), weight=share))
-        label = term_label(self.entry.regression.terms[column.term])
-        contrast = " vs ".join(filter(None, [column.level, column.reference]))
         return MetaAnalysis(
             name=column.name,
-            label=f"{label}: {contrast}" if contrast else label,
+            label=self._label(column),
             site_count=pooling.sites,
             sites=tuple(sites),
             left_out=tuple(site for site in slots if site not in able),
@@ -242,6 +267,11 @@ class SiteEffectsAnalysis(Analysis[SiteEffectsEntry, SiteEffectsState]):
             i_squared=pooling.i_squared,
             tau_squared=pooling.tau_squared,
         )
+
+    def _label(self, column: DesignColumn) -> str:
+        label = term_label(self.entry.regression.terms[column.term])
+        contrast = " vs ".join(filter(None, [column.level, column.reference]))
+        return f"{label}: {contrast}" if contrast else label
 
     def _method(self) -> Iterator[str]:
         yield (
@@ -259,8 +289,11 @@ class SiteEffectsAnalysis(Analysis[SiteEffectsEntry, SiteEffectsState]):
             )
 
     def _notes(self, state: SiteEffectsState) -> Iterator[str]:
-        for column, pooling in zip(self._columns, state.poolings, strict=True):
-            able = f"{pooling.sites} of {number_of(len(self.plan.sites), 'sites')} can estimate {column.name} alone"
+        if state.models_risks and self.entry.regression.cluster is None:
+            yield WIDE_RISK_INTERVALS
+        sites = number_of(len(self.plan.sites), "sites")
+        for column, pooling in zip(self._survey.columns(state.findings), state.poolings, strict=True):
+            able = f"{pooling.sites} of {sites} can estimate “{self._label(column)}” alone"
             if not pooling.common:
                 yield f"{able}, and a comparison needs {self._exchange.fewest_sites}."
             elif pooling.sites < len(self.plan.sites):

@@ -31,6 +31,7 @@ _CAUSES = {
     "step": f"at some site, the numbers are extreme or give nearly all weight to a few rows; {_CHECK}",
     "too_small": f"its sums are too close to 0; {_CHECK}",
     "offset": f"the predicted counts are extreme; {_CHECK}",
+    "exposure": "counts over different times of follow-up cannot be ranked; for time to an event, use Surv()",
     "no_pairs": "no site has two rows whose outcomes can be ordered",
     "no_events": "no row has an event",
     "few_clusters": f"its interval needs at least {FEWEST_CLUSTERS} patients",
@@ -53,7 +54,7 @@ class ValidationState(Frozen):
 
 def _blocks(scores: Sequence[Score], state: ValidationState) -> Iterator[tuple[Score, ScoreState, int]]:
     """Yield each score with its state and the length of its sums. Raise ValueError if the state has other scores."""
-    for score, progress in zip(scores, state.scores or [ScoreState()] * len(scores), strict=True):
+    for score, progress in zip(scores, state.scores or [score.first_state for score in scores], strict=True):
         yield score, progress, 0 if progress.refusal else score.sums_length(progress)
 
 

@@ -248,7 +248,11 @@ class BaselineAnalysis(Analysis[BaselineEntry, BaselineState]):
             rows = f"fewer than {minimum} rows" if ungrouped < minimum else number_of(ungrouped, "rows")
             yield f"The table leaves out {rows} without a value of {self.entry.by.label}."
         if any(cell.rows is None for line in lines for cell in line.cells):
-            yield f"Counts below {minimum} are hidden. Figures from which they would follow are hidden or rounded."
+            yield (
+                f"This table hides counts below {minimum}, and hides or rounds its figures that would give them away. "
+                "They may still follow from other results, such as the selection of the rows, a model's rows left out "
+                "for missing values, or numbers at risk."
+            )
         of_numbers = [cell for line in lines if line.kind == "number" for cell in line.cells]
         if any(cell.rows and cell.mean is None for cell in of_numbers):
-            yield f"A mean is hidden if it would reveal the values of fewer than {minimum} rows."
+            yield f"A mean is hidden if this table would otherwise reveal the values of fewer than {minimum} rows."

@@ -15,6 +15,7 @@ from fedbus.agents.core.studies.expressions import Call, Constant, Expression
 from fedbus.agents.core.studies.plan import PlanTerm, PlanVariable
 
 INTERCEPT = "(Intercept)"
+_TIMES = " \N{MULTIPLICATION SIGN} "
 UsedLevels = Mapping[PlanVariable, Sequence[int]]
 """For each factor, the levels that have rows. The first of them is the reference."""
 
@@ -77,8 +78,16 @@ def term_name(term: PlanTerm) -> str:
 
 
 def term_label(term: PlanTerm) -> str:
-    """Return a term's name for readers."""
-    return " \N{MULTIPLICATION SIGN} ".join(variable.label or variable.text for variable in term.variables)
+    """Return a term's name for readers, such as "arm within sex" for the second term of sex / arm."""
+    return " within ".join(filter(None, nesting_of(term)))
+
+
+def nesting_of(term: PlanTerm) -> tuple[str, str]:
+    """Return the label of a term's effect, and that of any groups in each of which it is estimated."""
+    labels = [variable.label or variable.text for variable in term.variables]
+    effect = [label for index, label in enumerate(labels) if index not in term.with_reference]
+    groups = [labels[index] for index in term.with_reference]
+    return _TIMES.join(effect), _TIMES.join(groups)
 
 
 def factors_of(*terms: PlanTerm) -> tuple[PlanVariable, ...]:

@@ -11,9 +11,10 @@ import numpy as np
 
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.row_terms import RowTerms, least_squares_terms, logistic_terms, poisson_terms
-from fedbus.agents.core.studies.plan import ModelFamily
+from fedbus.agents.core.studies.plan import ModelFamily, Regression
 from fedbus.agents.core.studies.refusals import AnalysisRefusedError
 
+RISK_RATIO = "risk ratio"
 _MOST_INTERCEPT_STEPS = 100
 _LAST_INTERCEPT_MOVE = 1e-7
 """After a Newton step of this length, the error is about its square."""
@@ -190,3 +191,8 @@ FAMILIES: dict[ModelFamily, PlanFamily] = {
         has_intercept=False,
     ),
 }
+
+
+def may_model_risks(regression: Regression) -> bool:
+    """Return whether a model gives risk ratios if all its outcomes are 0 or 1."""
+    return FAMILIES[regression.family].has_counts and regression.offset is None

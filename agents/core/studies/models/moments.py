@@ -147,7 +147,7 @@ class Moments:
     def _check_cells(self, tables: _Tables, used: UsedLevels) -> None:
         for factor, levels in used.items():
             if len(levels) < 2:
-                raise AnalysisRefusedError("constant", factor.text)
+                raise AnalysisRefusedError("single_level", factor.text)
         for factors in self._of_factors:
             rows, events = tables[factors]
             for cell in product(*(used[factor] for factor in factors)):

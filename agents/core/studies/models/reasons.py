@@ -3,6 +3,11 @@
 FEWEST_CLUSTERS = 10
 """With fewer, the sandwich estimator is far too small."""
 
+WIDE_RISK_INTERVALS = (
+    "The outcome is only 0 or 1, so Poisson's intervals are too wide. For robust ones, set cluster to a column that "
+    "identifies patients."
+)
+
 REASONS = {
     "not_binary": "{subject} has other values than 0 and 1; write the event as a condition, such as `status == 2`",
     "negative_count": "{subject} has negative values, which are not counts; mark them as missing, or change `family`",
@@ -13,6 +18,7 @@ REASONS = {
     "constant_outcome": "the outcome {subject} is the same in all complete rows; check its coding, or widen `where`",
     "no_freedom": "the model has at least as many coefficients as complete rows; leave terms out, or widen `where`",
     "constant": "{subject} is the same in all complete rows; leave it out, or rescale it if it barely varies",
+    "single_level": "{subject} has the same level in all complete rows; leave it out, or widen `where`",
     "constant_within": "{subject} does not vary within any site or stratum that adds to the estimates; leave it out",
     "empty_cell": "no complete row has {subject}; merge levels, or leave out the interaction",
     "collinear": (

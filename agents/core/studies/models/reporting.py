@@ -9,7 +9,9 @@ import numpy as np
 
 from fedbus.agents.core.fits.algebra import dot, quadratic
 from fedbus.agents.core.fits.effects import usual_step
-from fedbus.agents.core.studies.models.design import INTERCEPT, term_label, term_name
+from fedbus.agents.core.studies.models.design import INTERCEPT, nesting_of, term_label, term_name
+from fedbus.agents.core.studies.models.families import RISK_RATIO, may_model_risks
+from fedbus.agents.core.studies.models.reasons import WIDE_RISK_INTERVALS
 from fedbus.agents.core.studies.models.solving import chi_square
 from fedbus.agents.core.studies.models.state import ModelState, VariantState
 from fedbus.agents.core.studies.models.variants import Layout, Variant, relatives_of
@@ -77,7 +79,7 @@ def result_of(layout: Layout, state: ModelState) -> ModelResult:
         log_likelihood = -pooled.rows / 2 * (math.log(2 * math.pi * main.deviance / pooled.rows) + 1)
         parameters += 1  # R counts the variance.
     result = ModelResult(
-        ratio=family.ratio,
+        ratio=RISK_RATIO if _models_risks(layout) else family.ratio,
         rows=pooled.rows,
         incomplete=pooled.incomplete,
         events=None if family.is_least_squares or pooled.saturated is None else pooled.events,
@@ -90,7 +92,7 @@ def result_of(layout: Layout, state: ModelState) -> ModelResult:
         term_tests=(*_term_tests(layout, main), *_site_test(layout, fits)),
         hazard_tests=tuple(_hazard_tests(layout, main)),
     )
-    notes = (*_on_levels(layout), *_on_errors(layout, main), *_on_omissions(layout, fits, result))
+    notes = (*_on_levels(layout), *_on_terms(layout), *_on_errors(layout, main), *_on_omissions(layout, fits, result))
     return result.model_copy(update={"method": tuple(_method(layout, result)), "notes": notes})
 
 
@@ -167,6 +169,20 @@ def _on_levels(layout: Layout) -> Iterator[str]:
             yield f"No row of this model has {factor.text} = {some_of(unused)}.{reference}"
 
 
+def _on_terms(layout: Layout) -> Iterator[str]:
+    for term in layout.regression.terms:
+        effect, groups = nesting_of(term)
+        if effect and groups:
+            yield (
+                f"The test of {term_label(term)} asks whether {effect} has an effect at any level of {groups}. "
+                "To test whether the effects differ, write the interaction with *."
+            )
+
+
+def _models_risks(layout: Layout) -> bool:
+    return may_model_risks(layout.regression) and _has_single_events(layout)
+
+
 def _has_single_events(layout: Layout) -> bool:
     """Return whether all counts are 0 or 1. Only then does each event add -1 to the saturated log-likelihood."""
     saturated = layout.pooled.saturated
@@ -183,6 +199,8 @@ def _on_errors(layout: Layout, main: _Fitted) -> Iterator[str]:
             f"The counts are overdispersed: Pearson's χ² is {dispersion:,.1f} times its degrees of freedom, so the "
             "intervals are too narrow. For robust ones, set cluster to a column that identifies patients."
         )
+    if _models_risks(layout) and not layout.main.is_clustered:
+        yield WIDE_RISK_INTERVALS
     if layout.main.is_clustered and layout.pooled.patients < _ENOUGH_CLUSTERS:
         yield f"With only {layout.pooled.patients} clusters, the intervals may be too narrow."
     if layout.main.is_clustered and layout.main.tests_hazards:

@@ -15,6 +15,7 @@ from fedbus.agents.core.studies.plan import (
     FlowEntry,
     PlanVariable,
     SiteEffectsEntry,
+    ValidationEntry,
 )
 from fedbus.agents.core.studies.plan_checks import variables_of
 from fedbus.agents.core.studies.results import StudyResult
@@ -37,8 +38,14 @@ def plan_table(study: StudyResult) -> Table:
         label = variable.label if variable else column.name
         name = column.name if label == column.name else f"{column.name} ({label})"
         columns.append(Row(name, ["; ".join(_declaration(column, variable))]))
+    given = []
+    for entry in plan.entries:
+        if isinstance(entry, ValidationEntry) and entry.coefficients:
+            given.append(Row(entry.name, kind="heading"))
+            given += [Row(name, [_as_typed(value)], "level") for name, value in entry.coefficients]
     grids = [
         Grid(["Analysis", "Definition"], analyses, has_texts=True),
+        Grid(["Given coefficient", "Value"], given, has_texts=True),
         Grid(["Variable", "Value"], [Row(name, [value]) for name, value in plan.definitions], has_texts=True),
         Grid(["Column", "Read as"], columns, has_texts=True),
     ]

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import ClassVar, Literal, NamedTuple
 
 from fedbus.tools.analysis.paper.figures.panel import NARROW, WIDE, Panel
 from fedbus.tools.analysis.paper.markup import Markup, element
+
+_AFTER_DOT = re.compile(r"(?<=\.)(?=[^\W\d])")
 
 
 class Row(NamedTuple):
@@ -31,7 +34,7 @@ class Grid(NamedTuple):
         rows = []
         for row in self.rows:
             empty = [""] * (len(self.headings) - 1 - len(row.cells))
-            label = element("th", element("bdi", row.label), scope="row")
+            label = element("th", element("bdi", *_breakable(row.label)), scope="row")
             rows.append(element("tr", label, *map(self._cell, [*row.cells, *empty]), class_=row.kind))
         kind = "texts" if self.has_texts else None
         table = element("table", element("thead", head), element("tbody", *rows), class_=kind)
@@ -39,6 +42,12 @@ class Grid(NamedTuple):
 
     def _cell(self, text: str) -> Markup:
         return element("td", text) if self.has_texts else element("td", *_in_parts(text))
+
+
+def _breakable(name: str) -> list[str]:
+    """Let a long name break after its dots, so that it need not break inside a word."""
+    first, *others = _AFTER_DOT.split(name)
+    return [first, *(piece for part in others for piece in (Markup("<wbr/>"), part))]
 
 
 def _in_parts(text: str) -> list[str]:

@@ -29,7 +29,7 @@ from fedbus.tools.analysis.paper.entries import (
 )
 from fedbus.tools.analysis.paper.figures.calibration import draw_calibration
 from fedbus.tools.analysis.paper.figures.forest import Forest, ForestRow
-from fedbus.tools.analysis.paper.models import condition_text, contrast_text, measure_of, outcome_text
+from fedbus.tools.analysis.paper.models import condition_text, contrast_text, measure_of, outcome_text, outcome_title
 
 _Model = tuple[ModelEntry, ModelResult]
 
@@ -124,7 +124,7 @@ def _site_figure(entry: SiteEffectsEntry, result: SiteEffectsResult, effect: Met
 def validation_table(entry: ValidationEntry, result: ValidationResult) -> Table:
     """Return the scores of given coefficients."""
     rows = [Row(capital(score.label), [interval_text(interval_of(score.estimate))]) for score in result.scores]
-    title = f"Validation for {outcome_text(entry.regression)}: {title_of(entry)}"
+    title = outcome_title(entry, "validation")
     lead = sentences(
         entry.regression.text, subgroup_text(entry), size_text(result.rows, result.events, result.incomplete)
     )
@@ -142,5 +142,5 @@ def validation_blocks(study: StudyResult) -> Iterator[Block]:
                 "On the dashed line they equal the predicted risks",
                 subgroup_text(entry),
             )
-            title = f"Calibration for {outcome_text(entry.regression)}: {title_of(entry)}"
+            title = outcome_title(entry, "calibration")
             yield Figure(title, lead, partial(draw_calibration, result.groups), sentences(*result.notes))

@@ -21,7 +21,8 @@ from fedbus.tools.analysis.paper.entries import finished, sentences, tally
 from fedbus.tools.analysis.paper.markup import Markup, element
 from fedbus.tools.analysis.paper.models import model_table
 
-_ORDER = ("refused", "flow", "baseline", "curves", "model", "site_effects", "validation", "calibration")
+_TOPICS = (("flow", "baseline", "curves"), ("model",), ("site_effects",), ("validation", "calibration"))
+"""The kinds of results in each paragraph of the methods. The first begins with the run itself."""
 _STYLE = Path(__file__).with_name("style.css")
 _PAGE = """<!doctype html>
 <html lang="en" class="fedbus-page">
@@ -63,7 +64,7 @@ class Paper:
         front += [_banner("Warning:", warning) for warning in study.warnings]
         front += [_banner("Refused", line) for line in study.refusals]
         if methods := methods_of(study):
-            front += [element("h2", "Methods"), element("p", methods)]
+            front += [element("h2", "Methods"), *(element("p", paragraph) for paragraph in methods)]
         cards = map(block_html, [*self.blocks, plan_table(study)])
         return element("article", element("section", *front), *cards, class_="fedbus-paper")
 
@@ -75,12 +76,15 @@ def paper_of(view: RunView) -> Paper | None:
     return Paper(view.study_result, view.run, is_rehearsal=view.started.simulated is not None)
 
 
-def methods_of(study: StudyResult) -> str:
-    """Return the paragraph of methods. It is empty if no analysis has a result."""
-    in_order = sorted(study.results, key=lambda result: _ORDER.index(result.kind))
-    results = [result for result in in_order if isinstance(result, Described)]
-    of_results = [sentence for result in results for sentence in result.method]
-    return sentences(*study.method, *of_results) if results else ""
+def methods_of(study: StudyResult) -> list[str]:
+    """Return the paragraphs of methods. There are none if no analysis has a result."""
+    results = [result for result in study.results if isinstance(result, Described)]
+    topics = []
+    for kinds in _TOPICS:
+        in_order = [result for kind in kinds for result in results if result.kind == kind]
+        topics.append([sentence for result in in_order for sentence in result.method])
+    topics[0] = [*study.method, *topics[0]]
+    return [sentences(*topic) for topic in topics if topic] if results else []
 
 
 def _blocks(study: StudyResult) -> Iterator[Block]:

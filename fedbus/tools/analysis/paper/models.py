@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from itertools import groupby
 
-from fedbus.agents.core.studies.plan import ModelEntry, PlanVariable, Regression
+from fedbus.agents.core.studies.plan import CalibrationEntry, ModelEntry, PlanVariable, Regression, ValidationEntry
 from fedbus.agents.core.studies.results.inference import Estimate, Significance
 from fedbus.agents.core.studies.results.models import Coefficient, ModelResult
 from fedbus.data.wording import number_of
@@ -19,7 +19,7 @@ from fedbus.tools.analysis.estimate_text import (
     with_decimals,
 )
 from fedbus.tools.analysis.paper.blocks import Grid, Row, Table
-from fedbus.tools.analysis.paper.entries import capital, sentences, size_text, subgroup_text, term_text, title_of
+from fedbus.tools.analysis.paper.entries import capital, sentences, short_name, size_text, subgroup_text, term_text
 from fedbus.tools.analysis.text_tables import NONE
 
 INTERCEPT = "(Intercept)"
@@ -36,10 +36,15 @@ def outcome_text(regression: Regression) -> str:
     return outcome.label
 
 
+def outcome_title(entry: ModelEntry | ValidationEntry | CalibrationEntry, method: str) -> str:
+    """Return a title such as "Death: validation (model published)"."""
+    name = entry.label or f"model {short_name(entry)}"
+    return f"{outcome_text(entry.regression)}: {method} ({name})"
+
+
 def model_title(entry: ModelEntry) -> str:
-    """Return a title such as "Logistic regression of Death: adjusted"."""
-    regression = entry.regression
-    return f"{capital(_FAMILIES[regression.family])} regression of {outcome_text(regression)}: {title_of(entry)}"
+    """Return a title such as "Death: logistic regression (model adjusted)"."""
+    return outcome_title(entry, f"{_FAMILIES[entry.regression.family]} regression")
 
 
 def measure_of(ratio: str) -> str:

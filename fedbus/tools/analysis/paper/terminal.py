@@ -13,7 +13,7 @@ from fedbus.agents.core.studies.results.descriptions import CurvesResult
 from fedbus.agents.core.studies.results.models import ModelResult
 from fedbus.data.wording import one_line
 from fedbus.tools.analysis.estimate_text import interval_of, interval_text, significance_text
-from fedbus.tools.analysis.paper.entries import finished, size_text, subgroup_text, tally
+from fedbus.tools.analysis.paper.entries import finished, sentences, size_text, subgroup_text, tally
 from fedbus.tools.analysis.paper.models import (
     condition_text,
     contrast_text,
@@ -32,7 +32,7 @@ def study_summary(study: StudyResult) -> Iterator[str | Table]:
     """Yield the main estimates. Refusals and warnings come last, where they do not scroll away."""
     for entry, result in finished(study, ModelEntry, ModelResult):
         yield ""
-        yield one_line(f"{model_title(entry)} ({size_text(result.rows, result.events)}) {subgroup_text(entry)}".strip())
+        yield one_line(sentences(model_title(entry), size_text(result.rows, result.events), subgroup_text(entry)))
         yield _effects(entry, result)
         yield from map(one_line, result.notes)
     yield ""

@@ -25,11 +25,12 @@ def text_of(file):
 
 
 def test_blocks_are_numbered_in_the_order_of_a_paper():
-    beginnings = ["Figure 1. Selection", "Table 1. Characteristics", "Figure 2. Survival", "Table 2. Logistic"]
+    beginnings = ["Figure 1. Selection", "Table 1. Characteristics", "Figure 2. Survival", "Table 2. died"]
+    assert PAPER.blocks[3].title.endswith("died: logistic regression (model adjusted)")
     for block, beginning in zip(PAPER.blocks, beginnings, strict=False):
         assert block.title.startswith(beginning)
     assert re.search("Rows repeat.*models.rare: hospital-3.*Methods.*Figure 1.*missing if 999", PAPER.page())
-    assert methods_of(STUDY) == "Sites sent sums. Models were logistic."
+    assert methods_of(STUDY) == ["Sites sent sums.", "Models were logistic."]
 
 
 def test_the_table_of_patients_adds_nothing_to_hidden_counts():
@@ -91,6 +92,8 @@ def test_the_terminal_ends_with_refusals_and_obeys_no_label(capsys):
     [
         ((-0.1, -0.3, 0.1), True, "0.90 (0.74 to 1.11)"),
         ((0.003, 0.001, 0.005), True, "1.0030 (1.0010 to 1.0050)"),
+        ((-2.9, -3.1, -2.7), True, "0.055 (0.045 to 0.067)"),
+        ((1.37, 0.864, 1.88), False, "1.37 (0.86 to 1.88)"),
         ((0, -800, 800), True, "1.00 (0 to ∞)"),
         ((120.02, 120.0, 120.04), False, "120.02 (120.00 to 120.04)"),
         ((0, 0, 0), False, "0 (0 to 0)"),

@@ -135,3 +135,9 @@ def test_unsupported_formula_is_refused_with_what_to_write(analyst, formula, adv
 )
 def test_unsupported_criterion_is_refused_with_what_to_write(analyst, criterion, advice):
     assert advice in analyst.mistakes(model("days ~ age", where=criterion), is_masked=True)
+
+
+def test_strata_absorb_their_main_term_and_a_date_names_its_unit(analyst):
+    terms = analyst.read(model("Surv(days, died) ~ start * sex + strata(sex)")).entries[0].regression.terms
+    assert [column.name for column in design_columns(terms)] == ["start", "start:sexM"]
+    assert terms[0].variables[0].label == "start in days"

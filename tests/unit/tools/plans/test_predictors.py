@@ -63,3 +63,11 @@ def test_file_with_several_models_needs_a_choice(analyst):
     assert "choose from 'main', 'crude'" in analyst.mistakes(validation(coefficients="two.csv"))
     assert "no common intercept" in analyst.mistakes(validation(coefficients="two.csv", model="crude"))
     analyst.read(validation(coefficients="two.csv", model="main"))
+
+
+def test_a_level_that_the_earlier_fit_lacks_is_unfit(analyst):
+    (analyst.folder / "subgroup.csv").write_text(OF_A_PLAN + "main,armMedium,low,3,died=yes,binomial\n")
+    values = predictor(analyst, validation(f"{FORMULA} + arm", coefficients="subgroup.csv"))
+    expected = analyst.table.eval("-2 + `ph.ecog` / 2 + (smokes == 'Y') / 4 + (sex == 'M') + 3 * (arm == 'Medium')")
+    np.testing.assert_allclose(values, expected.mask(analyst.table.arm == "control", np.inf))
+    assert "has no arm = 'control'" in " ".join(analyst.notes)

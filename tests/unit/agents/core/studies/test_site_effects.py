@@ -108,7 +108,7 @@ def test_masks_need_four_able_sites_for_each_coefficient():
     first, *others = tables_of(4)
     result = analysed(SiteEffectsAnalysis, entry_of(), [first[first.arm != 2], *others], is_masked=True)
     assert [effect.name for effect in result.effects] == ["armB"]
-    assert result.notes == ("3 of 4 sites can estimate armC alone, and a comparison needs 4.",)
+    assert result.notes == ("3 of 4 sites can estimate “arm: C vs A” alone, and a comparison needs 4.",)
     with pytest.raises(AnalysisRefusedError, match="few_able_sites"):
         analysed(SiteEffectsAnalysis, entry_of(), [first[first.arm != 0], *others], is_masked=True)
 
@@ -126,3 +126,21 @@ def test_a_site_sends_no_totals_for_three_sites_or_for_a_second_tau():
     ask(stage="random", sites=4, tau_squared=1)
     with pytest.raises(ValueError, match="other weights"):
         ask(stage="random", sites=4, tau_squared=2)
+
+
+@pytest.mark.parametrize("is_masked", [False, True])
+def test_the_reference_and_the_ratio_are_those_of_the_pooled_model(is_masked):
+    tables = [table.assign(poisson=table.binomial).query("arm < 2") for table in tables_of(4)]
+    expected = analysed(SiteEffectsAnalysis, entry_of("poisson"), tables).effects[0].common
+    shifted = [table.assign(arm=table.arm + 1) for table in tables]
+    result = analysed(SiteEffectsAnalysis, entry_of("poisson"), shifted, is_masked=is_masked)
+    (effect,) = result.effects
+    assert (effect.label, result.ratio) == ("arm: C vs B", "risk ratio")
+    assert near(effect.common) == (expected.value, expected.standard_error)
+
+
+def test_a_state_cannot_merge_a_level_of_the_site_into_the_reference():
+    plan = StudyPlan.model_construct(sites=tuple("ab"))
+    part = SiteEffectsAnalysis(entry_of(), plan).part_of(*frames_of(tables_of(1)))
+    with pytest.raises(ValueError, match="other levels"):
+        part.sums(SiteEffectsState(findings={"unused": [[0]], "models_risks": False}), lambda support: None)

@@ -154,3 +154,9 @@ def test_the_plot_has_the_pooled_bands_and_merges_small_ones(table):
     analysis = CalibrationAnalysis(entry, StudyPlan.model_construct())
     (cell,) = analysis.small_cells(analysis.part_of(*frames_of([table])).counts(), 10)
     assert "a predicted risk of 80 to 90 %" in cell.counts
+
+
+def test_counts_over_different_times_get_no_concordance(table):
+    scores, (note,) = validated(table, regression_of("poisson", offset=variable("log_time")))
+    assert list(scores) == ["slope", "intercept", "observed_expected"]
+    assert "follow-up" in note

@@ -175,7 +175,7 @@ def test_deaths_in_person_time_are_not_called_overdispersed():
         ("gaussian", {"age": np.nan}, "no_complete_rows", ""),
         ("gaussian", {"age": TABLE.age[:4]}, "no_freedom", ""),
         ("gaussian", {"age": 0.1}, "constant", "age"),
-        ("gaussian", {"sex": 1}, "constant", "sex"),
+        ("gaussian", {"sex": 1}, "single_level", "sex"),
         ("gaussian", {"age": 3 * TABLE.sex + 1}, "collinear", "age, sexm"),
         ("gaussian", {"sex": TABLE.sex | (TABLE.arm == 0)}, "empty_cell", "arm = a and sex = f"),
         ("gaussian", {"weight": TABLE.age + TABLE.exposure}, "perfect_fit", "weight"),
@@ -231,3 +231,20 @@ def test_a_site_rejects_a_state_that_does_not_fit_the_plan(changes):
 
     with pytest.raises(ValueError, match="than the plan"):
         part.sums(ModelState(pooled=state.pooled.model_copy(update=changes), variants=state.variants), None)
+
+
+def test_a_nested_term_does_not_read_as_an_interaction():
+    result = fitted(TABLE, "gaussian", "sex", PlanTerm(variables=map(column, ["sex", "arm"]), with_reference=[0]))
+
+    assert result.coefficients[-1].label == "arm within sex"
+    assert "whether arm has an effect at any level of sex" in result.notes[0]
+
+
+def test_poisson_gives_risk_ratios_only_for_single_events_without_an_offset():
+    table = TABLE.assign(visits=TABLE.ill)
+    plain, robust = fitted(table, "poisson"), fitted(table, "poisson", cluster="id")
+
+    assert plain.ratio == robust.ratio == "risk ratio"
+    assert "too wide" in plain.notes[0]
+    assert not robust.notes
+    assert fitted(TABLE, "poisson").ratio == fitted(table, "poisson", offset=OFFSET).ratio == "rate ratio"
