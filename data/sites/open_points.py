@@ -102,4 +102,15 @@ def shown_codes(columns: BySite) -> list[str]:
                 rows[number] += count
     values = sorted(rows)
     codes = far_codes(np.array(values), np.array([rows[value] for value in values]), usual=(0, math.inf))
-    return [f"{code:.10g}" for code in codes]
+    return [f"{code:.10g}" for code in codes if not _may_be_in_tail(code, columns)]
+
+
+def _may_be_in_tail(code: float, columns: BySite) -> bool:
+    """Return whether a digit may only seem far, because each site that names it hides enough cells to fill the gap."""
+    is_digit = len(f"{code:g}") == 1
+    return is_digit and all(
+        column.hidden >= count
+        for column in columns.values()
+        for word, count in (column.frequent or {}).items()
+        if number_in(word) == code
+    )

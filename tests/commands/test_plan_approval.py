@@ -7,9 +7,9 @@ import asyncio
 import pandas as pd
 import pytest
 
-from fedbus.agents.core.schemas.events import UserJoined
+from fedbus.agents.core.schemas.events import UpdateSubmitted, UserJoined
 from tests.commands.conftest import Shell
-from tests.commands.federation import Federation, patients
+from tests.commands.federation import Federation, only, patients
 
 PLAN = """
 [models.all]
@@ -43,17 +43,25 @@ async def test_one_approval_at_each_site_decides_on_a_plan(shell: Shell) -> None
 
     await federation.start("paper", "--plan", "plan.toml")
     watch = await shell.start("watch", "paper")
+    await watch.says("lyon waits for its operator's decision")
     await watch.says("models.younger: waiting at lyon")
     await federation.until("paper", UserJoined, user="bern", problem="undecided")
     screen = await shell.run("site", "studies", "paper", "-o", "bern", COLUMNS="200")
     assert "- analysis 2: exposed: " in screen
-    assert "to answer only the others: fedbus site approve paper" in screen
+    assert "and answer the others: fedbus site approve paper" in screen
     screen = await shell.run("site", "studies", "paper", "-o", "lyon", COLUMNS="200")
     assert "analysis 3: only 1 row apart: the rows here, and rows that went into the study odds" in screen
 
+    assert "this refuses analysis 3 for all sites" in await shell.run("site", "approve", "paper", "-o", "lyon")
+    await federation.until("paper", UpdateSubmitted, user="lyon")
+    assert "too late" in await shell.run("site", "approve", "paper", "--small-cells", "-o", "lyon", code=2)
+    assert "too late" in await shell.run("site", "studies", "paper", "-o", "lyon")
     await shell.run("site", "approve", "paper", "--small-cells", "-o", "bern")
-    await shell.run("site", "approve", "paper", "-o", "lyon")
     await federation.sites["lyon"].says("the report is in")
     assert {*pd.read_csv(shell.folder / "lyon/paper/report/coefficients.csv").model} == {"all", "exposed"}
+    report = (shell.folder / "lyon/paper/report/report.html").read_text()
+    assert "At lyon, a set of rows" in report
+    assert "except at 1 site that waived it" in report
+    assert {update.metrics.examples for update in only(UpdateSubmitted, await federation.until("paper"))} == {1}
     audit = await shell.run("site", "audit", "-o", "lyon", COLUMNS="200")
-    assert "paper: joined, and sent its number of examples (200); withholds analysis 3" in audit
+    assert "paper: joined; withholds analysis 3" in audit

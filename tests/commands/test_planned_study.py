@@ -59,6 +59,11 @@ async def test_a_researcher_repeats_a_plan_with_other_sites_and_another_file(she
     assert "--model linear" in refused
     assert "--sites bern,lyon" in refused
 
+    (shell.folder / "typo.toml").write_text(MAIN.replace("arm + age", "`arm` + agee") + '"a\\n\\u001b[2J" = 1')
+    mistakes = await shell.run(*start, "typo", "--sites", "bern", "--plan", "typo.toml", code=1)
+    assert "\n      ill ~ `arm` + agee\n                    ^" in mistakes
+    assert "\x1b" not in mistakes
+
     await shell.run(*start, "first", "--sites", "bern,lyon", "--plan", "plan.toml")
     await federation.until("first", UserJoined, user="lyon", problem="inexact")
     await shell.run("site", "approve", "first", "-o", "lyon")

@@ -98,7 +98,7 @@ PLAN_ADVICE: dict[RemarkKind, str] = {
     "missing_column": "a site renames a column with --map, and releases one that looks like an id with --allow. "
     "In a rehearsal, rename it in the files",
     "unfit": "the site's log names the values that do not fit. Declare them under [variables], as 'categories' or as "
-    "'missing', or exclude their rows with 'where'",
+    "'missing', or exclude their rows with 'where'. The site can correct a misspelling with --map",
 }
 """What the analyst can change about the obstacles of a plan."""
 

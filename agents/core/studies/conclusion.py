@@ -66,16 +66,23 @@ def _method(study: StudyModel, run: Circumstances) -> Iterator[str]:
     elif study.plan.is_masked:
         yield "The sites masked their sums (secure aggregation), so that the coordinator received only their totals."
 
+    approving = sum(answer.has_approved_small_cells for answer in run.answers.values())
     minima = sorted({answer.min_count for answer in run.answers.values()})
     if shared := run.config.share_min_count:
         yield f"A minimum cell size of {shared} applied to the total of all sites."
     elif run.minimum > 1:
         size = minima[0] if len(minima) == 1 else f"{minima[0]} to {minima[-1]}"
-        yield f"A minimum cell size of {size} applied at each site."
+        if approving == len(study.plan.sites):
+            yield f"Every site waived its minimum cell size of {size} for the sums that it sent."
+        else:
+            exception = f", except at {number_of(approving, 'sites')} that waived it" if approving else ""
+            yield f"A minimum cell size of {size} applied at each site{exception}."
     if run.minimum > 1:
         yield "Smaller counts, such as those of rows left out, can still appear in the results or follow from them."
-    if approving := sum(answer.has_approved_small_cells for answer in run.answers.values()):
+    if approving and shared:
         yield f"Smaller cells were approved for this study at {number_of(approving, 'sites')}."
+    if criteria := "; ".join(criterion.label or criterion.text for criterion in study.plan.where):
+        yield one_line(f"Only rows that met these criteria were analysed: {criteria}.")
 
 
 def _warnings(names: dict[int, str], run: Circumstances) -> Iterator[str]:

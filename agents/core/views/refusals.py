@@ -39,7 +39,8 @@ LIVE = NextCommands(
     "#small-sites). Then: fedbus run cancel {run} && fedbus run start --from {run} --masked --helper NAME "
     "--share-min-count {minimum} --start-round",
     leave_out="fedbus run cancel {run} && fedbus run start --from {run} --sites {others} --start-round",
-    replace='the site corrects its file, or joins again with --map "COLUMN:OLD=NEW"; its log names the cells',
+    replace='the site joins again with --map "COLUMN:OLD=NEW", because it would hold back a file with only a few '
+    "edited rows; its log names the cells",
 )
 IN_REHEARSAL = NextCommands(
     approve="pass approve_small_cells=True",

@@ -131,8 +131,8 @@ This saves about a second."""
 
 _TyperError: type[Exception] = next(base for base in typer.BadParameter.__mro__ if base.__base__ is Exception)
 """The base of typer's errors. Older versions of typer take it from click, and do not export it."""
-_WITH_TRACEBACKS = ("own_code", "site_problem")
-"""Codes of the errors that can quote a traceback of the user's code, and so keep their line breaks."""
+_WITH_LINES = ("own_code", "site_problem", "plan_invalid")
+"""Codes of the errors that can quote a traceback of the user's code or list mistakes, and so keep their line breaks."""
 
 
 class FileProblemError(FedbusError):
@@ -232,7 +232,7 @@ def _check_variables() -> None:
 def _print_error(error: FedbusError) -> None:
     text = f"fedbus: {error.message} [{error.code}]"
     lines = [text]
-    if error.code in _WITH_TRACEBACKS:
+    if error.code in _WITH_LINES:
         # With the indent, quoted text cannot pose as another message.
         lines = text.replace("\n", "\n  ").split("\n")
     if error.hint:

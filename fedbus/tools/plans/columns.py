@@ -206,7 +206,9 @@ class PlanColumn:
             raise MistakeError(f"{finding}; list all codes under categories or missing")
 
     def _no_and_yes(self, names: Mapping[str, str]) -> tuple[Category, ...]:
-        if not names:
+        if not names and self._declaration.type == "yes-no":
+            names = {"no": "no", "yes": "yes"}
+        elif not names:
             words = [word for word in self._words if truth_of(word) is not None]
             if not are_yes_and_no(words):
                 pairs = (pair for pair in _USUAL_PAIRS if {*pair} & {*self._words})

@@ -105,6 +105,9 @@ def _name_in_design(given: str, names: Sequence[str], formula: ModelFormula) -> 
 
 def _spellings(given: str, formula: ModelFormula) -> Iterator[str]:
     yield given
+    if ":" in given:
+        # Each level of an interaction can have another spelling. The last one is the plan's.
+        yield ":".join([*_spellings(part, formula)][-1] for part in given.split(":"))
     for text, value in formula.values.items():
         if given.startswith(text) and (level := level_named(value, given.removeprefix(text))):
             yield text + level
@@ -116,7 +119,9 @@ def _bare(name: str) -> str:
 
 def _check_reference(column: DesignColumn, reference: str, formula: ModelFormula) -> None:
     factors = [formula.values[coding.variable.text] for coding in column.codings if coding.reference is not None]
-    is_respelt = len(factors) == 1 and level_named(factors[0], reference) == column.reference
+    words = reference.split(", ", len(factors) - 1)
+    levels = [level_named(factor, word) or word for factor, word in zip(factors, words, strict=False)]
+    is_respelt = bool(factors) and ", ".join(levels) == column.reference
     if reference != column.reference and not is_respelt:
         raise MistakeError(
             f"the earlier fit compares {column.name} with {quoted(reference)}, but this plan with "

@@ -159,7 +159,7 @@ async def _with_new_plan(
 
     run = resolve_and_check(changes, earlier=started.config)
     path = Path(str(changes.written(fields.PLAN_FILE)))
-    return with_plan(run, path, await summaries_for_plan(bus, run.config.sites), note)
+    return with_plan(run, path, await summaries_for_plan(bus, run.config.sites, started.config), note)
 
 
 async def _with_same_data(bus: EventBus, started: RunStarted, model: Ref, changes: Draft) -> PreparedRun:

@@ -38,21 +38,28 @@ from fedbus.tools.run_control.site_lookup import SiteDirectory, site_states
 _SHOWN_SITES = 20
 
 
-async def summaries_for_plan(bus: EventBus, sites: Sequence[str]) -> dict[str, bytes]:
+async def summaries_for_plan(bus: EventBus, sites: Sequence[str], earlier: RunConfig | None = None) -> dict[str, bytes]:
     """Return the summaries that these sites have sent. Raise WrongUsageError if one has a privacy budget."""
     assert isinstance(bus, Bus | SiteDirectory)
     states = [state for state in await site_states(bus) if state.site in sites]
-    _refuse_budgets(states)
+    _refuse_budgets(states, earlier)
     offering = [state for state in states if state.withheld != "declined"]
     return {state.site: await bus.objects.get(state.summary) for state in offering if state.summary}
 
 
-def _refuse_budgets(states: Sequence[SiteState]) -> None:
+def _refuse_budgets(states: Sequence[SiteState], earlier: RunConfig | None) -> None:
     with_budget = [state.site for state in states if state.budget]
     others = [state.site for state in states if not state.budget]
     if with_budget:
         hint = "fit one model with noise: `sources.model=linear` with `sources.like=schema.json`"
-        if others:
+        if earlier:
+            hint = f"without --from, {hint}"
+        if others and earlier and earlier.share_min_count:
+            hint += (
+                f", or start another plan with `sites={','.join(others)}` `sources.plan=FILE`. Do not repeat this one "
+                "with fewer sites: with its shared minimum, the difference would show the small cells of those left out"
+            )
+        elif others:
             hint += f"; or leave these sites out: `sites={','.join(others)}`"
         names = listed(with_budget, _SHOWN_SITES)
         raise WrongUsageError(f"a plan has no noise, so the privacy budget of {names} does not allow it", hint=hint)
@@ -74,7 +81,7 @@ def with_plan(run: PreparedRun, path: Path, summaries: Mapping[str, bytes], note
 
 async def adapted_study(run: PreparedRun, states: Sequence[SiteState], objects: Objects) -> PreparedRun:
     """Give the stored plan of an earlier run the new run's sites and masks. Raise FedbusError if it cannot run."""
-    _refuse_budgets(states)
+    _refuse_budgets(states, run.earlier)
     content = await base_model_of(run, objects) if isinstance(run.sources, RunObjects) else None
     if content is None:
         return run

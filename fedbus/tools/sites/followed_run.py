@@ -254,6 +254,7 @@ class FollowedRun:
             if cells is not None:
                 request.small_cells = [*cells.small]
                 request.misfits = [*cells.misfits]
+                request.at_stake = cells.at_stake
         consent = Consent(site.book, site.book.enter(request))
         for misfit in request.misfits:
             log.warning("%s: %s", self._run, misfit)
@@ -303,7 +304,7 @@ class FollowedRun:
         version.remember()
         self._version = version
         if (cells := self._participant.own_cells) is not None:
-            self._site.book.note_cells(self._run, cells.small, cells.misfits)
+            self._site.book.note_cells(self._run, cells.small, cells.misfits, cells.at_stake)
         return self._participant
 
     async def _check_unchanged(self, version: DataVersion) -> None:
@@ -354,16 +355,16 @@ class FollowedRun:
         """Log what the study does, and tell the coordinator that the site takes part."""
         for line in await self._in_thread("reading the study", partial(describe_study, participant.run)):
             log.info("%s: %s", self._run, line)
+        if participant.run.started.config.is_study and (cells := participant.own_cells):
+            # The report refers to this log for the causes of a refusal.
+            for sentence in (*cells.small, *cells.misfits):
+                log.info("%s: %s", self._run, sentence)
         joined = participant.joined
         await self._site.gateway.send(joined, self.check_consent)
         self._stage = _Stage.JOINED
         self._waiting = None
         self._site.book.note_progress(self._run, "running")
-        counts = ""
-        if joined.examples:
-            counts = f" with {joined.examples:,} examples"
-            if participant.run.started.config.learning.has_scores:
-                counts += f", and {joined.held_out or 0:,} held out"
+        counts = f" with {joined.examples:,} examples, and {joined.held_out or 0:,} held out" if joined.examples else ""
         log.info("%s: joined%s", self._run, counts)
 
     # Step 4: the rounds
@@ -451,7 +452,11 @@ class FollowedRun:
         self._consent.admit_task(participant.run.started, task, spec, helpers)
         # In a run with helpers, the encoder also masks the update.
         encoder = uploads_for(spec, helpers)
-        return encoder.encode(task, participant.train(task, spec, check_both))
+        upload = encoder.encode(task, participant.train(task, spec, check_both))
+        if participant.run.started.config.is_study and not participant.run.has_approved_small_cells:
+            self.check_consent()
+            self._site.book.note_update_without_small_cells(self._run)
+        return upload
 
     async def _why_not_trained(self, check: Callable[[], None]) -> Exception:
         """Return the error for a task of a run in which the site no longer takes part."""

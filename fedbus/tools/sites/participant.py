@@ -52,10 +52,14 @@ class SiteScores(NamedTuple):
 
 
 class OwnCells(NamedTuple):
-    """Sentences with exact counts, which only the site's operator sees."""
+    """Sentences with exact counts, which only the site's operator sees.
+
+    ``at_stake`` names the analyses of a plan that the site answers only with ``--small-cells``.
+    """
 
     small: Sequence[str] = ()
     misfits: Sequence[str] = ()
+    at_stake: str = ""
 
 
 class Participant:

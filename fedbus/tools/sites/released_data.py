@@ -87,7 +87,9 @@ class ComparedRows:
                 f"they differ by only {number_of(count, 'rows')} from those on which it answered on "
                 f"{released:%Y-%m-%d}, and the difference of two answers would reveal that change. Restore the earlier "
                 f"data, or add, remove or edit at least {self.min_count} rows (--min-count); the site then goes on by "
-                f"itself. To accept the risk instead, delete {self.folder.absolute()}"
+                'itself. To correct a few cells, restore the data and join with --map "COLUMN:OLD=NEW". '
+                f"To accept the risk instead, delete {self.folder.absolute()} (the site then also forgets the sets of "
+                "rows of its earlier studies, and cannot compare new plans with them)"
             )
         return ""
 

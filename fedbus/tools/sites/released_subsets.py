@@ -41,11 +41,13 @@ class AskedRows(NamedTuple):
     Attributes:
         question: a digest that is equal only for the same sums.
         columns: the ``folded`` names of the summed columns, which have no blanks.
+        unmasked_question: the same question without masks. After its answer, a masked one tells nothing new.
     """
 
     question: str
     columns: frozenset[str]
     mask: NDArray[np.bool]
+    unmasked_question: str | None = None
 
 
 class EarlierSet(NamedTuple):
@@ -104,7 +106,7 @@ class ReleasedSubsets:
             is_own = self._is_own(study)
             for name, rows in asked.items():
                 for question, count in self._differences(study, hashes, rows, has_same_rows=has_same_rows):
-                    if count == 0 and question == rows.question:
+                    if count == 0 and question in (rows.question, rows.unmasked_question):
                         repeated.add(name)
                     elif 0 < count < self._setup.min_count and not is_own:
                         close.setdefault(name, EarlierSet(str(study.run), count))

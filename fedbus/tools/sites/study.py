@@ -88,6 +88,9 @@ def model_line(run: SiteRun) -> str:
 
 def settings_line(config: RunConfig) -> str:
     """Return the settings under their names in run files. ``params``, the values for own code, come first."""
+    if config.is_study:
+        # Its other settings are fixed, or are in the request's lines on masks and the minimum.
+        return f"sites: {', '.join(config.sites)}; each round waits for all of them"
     values = config.model_dump(mode="json", exclude=set(_DESCRIBED_ELSEWHERE))
     settings = dict(flat(file_names(values)))
     if not config.code_digest:

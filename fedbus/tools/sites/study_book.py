@@ -63,6 +63,8 @@ class Request(BaseModel):
         misfits: sentences on cells that do not fit. They have exact counts, so the log does not get them.
         small_cells: such sentences on the small cells of a fit. None if the study has no such cells to approve.
         is_plan: whether an approval without the small cells still lets the other analyses go on.
+        at_stake: the analyses that such an approval refuses, in words.
+        has_sent_refusal: whether an update has refused them, which no later approval can undo.
         content: the whole request, or the summary, as JSON. It has a file of its own.
         replaces: whether the site has had other content under this name.
         renewals: how often the run has asked for more releases than were approved. Each needs a new approval.
@@ -76,6 +78,8 @@ class Request(BaseModel):
     misfits: list[str] = []
     small_cells: list[str] | None = None
     is_plan: bool = False
+    at_stake: str = ""
+    has_sent_refusal: bool = False
     content: str = Field(default="", exclude=True)
     time: datetime = Field(default_factory=_now)
     replaces: bool = False
@@ -193,6 +197,7 @@ class StudyBook:
         if earlier and earlier.digest == request.digest:
             # The request is known, as after a restart. It keeps its renewals, so that its decision still applies.
             current = request.model_dump(include={"lines", "misfits", "small_cells"})
+            current["at_stake"] = request.at_stake or earlier.at_stake
             request = earlier.model_copy(update={"is_over": False, **current})
         else:
             request = request.model_copy(update={"replaces": earlier is not None})
@@ -219,13 +224,23 @@ class StudyBook:
         if is_over:
             write_note(self.folder, "ended", study=name, digest=request.digest, lines=[progress])
 
-    def note_cells(self, name: str, small_cells: Sequence[str], misfits: Sequence[str]) -> None:
+    def note_cells(self, name: str, small_cells: Sequence[str], misfits: Sequence[str], at_stake: str = "") -> None:
         """Record what the site has found in its rows for a fit."""
         if request := self.load(name, Request):
-            self.save(name, request.model_copy(update={"small_cells": [*small_cells], "misfits": [*misfits]}))
+            found = {"small_cells": [*small_cells], "misfits": [*misfits], "at_stake": at_stake}
+            self.save(name, request.model_copy(update=found))
+
+    def note_update_without_small_cells(self, name: str) -> None:
+        """Record that the refusal of any analyses at stake is about to leave."""
+        request = self.load(name, Request)
+        if request and request.at_stake and not request.has_sent_refusal:
+            self.save(name, request.model_copy(update={"has_sent_refusal": True}))
 
     def approves_small_cells(self, request: Request) -> bool:
-        """Return whether the operator has approved this very request together with its small cells."""
+        """Return whether the operator has approved this very request together with its small cells, and in time."""
+        if (self.load(request.name, Request) or request).has_sent_refusal:
+            # A new join would erase the causes of the refusal from the report.
+            return False
         decision = self.load(request.name, Decision)
         return bool(decision and decision.identity == request.identity and decision.with_small_cells)
 

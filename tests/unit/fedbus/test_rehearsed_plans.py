@@ -25,9 +25,10 @@ def test_masks_with_a_shared_minimum_give_the_plain_results_and_both_replay(tmp_
     assert result_of(plain).results == result_of(masked).results
     assert plain.replay().differences == masked.record(tmp_path / "masked.jsonl").replay().differences == []
     assert not [event for event in plain.events() if "evaluat" in event.type]
-    assert "Smaller cells were approved" in " ".join(result_of(plain).method)
+    assert "Every site waived its minimum" in " ".join(result_of(plain).method)
     method = " ".join(result_of(masked).method)
     assert "rehearsed" in method
+    assert "criteria were analysed: age >= 50" in method
     assert "10 applied to the total" in method
     assert "approved" not in method
 

@@ -239,7 +239,7 @@ class SiteEffectsAnalysis(Analysis[SiteEffectsEntry, SiteEffectsState]):
         return SiteEffectsResult(
             ratio=RISK_RATIO if state.models_risks else FAMILIES[self.entry.regression.family].ratio,
             effects=tuple(effects),
-            method=tuple(self._method()),
+            method=tuple(self._method(state)),
             notes=tuple(self._notes(state)),
         )
 
@@ -273,11 +273,13 @@ class SiteEffectsAnalysis(Analysis[SiteEffectsEntry, SiteEffectsState]):
         contrast = " vs ".join(filter(None, [column.level, column.reference]))
         return f"{label}: {contrast}" if contrast else label
 
-    def _method(self) -> Iterator[str]:
+    def _method(self, state: SiteEffectsState) -> Iterator[str]:
         yield (
             "To compare sites, each fitted the model alone, and their estimates were pooled by inverse variance into a "
             "common effect and DerSimonian and Laird's random effect, with normal intervals, Cochran's Q and I²."
         )
+        if all(pooling.sites == len(self.plan.sites) for pooling in state.poolings):
+            return
         yield (
             "A comparison left out the sites whose rows gave no unique, finite estimate of the effect with a standard "
             "error, for example because a compared level had no rows or no events there."

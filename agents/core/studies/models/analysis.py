@@ -59,7 +59,7 @@ class ModelAnalysis(Analysis[ModelEntry, ModelState]):
         parts = [
             "counts of its complete and incomplete rows, and of the rows and any events in each category",
             "sums and sums of squares of the variables",
-            "the model's deviance, gradient and Hessian at each step",
+            "at each step, sums that show how well the model fits and how to improve it",
         ]
         if not self._is_bare:
             if list(crude_terms(regression)):
@@ -69,7 +69,7 @@ class ModelAnalysis(Analysis[ModelEntry, ModelState]):
             if regression.event:
                 parts.append("the same weighted by the times of the events")
         if regression.cluster is not None:
-            parts.append("the number of patients and the summed products of their gradients, without any id")
+            parts.append("the number of patients and the summed products of their shares in these sums, without any id")
         if FAMILIES[regression.family].has_counts:
             parts.append("the total exposure, the likelihood and Pearson's statistic")
         return "; ".join(parts)

@@ -137,7 +137,9 @@ class AliasCommand(TyperCommand):
             message = "; ".join(filter(None, (error.message, error.hint)))
             raise typer.BadParameter(spelled(message), ctx) from None
         except FedbusError as error:
-            error.args = (spelled(error.message), *error.args[1:])
+            # The backticks in a plan's mistakes belong to its formulas.
+            if error.code != "plan_invalid":
+                error.args = (spelled(error.message), *error.args[1:])
             error.hint = spelled(error.hint)
             raise
         finally:

@@ -34,9 +34,11 @@ _SMALL_CELLS = (
     "only the total of all sites."
 )
 _SMALL_CELLS_OF_PLAN = (
-    "Sums over a few rows show what these rows have, and so do two sums that are only a few rows apart. A single row "
-    "would be shown exactly. With masks, only the total of all sites is seen."
+    "Sums over a few rows show what these rows have, and so do two sums that are only a few rows apart. A sum over a "
+    "single row shows it exactly."
 )
+_TOO_LATE = "it is too late for --small-cells: the site has sent its refusal of {analyses}"
+_NEW_RUN = "ask the coordinator for a new run (fedbus run start --from {name}), and approve that with --small-cells"
 
 
 def studies(name: StudyName = "", out: Folder = Path()) -> None:
@@ -76,9 +78,12 @@ def approve(
     approved = f"{name} with its small cells" if small_cells else name
     content = request.digest[:SHOWN_DIGEST]
     typer.echo(f"approved {approved} (content {content}); the site goes on whenever it is running")
-    if request.small_cells and not small_cells:
+    if request.at_stake and not small_cells:
+        typer.echo(f"this refuses {request.at_stake} for all sites, and for good once the site has answered a round")
+    elif request.small_cells and not small_cells:
         typer.echo(f"this does not cover its small cells; to read them: {book.command('studies', name)}")
-    typer.echo(f"to take that back: {book.command('refuse', name)}")
+    purpose = "to send nothing more" if request.is_plan else "to take that back"
+    typer.echo(f"{purpose}: {book.command('refuse', name)}")
     _print_held_back(book)
 
 
@@ -91,6 +96,8 @@ def refuse(name: StudyName, out: Folder = Path()) -> None:
 
 def _check_small_cells(book: StudyBook, request: Request) -> None:
     name = request.name
+    if request.has_sent_refusal:
+        raise WrongUsageError(_TOO_LATE.format(analyses=request.at_stake), hint=_NEW_RUN.format(name=name))
     if request.small_cells is None:
         message = f"{name} has no small cells to approve: only a plan or a fit without noise can have any"
         raise WrongUsageError(message, hint="leave --small-cells out, or wait until the site has read its data")
@@ -172,14 +179,16 @@ def _print_study(book: StudyBook, request: Request) -> None:
             typer.echo(one_line(_NOISY_COUNTS.sub("[counts with noise]", line)))
     typer.echo(f"every detail: {book.content_file(request)}")
     book.note_shown(request)
-    if has_two_approvals and not request.is_over:
+    if request.has_sent_refusal:
+        _print(f"{_TOO_LATE}; {_NEW_RUN}".format(analyses=request.at_stake, name=name))
+    if has_two_approvals and not (request.is_over or request.has_sent_refusal):
         _print(_SMALL_CELLS_OF_PLAN)
         typer.echo(f"to answer these analyses too: {book.command('approve', name)} --small-cells")
-        typer.echo(f"to answer only the others: {book.command('approve', name)}")
+        typer.echo(f"to refuse them for good, and answer the others: {book.command('approve', name)}")
         typer.echo(f"to answer none: {book.command('refuse', name)}")
     elif not request.is_over:
         typer.echo(f"to decide: {book.command('approve', name)}, or {book.command('refuse', name)}")
-        if request.small_cells:
+        if request.small_cells and not request.is_plan:
             _print(_SMALL_CELLS)
             typer.echo(f"to allow that for this study only: {book.command('approve', name)} --small-cells")
 

@@ -56,9 +56,12 @@ def log_line(stored: Stored, view: RunView) -> str | None:
             return _start_line(data, view)
         case HelperJoined() as data:
             return f"helper {data.helper} joined, with the key {data.signed.key}"
+        case UserJoined(problem="undecided" | "inexact") as data if view.has.study:
+            return f"{data.user} waits for its operator's decision on the plan"
         case UserJoined() as data:
-            things = "rows" if view.has.study else "training examples"
-            examples = "" if data.examples is None else f" with {number_of(data.examples, things, commas=False)}"
+            examples = (
+                "" if data.examples is None else f" with {number_of(data.examples, 'training examples', commas=False)}"
+            )
             return f"{data.user} does not take part: {data.reason}" if data.problem else f"{data.user} joined{examples}"
         case UserEvaluated() as data if data.user in view.real_users:
             return _real_user_line(data, view)

@@ -177,14 +177,15 @@ class StudyAdmission:
         reworded, asked = ([*analysis.plan.where, *variables_of(analysis.entry)] for analysis in analyses)
         return next((theirs.text for ours, theirs in zip(reworded, asked, strict=True) if ours.text == text), text)
 
-    def _question(self, index: int) -> str:
+    def _question(self, index: int, *, is_masked: bool) -> str:
         """Return a digest of all that decides an analysis's sums, and among which sites' sums they are hidden."""
         analysis = self._reworded[index]
         declared = {column.name: column for column in self.plan.columns}
         question = analysis.plan.model_copy(
             update={
                 "title": "",
-                "sites": self.plan.sites if self.plan.is_masked else (),
+                "is_masked": is_masked,
+                "sites": self.plan.sites if is_masked else (),
                 "columns": tuple(declared[name] for name in self.judged[index].columns),
                 "entries": (analysis.entry.model_copy(update={"name": "", "label": ""}),),
             }
@@ -192,9 +193,10 @@ class StudyAdmission:
         return hashlib.sha256(question.model_dump_json().encode()).hexdigest()
 
     def _rows_of(self, indices: Collection[int]) -> dict[Subset, AskedRows]:
-        questions = {index: self._question(index) for index in indices}
+        questions = {index: self._question(index, is_masked=self.plan.is_masked) for index in indices}
+        unmasked = {index: self._question(index, is_masked=False) for index in indices}
         return {
-            subset: AskedRows(questions[subset.analysis], subset.columns, mask)
+            subset: AskedRows(questions[subset.analysis], subset.columns, mask, unmasked[subset.analysis])
             for subset, mask in self.masks.items()
             if subset.analysis in questions
         }
@@ -245,7 +247,8 @@ class StudyAdmission:
     def _guess_in_total(self, index: int) -> list[Obstacle]:
         """Take the sets of an analysis with a guessed word for close to any earlier study, unless it repeats one."""
         record = self._record
-        if record and record.has_other_studies() and self._question(index) not in record.questions():
+        questions = {self._question(index, is_masked=is_masked) for is_masked in (self.plan.is_masked, False)}
+        if record and record.has_other_studies() and questions.isdisjoint(record.questions()):
             return [Obstacle("earlier_subsets", "", "rare words may set these rows apart from an earlier study's")]
         return []
 

@@ -40,8 +40,8 @@ class StudyLearner:
         self._steps = StepRecord(run, MAX_STUDY_ROUNDS)
         self.admission = StudyAdmission(self._base, read_frame(setup, run, self._base.plan), setup, run)
         self._contributor = self._new_contributor()
-        rows = self.admission.read.frame.rows
-        self.sizes = rows if rows >= setup.min_count else None, None
+        # Beside an analysis's rows, the number of all rows would show how few a criterion removes.
+        self.sizes = None, None
 
     def train(self, content: bytes, task: LocalTask) -> Trained:
         """Return the sums that a model asks for. Raise SiteProblemError if it departs from the approved plan."""
@@ -60,7 +60,7 @@ class StudyLearner:
             self._contributor = self._new_contributor()
         sums = StudyFit(config).sums(self._contributor, content)
         # The gateway demands at least one example.
-        return Trained(NO_DELTA, examples=self.sizes[0] or 1, sums=as_integers(sums, config.users))
+        return Trained(NO_DELTA, examples=1, sums=as_integers(sums, config.users))
 
     def _new_contributor(self) -> StudyContributor:
         admission = self.admission
@@ -103,7 +103,7 @@ class StudyParticipant(Participant):
         joined = UserJoined(run=self.run.started.run, user=self.run.site, fit=answer_of(self.learner.admission))
         if self.learner.admission.waits:
             return joined.model_copy(update={"problem": "inexact"})
-        return joined.model_copy(update={"examples": self.learner.sizes[0]})
+        return joined
 
     @property
     def own_cells(self) -> OwnCells:

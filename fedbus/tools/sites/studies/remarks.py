@@ -27,6 +27,10 @@ MAX_ANSWER_BYTES = 60_000
 """The gateway takes a join of 64 KiB."""
 _FURTHER = "…"
 """Stands for the columns of the remarks that had to be merged."""
+_MAP_FIRST = (
+    'to correct a few cells, join again with --map "COLUMN:OLD=NEW". If you edit them in the file, the site holds '
+    "back its data, because answers before and after the edit would reveal these rows"
+)
 
 
 def answer_of(admission: StudyAdmission) -> FitAnswer:
@@ -110,7 +114,11 @@ def own_cells_of(admission: StudyAdmission) -> OwnCells:
         _, column = admission.read.persons
         sentence = f"values of {quoted(column)} recur; if these are persons, the intervals are too narrow"
         others += [(sentence, index) for index in _with_repeated_persons(admission)]
-    return OwnCells(_by_analyses(small), [*(fact.sentence for fact in admission.read.facts), *_by_analyses(others)])
+    facts = [fact.sentence for fact in admission.read.facts]
+    if any(fact.kind == "unfit" for fact in admission.read.facts):
+        facts.append(_MAP_FIRST)
+    at_stake = [index for index, judged in enumerate(admission.judged) if judged.unapproved and not judged.lasting]
+    return OwnCells(_by_analyses(small), [*facts, *_by_analyses(others)], numbered(at_stake) if at_stake else "")
 
 
 def _by_analyses(sentences: Iterable[tuple[str, int]]) -> list[str]:

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 
 from pydantic import ValidationError
 
+from fedbus.agents.core.studies.expressions import ColumnValue
 from fedbus.agents.core.studies.limits import MAX_STUDY_ROUNDS
 from fedbus.agents.core.studies.model import StudyModel, read_study
 from fedbus.agents.core.studies.plan import (
@@ -61,7 +62,9 @@ def is_kept_back(entry: Entry, setup: SiteSetup) -> bool:
 
 
 def plan_lines(plan: StudyPlan) -> Iterator[str]:
-    """Yield a line for the columns, for the rows, and for each analysis."""
+    """Yield a line for the title, the columns, the rows, and each analysis."""
+    if plan.title:
+        yield f"title, in the coordinator's words: {plan.title!r}"
     names_by_reading = defaultdict(list)
     for column in plan.columns:
         names_by_reading[", ".join(_reading_of(column))].append(name_in_words(column.name))
@@ -75,7 +78,8 @@ def plan_lines(plan: StudyPlan) -> Iterator[str]:
 def sent_lines(plan: StudyPlan, setup: SiteSetup) -> Iterator[str]:
     """Yield what leaves for each analysis, and who sees it."""
     yield (
-        "sends on joining: its number of rows, which analyses it refuses and for which column, and doubts about columns"
+        "sends on joining: which analyses it refuses, why, and for which column; which columns are mostly empty, seem "
+        "to have a code such as 999, or have cells that do not fit (how many, unless few); whether persons recur"
     )
     reworded = PlainWords(plan).reworded_plan()
     releases_by_kind = defaultdict[str, dict[int, str]](dict)
@@ -84,12 +88,20 @@ def sent_lines(plan: StudyPlan, setup: SiteSetup) -> Iterator[str]:
         releases_by_kind[entry.kind][index] = release
     for releases in releases_by_kind.values():
         yield f"sends for {numbered(releases)}: {'; '.join(_each_clause_once(releases))}"
+    yield (
+        "small counts that can still follow: how many rows an analysis leaves out, from its counts of complete and "
+        "incomplete rows, beside those of another analysis or study, or of the summary if the site has sent it"
+    )
     yield f"rounds: at most {MAX_STUDY_ROUNDS}; the site runs no code from the coordinator"
     readers = "results: the coordinator and every site of the study get them, and the totals of each round"
     by_site = [index for index, entry in enumerate(plan.entries) if isinstance(entry, SiteEffectsEntry)]
     if by_site and not plan.is_masked:
         readers += f"; for {numbered(by_site)}, they all see this site's own estimates under its name"
     yield readers
+    yield (
+        f"stored: the coordinator keeps this site's {'masked ' if plan.is_masked else ''}sums until the run is "
+        "deleted. Anyone with access to its server or backups, or with an 'admin' or 'train' token, can read them"
+    )
 
 
 def _each_clause_once(releases: Mapping[int, str]) -> Iterator[str]:
@@ -154,7 +166,8 @@ class _EntryWords(PlainWords):
         if regression.has_site_intercepts:
             terms.append("the site")
         outcome = self._outcome(regression.outcome, regression.event)
-        text = f"a {_FAMILIES[regression.family]} model of {outcome} from {', '.join(terms) or 'no other column'}"
+        inputs = ", ".join(terms) or "no other column"
+        text = f"a {_FAMILIES[regression.family]} model of {outcome}, explained by {inputs}"
         if regression.offset:
             text += f", with the offset {self._list(regression.offset)}"
         if regression.strata:
@@ -164,7 +177,7 @@ class _EntryWords(PlainWords):
         return text
 
     def _outcome(self, outcome: PlanVariable, event: PlanVariable | None) -> str:
-        return f"the time {self._list(outcome)} until {self._list(event)}" if event else self._list(outcome)
+        return f"{self._list(outcome)} until the event {self._list(event)}" if event else self._list(outcome)
 
     def _term(self, term: PlanTerm) -> str:
         return " with ".join(map(self._list, term.variables))
@@ -173,4 +186,5 @@ class _EntryWords(PlainWords):
         return f", by {self._list(variable)}" if variable else ""
 
     def _list(self, *variables: PlanVariable) -> str:
-        return ", ".join(self.operand(variable.expression) for variable in variables)
+        parts = (variable.expression for variable in variables)
+        return ", ".join(repr(part.name) if isinstance(part, ColumnValue) else self.operand(part) for part in parts)

@@ -71,3 +71,11 @@ def test_a_level_that_the_earlier_fit_lacks_is_unfit(analyst):
     expected = analyst.table.eval("-2 + `ph.ecog` / 2 + (smokes == 'Y') / 4 + (sex == 'M') + 3 * (arm == 'Medium')")
     np.testing.assert_allclose(values, expected.mask(analyst.table.arm == "control", np.inf))
     assert "has no arm = 'control'" in " ".join(analyst.notes)
+
+
+def test_an_earlier_fit_may_spell_a_declared_yes_otherwise(analyst):
+    earlier = OF_A_PLAN.replace("smokesyes,no", "smokes1,0") + 'main,sexM:smokes1,"F, 0",1,died=yes,binomial\n'
+    (analyst.folder / "digits.csv").write_text(earlier)
+    text = 'variables.smokes.type = "yes-no"\n' + validation(f"{FORMULA} + sex:smokes", coefficients="digits.csv")
+    expected = analyst.table.eval("-2 + `ph.ecog` / 2 + (smokes == 'Y') * (0.25 + (sex == 'M')) + (sex == 'M')")
+    np.testing.assert_allclose(predictor(analyst, text), expected)

@@ -165,3 +165,10 @@ def test_example_of_the_manual_is_a_complete_plan(tmp_path):
     page = (Path(__file__).parents[4] / "docs/plans.md").read_text()
     example = page.split("```")[1].removeprefix("toml")
     assert len(Analyst(tmp_path).read(example).entries) == 7
+
+
+def test_declared_yes_no_has_the_same_levels_in_any_spelling(analyst):
+    declared = 'variables = { died.type = "yes-no", smokes.type = "yes-no" }\n'
+    text = model("age ~ died + smokes", family="gaussian", where="smokes == 'Y' | died == 1")
+    (entry,) = analyst.read(declared + text).entries
+    assert {term.variables[0].levels for term in entry.regression.terms} == {("no", "yes")}

@@ -255,6 +255,11 @@ def test_frequent_nines_are_reported_with_the_edit_that_mends_them() -> None:
     assert "has the class 9, far from its others" in merged(rows(400, ill=[0, 1] * 9 + [0, 9])).checks
 
 
+def test_a_digit_among_hidden_values_is_not_taken_for_a_code() -> None:
+    nodes = [0, 1, 2, 3, 4] * 68 + [7] * 20 + [5, 6, 8, 9, 10] * 8
+    assert "far from" not in merged(rows(400, nodes=nodes)).checks
+
+
 @pytest.mark.parametrize(("below", "told"), [(1, 9), (7, 9), (20, 20), (90, 90)])
 @pytest.mark.parametrize("are_whole", [True, False])
 def test_values_below_a_limit_leave_a_column_numeric_and_are_counted(below: int, told: int, are_whole: bool) -> None:

@@ -19,6 +19,7 @@ from fedbus.tools.sites import released_subsets
 from fedbus.tools.sites.budget import RowBudget
 from fedbus.tools.sites.file_versions import ParsedTables
 from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
+from fedbus.tools.sites.studies.admission import StudyAdmission
 from tests.support.planned_site import PlannedSite, plan_of
 
 
@@ -68,6 +69,7 @@ def test_cells_of_both_files_are_read_as_declared(rows, site, tmp_path):
     np.testing.assert_equal(columns["arm"][200:], [2, 3, np.nan, np.inf, np.nan, 1])
     assert asked.remarks == {("unfit", "x", (0,)), ("missing_misfits", "z", (1,))}
     assert f"2 rows ('<5', '100'), first in {setup.held_out}, row" in " ".join(asked.site.own_cells.misfits)
+    assert "join again with --map" in " ".join(asked.site.own_cells.misfits)
     assert [*asked.answered()] == [1]
 
 
@@ -228,3 +230,24 @@ def test_the_remarks_on_the_largest_plan_fit_into_a_join(rows, site):
     joined = PlannedSite(setup, one.model_copy(update={"entries": (*entries,), "columns": (*columns,)})).site.joined
     assert len(joined.model_dump_json().encode()) <= MAX_BODY
     assert len({index for remark in joined.fit.remarks for index in remark.analyses}) == MAX_REMARKED_ANALYSES
+
+
+@pytest.mark.parametrize("is_first_masked", [False, True])
+def test_a_repetition_may_add_masks_but_not_drop_them(rows, site, is_first_masked):
+    asked = PlannedSite(site(rows), models(OLD, OLDER))
+
+    def admission(is_masked, **decision):
+        base = first_model(asked.base.plan.model_copy(update={"is_masked": is_masked}))
+        return StudyAdmission(base, asked.admission.read, asked.setup, replace(asked.run, **decision))
+
+    admission(is_first_masked, has_approved_small_cells=True).release([0, 1])
+    assert bool(admission(not is_first_masked).judged[0].holding) == is_first_masked
+
+
+def test_the_screen_has_the_title_and_the_storage_in_plain_words(rows, site):
+    plan = 'title = "Aspirin"\nmodels.main.formula = "Surv(y, ill) ~ x"'
+    screen = "\n".join(PlannedSite(site(rows), plan).request.lines)
+    for words in ("coordinator's words: 'Aspirin'", "'y' until the event 'ill'", "until the run is deleted"):
+        assert words in screen
+    for jargon in ("quorum", "Hessian", "doubts"):
+        assert jargon not in screen

@@ -144,3 +144,10 @@ def test_a_state_cannot_merge_a_level_of_the_site_into_the_reference():
     part = SiteEffectsAnalysis(entry_of(), plan).part_of(*frames_of(tables_of(1)))
     with pytest.raises(ValueError, match="other levels"):
         part.sums(SiteEffectsState(findings={"unused": [[0]], "models_risks": False}), lambda support: None)
+
+
+def test_the_method_mentions_sites_left_out_only_if_there_are_any():
+    tables = tables_of(2)
+    for unable in ([], [tables[0][:0]]):
+        method = " ".join(analysed(SiteEffectsAnalysis, entry_of(), tables + unable).method)
+        assert ("left out" in method) == bool(unable)
