@@ -88,7 +88,7 @@ def test_declared_and_tagged_missing_values_are_gaps(tmp_path: Path) -> None:
 
 
 def test_sas_takes_its_labels_from_the_catalog_beside_it(tmp_path: Path) -> None:
-    # pyreadstat cannot write these files. They are from ReadStat, and have the values 1, 2 and .A with the format SEX.
+    # pyreadstat cannot write these files. ReadStat wrote them, with the made-up values 1, 2 and .A.
     shutil.unpack_archive(Path(__file__).with_name("sas_trial.zip"), tmp_path)
     path = tmp_path / "trial.sas7bdat"
     assert read_source(tmp_path, SourceOptions()).columns["sex"].tolist() == ["Male", "Female", ""]
