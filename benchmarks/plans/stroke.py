@@ -44,14 +44,21 @@ async def join(stack: contextlib.AsyncExitStack, files: dict[str, Path], options
         start(stack, name, "is connected", *FEDBUS, *words.split(), "--data", str(file))
 
 
+async def read_request(site: str) -> None:
+    """Show the approval screen, which fails until the site has read the plan."""
+    while True:
+        with contextlib.suppress(RuntimeError):
+            await fedbus(f"site studies stroke -o {site}")
+            return
+
+
 async def run_study(folder: Path) -> None:
     """Start the plan, approve it at each site, and compare the report's files with R."""
     plan = PLANS / "ist.toml"
     await fedbus(f"run start --name stroke --sites all --plan {plan} --start-round")
     for site in sites_in(folder):
         async with asyncio.timeout(300):
-            while "stroke" not in await fedbus(f"site studies -o {site}"):
-                print(f"{site} is still reading the plan")
+            await read_request(site)
         await fedbus(f"site approve stroke --small-cells -o {site}")
     print(await fedbus("watch stroke"))
     out = OUT / "stroke"
