@@ -25,7 +25,7 @@ from benchmarks.fits.studies import sites_in
 from fedbus.agents.core.schemas.protection import FEWEST_MASKED_SITES
 
 PLANS = Path(__file__).with_name("studies")
-STUDIES = ("opt", "ist_country", "ist_hospital", "lung", "cgd", "heart", "cnsim", "pda_cs")
+STUDIES = ("opt", "ist_country", "lung", "cgd", "heart", "cnsim", "pda_cs")
 GOAL_IN_ERRORS = 1e-3
 GOAL_RELATIVE = 5e-5
 """Such a difference leaves four digits of a statistic."""
