@@ -81,7 +81,8 @@ def _method(study: StudyModel, run: Circumstances) -> Iterator[str]:
         yield "Smaller counts, such as those of rows left out, can still appear in the results or follow from them."
     if approving and shared:
         yield f"Smaller cells were approved for this study at {number_of(approving, 'sites')}."
-    if criteria := "; ".join(criterion.label or criterion.text for criterion in study.plan.where):
+    criteria = "; ".join(criterion.label or criterion.text for criterion in study.plan.where)
+    if criteria:
         yield one_line(f"Only rows that met these criteria were analysed: {criteria}.")
 
 

@@ -120,7 +120,9 @@ class Bands(Frozen):
     def limits(self) -> list[float]:
         """The breaks, with infinity for an end without a limit."""
         first, *others = self.breaks
-        return [-np.inf if first is None else first, *(np.inf if limit is None else limit for limit in others)]
+        lowest = -np.inf if first is None else first
+        upper_limits = [np.inf if limit is None else limit for limit in others]
+        return [lowest, *upper_limits]
 
     @model_validator(mode="after")
     def _ascends(self) -> Self:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from abc import ABC, abstractmethod
 from dataclasses import dataclass
 from decimal import Decimal
 from typing import NamedTuple
@@ -68,20 +69,20 @@ class PlanFamily:
         return patients / (patients - 1)
 
 
-class RowFamily(PlanFamily):
+class RowFamily(PlanFamily, ABC):
     """A family whose rows are independent."""
 
+    @abstractmethod
     def terms(self, predictors: Floats, outcomes: Floats) -> RowTerms:
         """Return what each row adds to the likelihood."""
-        raise NotImplementedError
 
     def starting_terms(self, predictors: Floats, outcomes: Floats) -> RowTerms:
         """Return terms whose Newton step comes near the optimum from afar."""
         return self.terms(predictors, outcomes)
 
+    @abstractmethod
     def own_intercept(self, predictors: Floats, outcomes: Floats) -> float:
         """Return the intercept with which the residuals add up to 0."""
-        raise NotImplementedError
 
 
 class _Gaussian(RowFamily):

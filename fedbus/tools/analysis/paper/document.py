@@ -79,12 +79,14 @@ def paper_of(view: RunView) -> Paper | None:
 def methods_of(study: StudyResult) -> list[str]:
     """Return the paragraphs of methods. There are none if no analysis has a result."""
     results = [result for result in study.results if isinstance(result, Described)]
+    if not results:
+        return []
     topics = []
     for kinds in _TOPICS:
         in_order = [result for kind in kinds for result in results if result.kind == kind]
         topics.append([sentence for result in in_order for sentence in result.method])
     topics[0] = [*study.method, *topics[0]]
-    return [sentences(*topic) for topic in topics if topic] if results else []
+    return [sentences(*topic) for topic in topics if topic]
 
 
 def _blocks(study: StudyResult) -> Iterator[Block]:
