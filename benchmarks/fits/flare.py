@@ -1,8 +1,7 @@
 """Time a logistic regression at four live hospitals beside NVIDIA FLARE's Newton-Raphson recipe in its simulator.
 
-Usage: ``python -m benchmarks.fits.flare FOLDER``, with the folder of ``benchmarks.heart``. The time of fedbus runs from
-typing ``fedbus run start`` to the end of the run, with sites that are connected. FLARE's simulator has no such state,
-so its time includes starting its server and clients. The sites have ``--min-count 1``, because FLARE has no such rules.
+Usage: ``python -m benchmarks.fits.flare FOLDER``, with the folder of ``benchmarks.heart``. Both times run from the start
+of the first process to the end of the last. The sites have ``--min-count 1``, because FLARE has no such rules.
 """
 
 from __future__ import annotations
@@ -42,44 +41,53 @@ def write_tables(folder: Path) -> None:
 
 
 async def connect_sites(stack: contextlib.AsyncExitStack) -> httpx.AsyncClient:
-    """Start the coordinator and the sites, and write the schema. Return a client that may watch runs."""
+    """Start the coordinator and the sites, whose tables are in the parent folder. Return a client to watch runs."""
     start(stack, "up", "Start a run", *FEDBUS, "up", "--port", "0", "--nats-port", "0")
     invitations = re.findall(r"join (\S+) --token (\S+)", await fedbus(f"site invite {' '.join(HOSPITALS)}"))
     for name, (url, token) in zip(HOSPITALS, invitations, strict=True):
-        words = f"site join {url} --token {token} --data {name}.csv --min-count 1 -o {name}"
+        words = f"site join {url} --token {token} --data ../{name}.csv --min-count 1 -o {name}"
         start(stack, name, "is connected", *FEDBUS, *words.split())
     await fedbus("site schema --label disease")
     headers = {"Authorization": f"Bearer {(await fedbus('token create --role watch')).split()[0]}"}
     return await stack.enter_async_context(httpx.AsyncClient(base_url=url, headers=headers, timeout=120))
 
 
-async def time_fedbus(http: httpx.AsyncClient, run: str) -> float:
-    """Return the seconds from the command to the end of its run."""
-    began = time.perf_counter()
-    await fedbus(f"run start --name {run} --sites all --like schema.json --model linear --start-round")
-    async with http.stream("GET", f"/runs/{run}/events") as feed:
+async def fit(http: httpx.AsyncClient) -> None:
+    """Fit the regression at connected sites, and write its report."""
+    await fedbus("run start --name heart --sites all --like schema.json --model linear --start-round")
+    async with http.stream("GET", "/runs/heart/events") as feed:
         async for line in feed.raise_for_status().aiter_lines():
             if "run.finished" in line:
-                return time.perf_counter() - began
-    raise RuntimeError(f"the events of {run} have ended before the run")
+                break
+    await fedbus("report heart -o ../report")
 
 
-async def measure() -> None:
-    """Let both take turns, and report their medians."""
+async def time_fedbus() -> float:
+    """Return the seconds to start a new coordinator and its sites, to fit the regression, and to stop them."""
+    with tempfile.TemporaryDirectory(dir=Path.cwd()) as work, contextlib.chdir(work):
+        began = time.perf_counter()
+        async with contextlib.AsyncExitStack() as stack:
+            await fit(await connect_sites(stack))
+        return time.perf_counter() - began
+
+
+def time_flare() -> float:
+    """Return the seconds of FLARE's simulator, which starts and stops its server and clients."""
     job = [python_of("flare"), "-m", "benchmarks.peers.flare.job"]
+    began = time.perf_counter()
+    subprocess.run(job, env=environment(), check=True, stdout=subprocess.DEVNULL)
+    return time.perf_counter() - began
+
+
+def measure() -> None:
+    """Let both take turns, and report their medians."""
     ours = []
     theirs = []
-    async with contextlib.AsyncExitStack() as stack:
-        began = time.perf_counter()
-        http = await connect_sites(stack)
-        connecting_s = time.perf_counter() - began
-        for repeat in range(REPEATS):
-            ours.append(await time_fedbus(http, f"heart{repeat}"))
-            await fedbus(f"report heart{repeat} -o report")
-            await asyncio.to_thread(subprocess.run, job, env=environment(), check=True, stdout=subprocess.DEVNULL)
-            flare = json.loads(Path("flare.json").read_text())
-            theirs.append(flare["seconds"])
-            print(f"fedbus {ours[-1]:.2f} s, FLARE {theirs[-1]:.2f} s", flush=True)
+    for _ in range(REPEATS):
+        ours.append(asyncio.run(time_fedbus()))
+        theirs.append(time_flare())
+        print(f"fedbus {ours[-1]:.2f} s, FLARE {theirs[-1]:.2f} s", flush=True)
+    flare = json.loads(Path("flare.json").read_text())
     estimates = pd.read_csv("report/coefficients.csv").estimate
     exact, errors = np.transpose(list(pooled(Path.cwd(), "logit", "disease")["coefficients"].values()))
     report(
@@ -87,9 +95,6 @@ async def measure() -> None:
         ours=median(ours),
         reference=median(theirs),
         unit="s",
-        goal="at most 0.2",
-        first_run_s=ours[0],
-        starting_coordinator_and_sites_s=connecting_s,
         standard_errors_from_statsmodels=float(np.abs((estimates - exact) / errors).max()),
         the_same_for_flare=float(np.abs((flare["coefficients"] - exact) / errors).max()),
     )
@@ -104,7 +109,7 @@ def main() -> None:
     os.environ.pop("NATS_URL", None)
     with tempfile.TemporaryDirectory() as work, contextlib.chdir(work):
         write_tables(folder)
-        asyncio.run(measure())
+        measure()
 
 
 if __name__ == "__main__":

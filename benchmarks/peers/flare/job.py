@@ -1,12 +1,11 @@
 """Run FLARE's Newton-Raphson recipe in its simulator, on the ``.npy`` files in the current folder.
 
-It writes the seconds and the coefficients to ``flare.json``.
+It writes the coefficients to ``flare.json``.
 """
 
 from __future__ import annotations
 
 import json
-import time
 from pathlib import Path
 
 import numpy as np
@@ -21,7 +20,6 @@ def main() -> None:
     """Run the job with a thread for each site."""
     files = sorted(Path().glob("*.npy"))
     workspace = Path("flare").absolute()
-    began = time.perf_counter()
     recipe = FedAvgLrRecipe(
         min_clients=len(files),
         num_rounds=STEPS,
@@ -32,9 +30,8 @@ def main() -> None:
         train_args=str(Path.cwd()),
     )
     recipe.execute(SimEnv(clients=[file.stem for file in files], workspace_root=str(workspace)))
-    seconds = time.perf_counter() - began
     coefficients = np.load(next(workspace.rglob("weights.npy"))).ravel().tolist()
-    Path("flare.json").write_text(json.dumps({"seconds": seconds, "coefficients": coefficients}))
+    Path("flare.json").write_text(json.dumps({"coefficients": coefficients}))
 
 
 if __name__ == "__main__":
