@@ -127,9 +127,9 @@ model:google/siglip2-base-patch16-224) printf ', SigLIP 2 (1.5 GB)' ;;
 esac
 [ -n "$photos" ] || printf ', pictures from Debian (300 MB)'
 echo
-echo "  disk: about $((6 + labeller_gb + used / 1250)) GB, here and in ${XDG_CACHE_HOME:-~/.cache}; 5 GB more with CUDA (docs/deployment.md#pytorch)"
+echo "  disk: about $((6 + labeller_gb + used / 1250)) GB, here and in ${XDG_CACHE_HOME:-~/.cache}; 5 GB more with CUDA (docs/start/install.md#pytorch)"
 echo "  time: measured on this machine, and announced before the labelling starts"
-[ "$labeller" != openai ] || echo "  the API receives up to $used photos${options:+, unless ARGS asks for more}; OpenAI charges for them (docs/guides/labels.md)"
+[ "$labeller" != openai ] || echo "  the API receives up to $used photos${options:+, unless ARGS asks for more}; OpenAI charges for them (docs/browsers/labels.md)"
 [ "$used" -le 500 ] || echo "USERS=10 is shorter. After Ctrl-C, the same command continues."
 
 sh .ci/needs.sh demo "$options"

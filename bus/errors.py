@@ -13,7 +13,7 @@ class FedbusError(Exception):
     """Base of all errors that fedbus raises on purpose.
 
     Attributes:
-        code: stable, machine-readable name of the error; ``docs/errors.md`` shows the class's docstring for it.
+        code: stable, machine-readable name of the error; ``docs/reference/errors.md`` shows the class's docstring for it.
         hint: what the reader can do about it, or an empty string.
     """
 
@@ -47,7 +47,7 @@ class FedbusError(Exception):
 class MalformedEventError(FedbusError):
     """A message is not a valid CloudEvents 1.0 event, has an unknown type, violates its schema, or is too large.
 
-    Agents move it to the [dead letters](maintenance.md#dead-letters). Correct the publisher; `docs/asyncapi.json`
+    Agents move it to the [dead letters](../operate/maintenance.md#dead-letters). Correct the publisher; `docs/asyncapi.json`
     contains the schemas.
     """
 
@@ -95,14 +95,14 @@ class BrokerOutdatedError(BrokerUnavailableError):
     """An earlier version of fedbus started this broker, and its logins lack permissions.
 
     Restart the broker with this version. For your own nats-server, run `fedbus nats-config` again and reload it.
-    Waiting agents then continue. See [upgrading](upgrading.md).
+    Waiting agents then continue. See [upgrading](../operate/upgrading.md).
     """
 
     code = "broker_outdated"
 
 
 class ServerTooOldError(BrokerUnavailableError):
-    """fedbus needs nats-server 2.10 or later ([why](deployment.md#your-own-nats-server)).
+    """fedbus needs nats-server 2.10 or later ([why](../operate/scale_out.md#your-own-nats-server)).
 
     Upgrade the server, or use `fedbus broker`. Waiting agents then continue.
     """
@@ -122,7 +122,7 @@ class JetStreamMissingError(BrokerUnavailableError):
 class StreamTakenError(FedbusError):
     """Another application has a stream with a name or subjects that fedbus needs.
 
-    fedbus changed nothing. Set `NATS_URL` to another server, or [separate both](deployment.md#shared-server).
+    fedbus changed nothing. Set `NATS_URL` to another server, or [separate both](../operate/scale_out.md#shared-server).
     """
 
     code = "stream_taken"

@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Iterable, Sequence, Sized
 from typing import Any
 
-OTHER_DATA = "docs/guides/other_data.md"
+OTHER_DATA = "docs/use/recipes.md"
 """Page of the manual on data that fedbus does not read or learn. Messages name it after "see"."""
 SHOWN_LENGTH = 40
 """Maximum characters of a cell in a message. A cell may have a whole text."""

@@ -122,7 +122,7 @@ def find(package: str, callers: int = 2) -> ModuleSpec | None:
 
 def _upgrading_page() -> str:
     """Return where the manual explains the new names. The layers keep this module from importing ``bus.manual``."""
-    page = "docs/upgrading.md"
+    page = "docs/operate/upgrading.md"
     installed = Path(__file__).parent / "manual" / page
     return str(installed) if installed.is_file() else page
 

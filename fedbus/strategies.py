@@ -1,7 +1,7 @@
 """The public API for user-defined strategies, which turn the accepted updates of a round into the next model.
 
 Subclass ``Strategy``. Its ``new_accumulator`` returns a ``RunningMean``, a ``StoredUpdates`` or your own accumulator.
-Its ``step`` computes the next model from that. ``docs/strategies.md`` has examples.
+Its ``step`` computes the next model from that. ``docs/research/strategies.md`` has examples.
 """
 
 from __future__ import annotations

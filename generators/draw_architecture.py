@@ -1,4 +1,4 @@
-"""Write the part of docs/architecture.md that follows from the code: the table of packages.
+"""Write the part of docs/project/architecture.md that follows from the code: the table of packages.
 
 ``python generators/draw_architecture.py`` replaces the text between ``<!-- packages -->`` and ``<!-- /packages -->``.
 With ``--check`` it exits with 1 if the page is out of date.
@@ -17,7 +17,7 @@ from tables import cell, table  # beside this script
 from written_page import keep
 
 ROOT = Path(__file__).resolve().parents[1]
-PAGE = ROOT / "docs" / "architecture.md"
+PAGE = ROOT / "docs/project/architecture.md"
 PART = re.compile(r"(<!-- packages -->\n).*?(<!-- /packages -->)", re.DOTALL)
 FOLDERS = ("agents", "bus", "artifacts", "data", "fedbus/tools", "browser_client/src")
 

@@ -1,10 +1,10 @@
-"""Write docs/adr/README.md, the list of decisions."""
+"""Write docs/project/adr/README.md, the list of decisions."""
 
 from __future__ import annotations
 
 from pathlib import Path
 
-FOLDER = Path(__file__).resolve().parents[1] / "docs" / "adr"
+FOLDER = Path(__file__).resolve().parents[1] / "docs/project/adr"
 HEAD = """# Decisions
 
 These pages say why fedbus is built the way it is. Smaller decisions are in the docstring of their module.

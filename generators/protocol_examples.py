@@ -1,4 +1,4 @@
-"""Examples of all messages and values for docs/protocol.md, for one task."""
+"""Examples of all messages and values for docs/reference/protocol.md, for one task."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Write the part of docs/errors.md that follows from the code: a section for each error class with a code of its own.
+"""Write the part of docs/reference/errors.md that follows from the code: a section for each error class with a code of its own.
 
 The text is the class's docstring, up to its arguments or attributes. Links in it are relative to the folder docs/.
 With ``--check``, the script exits with 1 if the page is out of date.
@@ -15,7 +15,7 @@ from pathlib import Path
 from written_page import keep  # beside this script
 
 ROOT = Path(__file__).resolve().parents[1]
-PAGE = ROOT / "docs" / "errors.md"
+PAGE = ROOT / "docs/reference/errors.md"
 MARK = "<!-- `make generate` writes the rest of this page from the error classes. -->\n"
 TITLES = {
     "bus": "Broker, events and objects",

@@ -1,4 +1,4 @@
-"""Write the parts of docs/protocol.md that follow from the code: messages, values, codes, limits and examples.
+"""Write the parts of docs/reference/protocol.md that follow from the code: messages, values, codes, limits and examples.
 
 ``python generators/write_protocol.py`` replaces the text between their marks. With ``--check``, it exits with 1 if the
 page is out of date.
@@ -51,7 +51,7 @@ from fedbus.artifacts.manifest import (
 from fedbus.artifacts.model_specs import ImageSpec, TextClassifierSpec, TextSpec, VectorSpec
 from fedbus.bus.schemas.values import Ref
 
-PAGE = Path(__file__).resolve().parents[1] / "docs" / "protocol.md"
+PAGE = Path(__file__).resolve().parents[1] / "docs/reference/protocol.md"
 PROTECTION_VECTORS = PAGE.parents[1] / "tests" / "vectors" / "protection.json"
 PART = re.compile(r"(<!-- written: ([a-z-]+) -->\n).*?(<!-- /written -->)", re.DOTALL)
 

@@ -69,10 +69,10 @@ at an edge. Compare the SHA-256 of what you read with the reference.
 | reference | content |
 | --- | --- |
 | `dataset` of `run.started` | JSON: [RunDataset](#rundataset) |
-| `shard` of a user | [safetensors with one tensor](../protocol.md#examples): `images`, `vectors` or `tokens` |
+| `shard` of a user | [safetensors with one tensor](protocol.md#examples): `images`, `vectors` or `tokens` |
 | `held_out` of the dataset | the same, with the second tensor `labels`: `I64`, `[n]` |
 | `truth` of the dataset | JSON: a list of class indices for each user's name |
-| `artifacts` of `run.started` | JSON: the [manifest](../protocol.md#model). Each file is the object `sha256-DIGEST` |
+| `artifacts` of `run.started` | JSON: the [manifest](protocol.md#model). Each file is the object `sha256-DIGEST` |
 | `base_model`, `model` | the trainable parameters, little-endian float32, in the manifest's order |
 | `sums` of `user.evaluated` | JSON: [UserSums](#usersums) |
 | `details` of `model.evaluated` | JSON: [EvaluationDetails](#evaluationdetails). An evaluator may leave it out |"""
@@ -297,10 +297,10 @@ EARLIER = {
 }
 """Paths of earlier versions, which still work, and their current names. The page lists only the current names."""
 ABOUT_HTTP = """The roles are `watch`, `train` and `admin`, and each includes the ones before
-([security](../security.md#tokens)). The role `help` is separate, and belongs to one helper. A helper's message gets
+([security](../operate/security.md#tokens)). The role `help` is separate, and belongs to one helper. A helper's message gets
 the status 201, a repeated one 200, and a different one for the same round 409. Send the token as
 `Authorization: Bearer TOKEN`. Request bodies are JSON of up to 64 KiB, unless the table says otherwise. An error is one
-line that ends with its [code](../errors.md) in brackets."""
+line that ends with its [code](errors.md) in brackets."""
 
 
 def http() -> str:
@@ -359,8 +359,8 @@ VERSION = "The installed version as text: the day of its commit and the start of
 OLD_NAME = "This is its name in earlier versions."
 """Ends the docstring of a method that only keeps old programs working. The page leaves these methods out."""
 PROMISE = (
-    "This page lists the names in `fedbus.__all__`, which [stay compatible](../upgrading.md#what-stays-compatible). "
-    "[Python](../python.md) shows examples."
+    "This page lists the names in `fedbus.__all__`, which [stay compatible](../operate/upgrading.md#what-stays-compatible). "
+    "[Python](../use/python.md) shows examples."
 )
 MEMBERS_FOR_USERS: dict[str, tuple[str, ...]] = {
     "Images": (),

@@ -23,5 +23,5 @@ class AggregatorSettings(BaseSettings):
         ge=0,
         validation_alias=AliasChoices("FEDBUS_AGGREGATOR_SPLIT_MB", "FEDBUS_AGGREGATOR_SHARED_MB"),
         description="megabytes of a round's updates from which [several "
-        "aggregators](../deployment.md#several-instances-of-an-agent) split it",
+        "aggregators](../operate/scale_out.md#several-instances-of-an-agent) split it",
     )

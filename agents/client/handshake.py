@@ -51,7 +51,7 @@ class GatewayRefusedError(FedbusError):
     """The gateway rejects this client permanently.
 
     Check `--gateway` and `--token`, and that both have the same version. If a proxy does not forward WebSocket
-    upgrades, [correct its settings](deployment.md#behind-a-proxy).
+    upgrades, [correct its settings](../operate/deployment.md#behind-a-proxy).
     """
 
     code = "gateway_refused"
@@ -108,7 +108,7 @@ async def open_socket(
     except InvalidStatus as error:
         if (cause := _FATAL_STATUSES.get(error.response.status_code)) is None:
             raise
-        raise UpgradeRefusedError(cause, hint='see "Behind a proxy" in docs/deployment.md') from None
+        raise UpgradeRefusedError(cause, hint='see "Behind a proxy" in docs/operate/deployment.md') from None
 
 
 async def send_hello(socket: Socket, hello: Hello, url: str, *, needs_protection: bool = False) -> Welcome:

@@ -34,24 +34,24 @@ class GatewaySettings(BaseSettings, Limits):
     )
     join_token: SecretStr | None = Field(
         default=None,
-        description="for the gateway: a [token](../security.md#tokens) that allows training. For a client: its token",
+        description="for the gateway: a [token](../operate/security.md#tokens) that allows training. For a client: its token",
     )
     operator_password: SecretStr | None = Field(
         default=None,
         description="password of the role `cli` on the broker, which lets administrators manage runs on the "
-        "dashboard. Leave it unset if [third parties](../security.md#gateways-for-third-party-clients) "
+        "dashboard. Leave it unset if [third parties](../operate/security.md#gateways-for-third-party-clients) "
         "reach the gateway",
     )
     origins: TextList = Field(
         default=(),
-        description="[other sites](../deployment.md#pages-of-other-sites) whose pages may take part with any token, "
+        description="[other sites](../browsers/publish.md#pages-of-other-sites) whose pages may take part with any token, "
         "separated by commas, such as `https://shop.example`; `*`: all, but only while clients need a token",
     )
     hosts: TextList = Field(
         default=(),
         description="names under which the gateway is reached, for example behind a proxy, separated by commas or as "
         "a JSON list. Addresses, `localhost` and the machine's own name always work. Requests to other "
-        "names are rejected ([`host`](../errors.md#host)) if clients need no token",
+        "names are rejected ([`host`](errors.md#host)) if clients need no token",
     )
     static_dir: Path = Field(default=PAGE, description="folder with the built dashboard")
     isolation: bool = Field(
@@ -64,7 +64,7 @@ class GatewaySettings(BaseSettings, Limits):
     )
     data_dir: Path = Field(
         default=Path(".fedbus/data"),
-        description="folder for [data from the dashboard](../guides/dashboard.md#use-your-own-data). Several gateways"
+        description="folder for [data from the dashboard](../use/dashboard.md#use-your-own-data). Several gateways"
         " behind one address each have their own, so the load balancer has to send a visitor always to "
         "the same one",
     )
@@ -93,7 +93,7 @@ class GatewaySettings(BaseSettings, Limits):
         ge=1,
         le=100_000,
         description="wrong tokens per minute from one address. After that, only valid tokens work "
-        "([`too_many_failures`](../errors.md#too_many_failures))",
+        "([`too_many_failures`](errors.md#too_many_failures))",
     )
     max_connections: int = Field(
         default=4_096,
@@ -119,7 +119,7 @@ class GatewaySettings(BaseSettings, Limits):
         default=None,
         ge=0,
         description="with TLS, seconds for which browsers refuse plain HTTP on [every port of this "
-        "host](../security.md#tls); 0 removes that from browsers",
+        "host](../operate/security.md#tls); 0 removes that from browsers",
     )
     ban_s: float = Field(
         default=BAN_S,

@@ -72,17 +72,17 @@ class LabellerSettings(BaseSettings):
         description="file of the provider `recorded`, written by `fedbus data labels run`, `review` or `match`",
     )
     prices: Path | None = Field(
-        default=None, description="TOML file with the [prices](../guides/labels.md#costs) of further models"
+        default=None, description="TOML file with the [prices](../browsers/labels.md#costs) of further models"
     )
     request: Annotated[dict[str, Any], NoDecode, BeforeValidator(_parameters)] = Field(
         default_factory=dict,
-        description="JSON object with [further parameters](../guides/labels.md#request-parameters) for each request; "
+        description="JSON object with [further parameters](../browsers/labels.md#request-parameters) for each request; "
         "null removes one",
     )
     sees_all_images: bool = Field(
         default=False,
         description="the server at `OPENAI_BASE_URL` never cuts a request silently, so it may get "
-        "[several images at once](../guides/labels.md#other-servers), as OpenAI's does",
+        "[several images at once](../browsers/labels.md#other-servers), as OpenAI's does",
     )
     max_cost: float | None = Field(default=None, gt=0, description="US dollars that one run may spend")
     attempts: int = Field(
@@ -106,7 +106,7 @@ class LabellerSettings(BaseSettings):
     openai_api_key: SecretStr | None = Field(
         default=None,
         validation_alias="OPENAI_API_KEY",
-        description="for the provider [`openai`](../guides/labels.md#label-with-a-vision-model)",
+        description="for the provider [`openai`](../browsers/labels.md#label-with-a-vision-model)",
     )
     openai_base_url: str | None = Field(
         default=None,

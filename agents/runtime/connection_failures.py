@@ -12,7 +12,7 @@ TRYING_AGAIN = "; trying again"
 logs."""
 PROXY_LOGIN = (
     "the proxy asks for a login: put USER:PASSWORD@ before its host in https_proxy or http_proxy. "
-    'For NTLM or Kerberos, see "Proxies" in docs/guides/site_install.md'
+    'For NTLM or Kerberos, see "Proxies" in docs/sites/join.md'
 )
 
 _LOGIN_REQUIRED = re.compile(r"^407\b|HTTP 407$")

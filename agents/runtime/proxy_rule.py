@@ -22,7 +22,7 @@ _SET_PROXY = "set https_proxy or http_proxy to http://HOST:PORT, or add the gate
 class ProxyUnusableError(FedbusError):
     """fedbus cannot use the proxy that the environment or the system names.
 
-    [Set another one, or an exception](guides/site_install.md#proxies).
+    [Set another one, or an exception](../sites/join.md#proxies).
     """
 
     code = "proxy_unusable"

@@ -15,7 +15,7 @@ PREFIX = "FEDBUS_"
 
 
 class SettingsError(FedbusError):
-    """An environment variable has an invalid value; the message names it. See [settings](reference/settings.md)."""
+    """An environment variable has an invalid value; the message names it. See [settings](settings.md)."""
 
     code = "settings_invalid"
 
@@ -52,7 +52,7 @@ class ProcessSettings(BaseSettings):
     crash_once: Path | None = None
     strategies: str = Field(
         default="",
-        description="your own [strategies](../strategies.md#write-a-strategy) that dispatcher, aggregator and "
+        description="your own [strategies](../research/strategies.md#write-a-strategy) that dispatcher, aggregator and "
         "commands may import: modules or `module:Class`, separated by commas",
     )
 
@@ -67,7 +67,7 @@ class MetricsSettings(BaseSettings):
         default=None,
         ge=0,
         le=65_535,
-        description="port for [metrics](../monitoring.md#metrics); 0: a free port, which the log names. Default: no "
+        description="port for [metrics](../operate/monitoring.md#metrics); 0: a free port, which the log names. Default: no "
         "metrics",
     )
 
@@ -84,7 +84,7 @@ class SiteSettings(BaseSettings):
     token: SecretStr | None = Field(default=None, description="token for `fedbus site join`, in place of `--token`")
     hub: SecretStr | None = Field(
         default=None,
-        description="[edge sites](../guides/edge_site.md): address of the hub's broker with the login of sites; "
+        description="[edge sites](edge_site.md): address of the hub's broker with the login of sites; "
         "several of one cluster are separated by commas",
     )
 

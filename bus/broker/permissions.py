@@ -22,7 +22,7 @@ The inboxes for replies have a separate prefix for each role (``inbox_prefix``).
 another's inbox would receive its events and objects.
 
 NATS checks the subject of a request, but neither its body nor its reply subject. A hostile login can have the broker
-reply on a subject that is denied here: see "What logins do not prevent" in docs/security.md.
+reply on a subject that is denied here: see "What logins do not prevent" in docs/operate/security.md.
 """
 
 from __future__ import annotations

@@ -25,7 +25,7 @@ _REPLY_S = 5.0
 class TooManyReadersError(FedbusError):
     """All 32 consumers of the login `reader` are taken. Each name of a notifier keeps one, also while it is stopped.
 
-    Reuse a name from the message, or [delete a consumer](security.md#consumers) that you no longer need.
+    Reuse a name from the message, or [delete a consumer](../operate/security.md#consumers) that you no longer need.
     """
 
     code = "too_many_readers"
@@ -53,7 +53,7 @@ async def claim_reader_consumer(connection: BrokerConnection, config: ConsumerCo
             taken = ", ".join(f"{consumer} ({creator or 'no name'})" for consumer, creator in creators.items())
             raise TooManyReadersError(
                 f"no consumer is free for {name}: {taken}",
-                hint='reuse one of these names, or delete a consumer: see "Consumers" in docs/security.md',
+                hint='reuse one of these names, or delete a consumer: see "Consumers" in docs/operate/security.md',
             )
         wanted = replace(config, durable_name=free[0], description=name)
         return wanted if await _create(connection, wanted) else None

@@ -10,7 +10,7 @@ from fedbus.bus.process.systems import IS_WINDOWS
 
 
 class NeedsWslError(FedbusError):
-    """Only sites and helpers run on [Windows](guides/windows.md) itself.
+    """Only sites and helpers run on [Windows](../sites/services.md) itself.
 
     For everything else, install fedbus in WSL 2, the Linux within Windows.
     """
@@ -21,7 +21,7 @@ class NeedsWslError(FedbusError):
 class SiteInstallError(FedbusError):
     """The small install `fedbus-site` runs only sites and helpers.
 
-    For everything else, install [the whole fedbus](guides/site_install.md#sites-with-the-whole-fedbus).
+    For everything else, install [the whole fedbus](../sites/join.md#sites-with-the-whole-fedbus).
     """
 
     code = "site_install"
@@ -40,7 +40,7 @@ def require_server_features(what: str) -> None:
     if is_site_install():
         raise SiteInstallError(
             f"{what} needs the whole fedbus, and only fedbus-site is installed",
-            hint="see docs/guides/site_install.md#sites-with-the-whole-fedbus",
+            hint="see docs/sites/join.md#sites-with-the-whole-fedbus",
         )
 
 

@@ -6,7 +6,7 @@ from fedbus.bus.errors import FedbusError
 
 
 class AgentFunctionError(FedbusError):
-    """The function of [your agent](guides/agents.md#if-something-fails) raised an error. Its log has the traceback.
+    """The function of [your agent](../use/agents.md#if-something-fails) raised an error. Its log has the traceback.
 
     Correct the program, start it again, and retry its dead letters with `fedbus dlq retry`.
     """
@@ -15,7 +15,7 @@ class AgentFunctionError(FedbusError):
 
 
 class AgentResultError(FedbusError):
-    """The function of [your agent](guides/agents.md#if-something-fails) returned something impossible.
+    """The function of [your agent](../use/agents.md#if-something-fails) returned something impossible.
 
     Nothing was published. Correct the program, start it again, and retry its dead letters with `fedbus dlq retry`.
     """

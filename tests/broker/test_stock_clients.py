@@ -30,7 +30,7 @@ from tests.commands.conftest import ROOT, Shell, shared_forks
 from tests.conftest import wait_for
 from tests.support.builders import config, labelled, run_started
 
-GUIDE = ROOT / "docs/guides/agents.md"
+GUIDE = ROOT / "docs/use/agents.md"
 LARGE_BYTES = 12 << 20
 """Size of an object whose download needs replies to flow control."""
 
@@ -110,7 +110,7 @@ async def test_nats_py_subscribes_and_gets_objects(server: EmbeddedServer, opera
 
 
 async def test_the_manuals_function_writes_an_object(server: EmbeddedServer, operator: Bus, tmp_path: Path) -> None:
-    put_object = runpy.run_path(save_program(ROOT / "docs/security.md", "put_object.py", tmp_path))["put_object"]
+    put_object = runpy.run_path(save_program(ROOT / "docs/operate/security.md", "put_object.py", tmp_path))["put_object"]
     content = os.urandom(300_000)
     async with stock_client(server, "evaluator") as js:
         ref = Ref.model_validate(await put_object(js, "evaluator", content))
@@ -134,7 +134,7 @@ async def test_a_login_is_refused_tokens_audit_entries_and_others_subjects(serve
 
 
 async def test_reply_subjects_escape_the_permissions_as_the_manual_warns(server: EmbeddedServer, operator: Bus) -> None:
-    """If a newer nats-server fails this test, shorten "What logins do not prevent" in docs/security.md."""
+    """If a newer nats-server fails this test, shorten "What logins do not prevent" in docs/operate/security.md."""
 
     async def is_deleted() -> bool:
         return "DLQ" not in [info.config.name for info in await operator.connection.js.streams_info()]

@@ -40,7 +40,7 @@ from tests.broker.bus.conftest import failed
 from tests.conftest import wait_for
 from tests.support.builders import config, run_started
 
-PAGE = Path(__file__).parents[2] / "docs" / "monitoring.md"
+PAGE = Path(__file__).parents[2] / "docs/operate/monitoring.md"
 Figures = dict[str, dict[tuple[str, ...], float]]
 
 

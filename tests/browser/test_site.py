@@ -61,7 +61,7 @@ def assert_has_notices(site: Path) -> None:
 async def test_every_page_but_decisions_is_in_the_navigation() -> None:
     shown = set(re.findall(r'"([\w/]+\.md)"', (SITE / "zensical.toml").read_text()))
     pages = {str(page.relative_to(ROOT)) for page in [*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")]}
-    assert shown == {page for page in pages if not page.startswith("docs/adr/0")}
+    assert shown == {page for page in pages if not page.startswith("docs/project/adr/0")}
 
 
 async def test_the_colours_are_those_of_the_dashboard() -> None:

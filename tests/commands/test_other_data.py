@@ -20,7 +20,7 @@ from tests.commands.conftest import ROOT
 from tests.support.pypi import install_from_pypi
 
 pytestmark = pytest.mark.docs
-PAGE = (ROOT / "docs/guides/other_data.md").read_text()
+PAGE = (ROOT / "docs/use/recipes.md").read_text()
 CODE = {part.partition("\n")[0]: re.findall(r"(?s)```python\n(.*?)```", part) for part in PAGE.split("\n## ")[1:]}
 X = np.random.default_rng(0).normal(size=(400, 6))
 ROW, HIGH = np.arange(400), X[:, 0] > 0

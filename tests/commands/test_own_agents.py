@@ -14,7 +14,7 @@ from tests.commands.conftest import ROOT, Running, Shell
 from tests.commands.test_pages import reading
 
 pytestmark = pytest.mark.usefixtures("programs_with_fedbus")
-GUIDE = (ROOT / "docs" / "guides" / "agents.md").read_text().partition("## With any NATS client")[0]
+GUIDE = (ROOT / "docs/use/agents.md").read_text().partition("## With any NATS client")[0]
 FREE_PORTS = {"FEDBUS_BROKER_PORT": "0", "FEDBUS_GATEWAY_PORT": "0"}
 NAMES = {"labeller": "bags", "evaluator": "few"}
 PROGRAM = """

@@ -77,7 +77,7 @@ async def test_a_run_that_stops_early_gives_a_site_its_last_and_its_best_model(s
 @pytest.mark.full
 def test_the_guide_trains_a_model_of_scikit_learn(tmp_path):
     python = python_from_pypi(tmp_path / "env", "scikit-learn")
-    study, _, fitting, *_ = re.findall(r"(?s)```python\n(.*?)```", (ROOT / "docs/guides/own_code.md").read_text())
+    study, _, fitting, *_ = re.findall(r"(?s)```python\n(.*?)```", (ROOT / "docs/use/own_code.md").read_text())
     (tmp_path / "study.py").write_text(study + fitting)
     sites = {name: tmp_path / f"{name}.csv" for name in ("lyon", "oslo")}
     for path, x in zip(sites.values(), np.random.default_rng(0).normal(size=(2, 150, 2)), strict=True):

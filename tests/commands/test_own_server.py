@@ -1,4 +1,4 @@
-"""Follow docs/deployment.md on a nats-server of one's own, with a second client and behind real proxies."""
+"""Follow docs/operate/deployment.md on a nats-server of one's own, with a second client and behind real proxies."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from fedbus.bus.broker.cluster import free_ports
 from tests.commands.conftest import ROOT, Shell
 from tests.conftest import wait_for
 
-PAGE = (ROOT / "docs" / "deployment.md").read_text()
+PAGE = (ROOT / "docs/operate/deployment.md").read_text()
 PATH = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
 SHOP = "https://shop.example"
 NGINX = """daemon off; master_process off; pid nginx.pid; events {{}}

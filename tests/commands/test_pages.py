@@ -24,7 +24,7 @@ from tests.commands.conftest import ROOT, write_own_modules
 from tests.unit.data.pictures import picture, save
 
 PAGES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")])
-ELSEWHERE = {"docs/python.md", "docs/examples/smollm.md", "docs/guides/agents.md", "docs/guides/other_data.md"}
+ELSEWHERE = {"docs/use/python.md", "docs/use/smollm.md", "docs/use/agents.md", "docs/use/recipes.md"}
 """Pages that need more than one folder, or whose results are checked. Other modules of this folder run them."""
 STARTS = re.compile(r"^fedbus (up|broker)\b", re.MULTILINE)
 """Matches a block that starts a fedbus, as some pages do."""
@@ -109,9 +109,9 @@ def test_the_example_trains_a_user_defined_model(tmp_path: Path) -> None:
 
 def given(name: str, folder: Path) -> None:
     """Create the files that a page expects. The tutorial's folder also has modules named like fedbus's packages."""
-    if name == "docs/tutorial.md":
+    if name == "docs/start/tutorial.md":
         write_own_modules(folder)
-    if name == "docs/data.md":
+    if name == "docs/use/data.md":
         rows = "".join(f"{at % 3},{20 + at * at % 53},{110 + at * at % 37},{at % 2}\n" for at in range(60))
         for file in ("patients.csv", "july.csv"):
             (folder / file).write_text(f"clinic,age,pressure,ill\n{rows}")

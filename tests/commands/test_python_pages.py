@@ -1,4 +1,4 @@
-"""Run the programs of docs/python.md, the exports of docs/guides/results.md, and the notebook."""
+"""Run the programs of docs/use/python.md, the exports of docs/use/results.md, and the notebook."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ from tests.commands.conftest import ROOT, Shell, write_own_modules
 from tests.support.collector import collecting
 
 # A comment "not run" exempts the program below it.
-PROGRAMS = re.findall(r"(?<!-->\n)```python\n(.*?)```", (ROOT / "docs" / "python.md").read_text(), re.DOTALL)
-EXPORTS = (ROOT / "docs" / "guides" / "results.md").read_text()
+PROGRAMS = re.findall(r"(?<!-->\n)```python\n(.*?)```", (ROOT / "docs/use/python.md").read_text(), re.DOTALL)
+EXPORTS = (ROOT / "docs/use/results.md").read_text()
 
 
 @pytest.mark.docs

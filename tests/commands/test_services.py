@@ -1,4 +1,4 @@
-"""Check the systemd units, and run their commands with the settings of docs/guides/services.md."""
+"""Check the systemd units, and run their commands with the settings of docs/sites/services.md."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tests.commands.test_any_order import free_port
 from tests.conftest import wait_for
 
 SERVICES = ROOT / "fedbus" / "services"
-GUIDE = (ROOT / "docs/guides/services.md").read_text()
+GUIDE = (ROOT / "docs/sites/services.md").read_text()
 SYSTEMD_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin"
 
 

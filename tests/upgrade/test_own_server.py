@@ -1,4 +1,4 @@
-"""Upgrade as docs/upgrading.md says, with a nats-server of one's own and with an edge site."""
+"""Upgrade as docs/operate/upgrading.md says, with a nats-server of one's own and with an edge site."""
 
 from __future__ import annotations
 

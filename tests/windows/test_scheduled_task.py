@@ -1,4 +1,4 @@
-"""Run the script of the scheduled task, as docs/guides/services.md sets it up."""
+"""Run the script of the scheduled task, as docs/sites/services.md sets it up."""
 
 from __future__ import annotations
 

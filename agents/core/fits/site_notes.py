@@ -12,7 +12,7 @@ from fedbus.agents.core.schemas.fits import ON_RULES, WARNING, FitAnswer, FitRes
 from fedbus.data.wording import number_of, quoted, some_of
 
 _SHOWN_NAMES = 20
-_UPGRADE = "docs/guides/site_install.md#upgrade"
+_UPGRADE = "docs/sites/join.md#upgrade"
 
 
 def with_site_notes(result: FitResult, answers: Mapping[str, FitAnswer | None]) -> FitResult:

@@ -15,7 +15,7 @@ def own_labeller_needed() -> LabellingError:
     """Return the error for built-in code that is asked for the labels of an own labeller."""
     return LabellingError(
         "the labeller 'own' is a program of yours, which labels live runs in place of the built-in labeller",
-        hint="start it beside fedbus up --without labeller; see docs/guides/agents.md",
+        hint="start it beside fedbus up --without labeller; see docs/use/agents.md",
     )
 
 
@@ -43,7 +43,7 @@ class LabelModelError(LabellingError):
     """The model of `--labeller model:NAME` does not exist, cannot be loaded, or shares no class with the images, or
     torch or transformers is missing.
 
-    The hint names the solution. See [labels](guides/labels.md#label-with-an-image-classifier).
+    The hint names the solution. See [labels](../browsers/labels.md#label-with-an-image-classifier).
     """
 
     code = "label_model_unusable"
@@ -77,7 +77,7 @@ class ApiRefusedError(LabellingError):
     """The API permanently rejects the request: key, payment, model or parameters are wrong, or an image is too large.
 
     The hint names the setting to change. The labeller has already tried [other request
-    forms](guides/labels.md#request-parameters).
+    forms](../browsers/labels.md#request-parameters).
     """
 
     code = "openai_refused"
@@ -86,7 +86,7 @@ class ApiRefusedError(LabellingError):
 class ContextTooSmallError(LabellingError):
     """The server silently cut a request that exceeds its context, so the model would have made up labels.
 
-    Restart it with [the context that the hint names](guides/labels.md#other-servers), or use fewer classes.
+    Restart it with [the context that the hint names](../browsers/labels.md#other-servers), or use fewer classes.
     """
 
     code = "openai_context_too_small"
@@ -105,7 +105,7 @@ class UnreadableRepliesError(LabellingError):
     """The first replies of the model were all unreadable or named no class, so labelling stopped to avoid costs.
 
     The message quotes one. If the model uses up its tokens for reasoning, [turn that
-    off](guides/labels.md#request-parameters). Otherwise choose a model that answers in JSON or with the name of a
+    off](../browsers/labels.md#request-parameters). Otherwise choose a model that answers in JSON or with the name of a
     class.
     """
 
@@ -124,7 +124,7 @@ class NothingLabelledError(LabellingError):
 class CostLimitError(LabellingError):
     """Labelling would exceed the limit, or the model's price is unknown.
 
-    Increase `FEDBUS_LABELLER_MAX_COST` or `--max-cost`, or [add the price](guides/labels.md#costs).
+    Increase `FEDBUS_LABELLER_MAX_COST` or `--max-cost`, or [add the price](../browsers/labels.md#costs).
     """
 
     code = "cost_limit"

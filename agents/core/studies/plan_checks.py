@@ -40,7 +40,7 @@ NAME_PART = re.compile(r"\w[\w-]{0,49}")
 
 
 class PlanError(FedbusError):
-    """A study's plan has mistakes, or exceeds a limit. Correct the listed places; see [plans](plans.md)."""
+    """A study's plan has mistakes, or exceeds a limit. Correct the listed places; see [plans](../sites/plans.md)."""
 
     code = "plan_invalid"
 

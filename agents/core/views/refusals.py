@@ -35,7 +35,7 @@ class NextCommands(NamedTuple):
 LIVE = NextCommands(
     approve="each of these sites runs fedbus site studies {run}, and then fedbus site approve {run} --small-cells. "
     "This run then goes on",
-    share="each of these sites joins again with --helper NAME:KEY --share-min-count (see docs/guides/statistics.md"
+    share="each of these sites joins again with --helper NAME:KEY --share-min-count (see docs/sites/statistics.md"
     "#small-sites). Then: fedbus run cancel {run} && fedbus run start --from {run} --masked --helper NAME "
     "--share-min-count {minimum} --start-round",
     leave_out="fedbus run cancel {run} && fedbus run start --from {run} --sites {others} --start-round",

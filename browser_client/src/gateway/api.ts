@@ -17,7 +17,7 @@ const FILE_TIMEOUT_MS = 3_600_000;
  * The message for status 413. Only a reverse proxy sends this status, with a page of HTML that is unfit for display.
  */
 const TOO_LARGE =
-  'The proxy refuses requests of this size. Its operator must allow 4 MiB (docs/deployment.md on the gateway).';
+  'The proxy refuses requests of this size. Its operator must allow 4 MiB (docs/operate/deployment.md on the gateway).';
 
 /** Return the names of the unfinished runs, oldest first. */
 export const openRuns = (lines: readonly RunLine[]): readonly string[] => lines.filter(isOpen).map(({ run }) => run);

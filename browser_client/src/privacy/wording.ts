@@ -1,6 +1,6 @@
 /**
  * Explains a run's protection to the person at the device. Every sentence must hold for the given terms, so change one
- * only together with the threat model in docs/privacy.md.
+ * only together with the threat model in docs/research/protected_runs.md.
  */
 import { DEFAULT_DELTA, LARGEST_USEFUL_EPSILON, OWN_HELPER } from '../schemas/generated/constants';
 import { epsilonOf } from './epsilon';

@@ -5,7 +5,7 @@ import { EngineError, type EngineMaker, moduleName } from './engine';
 
 export type EngineErrorCode = 'engine_unknown' | 'engine_unavailable';
 
-/** No engine can be used, or the requested one cannot. docs/errors.md describes the codes. */
+/** No engine can be used, or the requested one cannot. docs/reference/errors.md describes the codes. */
 export class EngineChoiceError extends EngineError {
   constructor(
     readonly code: EngineErrorCode,

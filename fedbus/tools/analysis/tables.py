@@ -86,7 +86,7 @@ class TableUnknownError(FedbusError):
     """A run has the tables `rounds`, `users` and `clients`.
 
     Recordings and simulations also have `classes` and `user_results`. A finished linear or additive model has
-    `coefficients`, and a finished study has [further tables](guides/results.md#the-report-of-a-study).
+    `coefficients`, and a finished study has [further tables](../sites/studies.md#the-report-of-a-study).
     """
 
     code = "table_unknown"

@@ -62,7 +62,7 @@ class EmbeddingPage(Body):
         """Return why the page's visitors cannot reach the gateway at this URL, or an empty text."""
         page = urlsplit(page_origin(self.address))
         gateway = urlsplit(self.gateway)
-        remedy = "Serve fedbus at a public https address (docs/deployment.md), and put that into both lines."
+        remedy = "Serve fedbus at a public https address (docs/operate/deployment.md), and put that into both lines."
         if is_loopback(gateway.hostname or ""):
             is_local_page = is_loopback(page.hostname or "")
             return "" if is_local_page else f"Only this machine can reach {gateway.netloc}. {remedy}"

@@ -45,7 +45,7 @@ log = logging.getLogger(__name__)
 class ExportUnknownError(FedbusError):
     """`fedbus export --to` does not support this target. The hint lists all.
 
-    [The guide](guides/results.md#export-to-files-and-trackers) explains them.
+    [The guide](../use/results.md#export-to-files-and-trackers) explains them.
     """
 
     code = "export_unknown"

@@ -24,7 +24,7 @@ from fedbus.bus.errors import FedbusError
 
 FLOWER = "flower:"
 FUNCTIONS = frozenset({"initial", "load", "train", "evaluate", "save"})
-GUIDE = "see docs/guides/own_code.md"
+GUIDE = "see docs/use/own_code.md"
 MAX_MODULES = 10_000
 """Ends the search for modules if the code is in a huge folder, such as a home folder."""
 _HIDDEN_IMPORT = re.compile(rb"\b(importlib|__import__|runpy|sys\.path)\b")
@@ -34,7 +34,7 @@ _HIDDEN_IMPORT = re.compile(rb"\b(importlib|__import__|runpy|sys\.path)\b")
 class OwnCodeError(FedbusError):
     """The code of `--code` or the model of `--initial` cannot be read, or the code failed or returned a wrong result.
 
-    Correct what the message names. [Your own code](guides/own_code.md) describes the functions.
+    Correct what the message names. [Your own code](../use/own_code.md) describes the functions.
     """
 
     code = "own_code"

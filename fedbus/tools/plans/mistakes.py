@@ -130,7 +130,7 @@ def plan_error(error: MistakeError, path: Path, source: str) -> PlanError:
             lines.append("    " + place.text[start : start + 2 * _SHOWN_AROUND])
             lines.append("    " + " " * (place.position - start) + "^")
     lines.append(and_more(found, _SHOWN_MISTAKES))
-    return PlanError("\n".join(map(one_line, lines)).rstrip(), hint="see docs/plans.md")
+    return PlanError("\n".join(map(one_line, lines)).rstrip(), hint="see docs/sites/plans.md")
 
 
 def _line_of(place: Place, statements: dict[Key, tuple[int, str]]) -> int:

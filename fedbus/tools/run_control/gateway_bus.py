@@ -46,7 +46,7 @@ _ERROR_CODE = re.compile(r" \[\w+\]\Z")
 
 
 class NotForResearchersError(FedbusError):
-    """A [researcher's token](security.md#researchers) does not allow this, or the gateway refuses the request."""
+    """A [researcher's token](../sites/consortium.md#researchers) does not allow this, or the gateway refuses the request."""
 
     code = "research_refused"
 

@@ -36,7 +36,7 @@ class RunUnknownError(FedbusError):
 class RunStartLostError(FedbusError):
     """The broker's store is damaged, and the event that started this run is unreadable.
 
-    The dispatcher fails the run. Start another one, or restore a [backup](maintenance.md#backup).
+    The dispatcher fails the run. Start another one, or restore a [backup](../operate/maintenance.md#backup).
     """
 
     code = "run_start_lost"

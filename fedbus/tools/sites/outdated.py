@@ -13,7 +13,7 @@ _SIGNS_OF_A_LATER_VERSION = frozenset({"extra_forbidden", "literal_error", "unio
 
 def outdated_error(message: str) -> SiteProblemError:
     """Return the error for something that only a later version can read."""
-    hint = "this site has to upgrade fedbus: see docs/guides/site_install.md#upgrade"
+    hint = "this site has to upgrade fedbus: see docs/sites/join.md#upgrade"
     return SiteProblemError("outdated", message, hint=hint)
 
 

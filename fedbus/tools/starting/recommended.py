@@ -22,7 +22,7 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, is_sample
 from fedbus.artifacts.manifest import VIT_PREFIX, ArtifactManifest, load_manifest
 
 ENCODING = "topk:0.04"
-"""Sends the 4 % of an update that change most. A user changes few of ImageNet's classes (docs/examples/vit.md)."""
+"""Sends the 4 % of an update that change most. A user changes few of ImageNet's classes (docs/browsers/vit.md)."""
 WHITENING = {"damping": 6, "reach": 0.1}
 """Settings of ``Whitened`` that suit users with the same few classes, and users with different ones."""
 AVERAGED_RATE = 0.015

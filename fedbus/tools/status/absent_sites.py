@@ -53,7 +53,7 @@ def _why_absent(view: RunView, name: str, state: str) -> str:
         # The causes of all such sites are listed together.
         return ""
     if joined and joined.problem in _OF_EARLIER_RULES and not joined.fit and view.has.coefficients:
-        return f"{joined.reason}; it can take part after an upgrade of fedbus (docs/guides/site_install.md#upgrade)"
+        return f"{joined.reason}; it can take part after an upgrade of fedbus (docs/sites/join.md#upgrade)"
     if joined and joined.problem in ("undecided", "declined"):
         # The site's operator has not approved the run. The site may be disconnected as well.
         away = f", and {PROBLEMS['away']}" if state == "away" else ""

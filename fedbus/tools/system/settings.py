@@ -45,7 +45,7 @@ class TraceSettings(BaseSettings):
     model_config = SettingsConfigDict(env_prefix="OTEL_", env_ignore_empty=True, frozen=True, extra="ignore")
 
     exporter_otlp_endpoint: str = Field(
-        default="", description="base URL of a collector for [traces](../monitoring.md#traces)"
+        default="", description="base URL of a collector for [traces](../operate/monitoring.md#traces)"
     )
     exporter_otlp_traces_endpoint: str = Field(default="", description="full URL of the collector; takes precedence")
     sdk_disabled: str = Field(default="", description="`true` exports no traces automatically")

@@ -1,4 +1,4 @@
-"""The part of a client for protected runs, written from docs/protocol.md with ``cryptography`` and nothing of fedbus.
+"""The part of a client for protected runs, written from docs/reference/protocol.md with ``cryptography`` and nothing of fedbus.
 
 ``ProtectedClient`` extends the client of documented_client.py, and sends a random change as well.
 """

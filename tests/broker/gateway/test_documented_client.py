@@ -1,4 +1,4 @@
-"""docs/protocol.md is complete: a client that was written from it takes part in a round."""
+"""docs/reference/protocol.md is complete: a client that was written from it takes part in a round."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ from tests.broker.gateway.documented_client import Client, Refused, augmented, e
 from tests.support.decoding import decode_update
 from tests.support.small_data import sources
 
-PAGE = (Path(__file__).parents[3] / "docs" / "protocol.md").read_text()
+PAGE = (Path(__file__).parents[3] / "docs/reference/protocol.md").read_text()
 TOKEN = "let-me-in"
 
 

@@ -369,7 +369,7 @@ async def test_other_methods_are_refused(http: httpx.AsyncClient, path: str) -> 
 
 
 async def test_the_pages_of_the_manual_are_served_and_no_other_files(http: httpx.AsyncClient) -> None:
-    page = await http.get("/docs/deployment.md")
+    page = await http.get("/docs/operate/deployment.md")
     assert page.text.startswith("# Deployment")
     assert page.headers["content-type"] == "text/plain; charset=utf-8"
     for name in ("http_paths.toml", "guides", "%2e%2e/CONTRIBUTING.md"):

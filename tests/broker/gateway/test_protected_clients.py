@@ -109,7 +109,7 @@ async def system(nats: EmbeddedServer, bus: Bus, tmp_path: Path) -> AsyncIterato
         yield System(bus, Address(url, JOIN), objects, dict([folders["north"].pin.split(":")]))
 
 
-# A client that was written from docs/protocol.md
+# A client that was written from docs/reference/protocol.md
 
 
 def test_the_documented_client_has_the_bytes_and_the_refusals_of_the_vectors() -> None:

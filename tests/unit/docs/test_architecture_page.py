@@ -1,4 +1,4 @@
-"""Check the generated part of docs/architecture.md."""
+"""Check the generated part of docs/project/architecture.md."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def test_the_page_is_up_to_date() -> None:
 
 
 def test_every_package_is_on_the_page() -> None:
-    page = (ROOT / "docs" / "architecture.md").read_text()
+    page = (ROOT / "docs/project/architecture.md").read_text()
     packages = [
         path.parent for folder in ("bus", "agents", "fedbus/tools") for path in (ROOT / folder).rglob("__init__.py")
     ]

@@ -1,4 +1,4 @@
-"""Check that docs/errors.md has a section for every error code in the sources, and for no other."""
+"""Check that docs/reference/errors.md has a section for every error code in the sources, and for no other."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def _code_of_call(node: ast.Call, place: int | None) -> Iterator[str]:
 
 
 def _sections() -> list[str]:
-    return re.findall(r"^### (.+)$", (ROOT / "docs" / "errors.md").read_text(), re.MULTILINE)
+    return re.findall(r"^### (.+)$", (ROOT / "docs/reference/errors.md").read_text(), re.MULTILINE)
 
 
 def test_every_error_code_has_a_section_and_no_section_is_stale() -> None:

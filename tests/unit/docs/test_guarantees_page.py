@@ -1,4 +1,4 @@
-"""Check that every promise in docs/guarantees.md names existing test files."""
+"""Check that every promise in docs/reference/guarantees.md names existing test files."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 
 ROOT = Path(__file__).parents[3]
-PARAGRAPHS = (ROOT / "docs" / "guarantees.md").read_text().split("\n\n")
+PARAGRAPHS = (ROOT / "docs/reference/guarantees.md").read_text().split("\n\n")
 ROWS = [row for table in PARAGRAPHS if table.startswith("| promise") for row in table.splitlines()[2:]]
 
 

@@ -1,4 +1,4 @@
-"""Run the programs in docs/protocol.md that start and follow a round with plain nats-py."""
+"""Run the programs in docs/reference/protocol.md that start and follow a round with plain nats-py."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.bus.schemas.subjects import event_subject
 from tests.conftest import wait_for
 
-PAGE = Path(__file__).parents[3] / "docs" / "protocol.md"
+PAGE = Path(__file__).parents[3] / "docs/reference/protocol.md"
 SNIPPETS = [code for code in re.findall(r"```python\n(.*?)```", PAGE.read_text(), re.DOTALL) if "nats.connect" in code]
 
 

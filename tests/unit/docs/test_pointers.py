@@ -68,18 +68,18 @@ def installed(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.usefixtures("installed")
 def test_a_path_is_shown_but_not_stored() -> None:
-    error = FedbusError("no such scheme", hint="see docs/data.md")
-    assert error.hint == "see docs/data.md"
+    error = FedbusError("no such scheme", hint="see docs/use/data.md")
+    assert error.hint == "see docs/use/data.md"
     record = logging.makeLogRecord({"msg": error.hint, "levelno": logging.INFO})
     logged = [formatter("site").format(record) for formatter in (LineFormatter, JsonFormatter)]
     for shown in (*error.__notes__, *logged, PlainConsole().render_str(error.hint).plain):
-        assert f"see {ROOT}/docs/data.md" in shown
-    assert with_package_pages(error.hint) == "see fedbus/manual/docs/data.md of the installed package"
+        assert f"see {ROOT}/docs/use/data.md" in shown
+    assert with_package_pages(error.hint) == "see fedbus/manual/docs/use/data.md of the installed package"
 
 
 @pytest.mark.usefixtures("installed")
 @pytest.mark.parametrize(
-    "text", ["skipped docs/data.md", "see my/docs/data.md", "see docs/mine.md", f"see docs/{'a' * 300}.md"]
+    "text", ["skipped docs/use/data.md", "see my/docs/use/data.md", "see docs/mine.md", f"see docs/{'a' * 300}.md"]
 )
 def test_other_files_keep_their_names(text: str) -> None:
     assert with_local_pages(text) == text

@@ -1,4 +1,4 @@
-"""Check that docs/protocol.md is up to date and that its tables of codes are complete."""
+"""Check that docs/reference/protocol.md is up to date and that its tables of codes are complete."""
 
 from __future__ import annotations
 
@@ -83,13 +83,13 @@ def test_the_table_lists_exactly_the_close_reasons() -> None:
 
 
 def test_fatal_errors_are_marked_in_the_list_of_errors() -> None:
-    page = (ROOT / "docs" / "errors.md").read_text()
+    page = (ROOT / "docs/reference/errors.md").read_text()
     marked = set(re.findall(r"^### (.+)\n\*Fatal\.\*", page, re.MULTILINE))
     assert marked == {code for code, error in ERRORS.items() if error.fatal}
 
 
 def test_each_code_is_explained_in_its_chapter() -> None:
-    page = (ROOT / "docs" / "errors.md").read_text()
+    page = (ROOT / "docs/reference/errors.md").read_text()
     chapters = {
         title: set(re.findall(r"^### (.+)$", text, re.MULTILINE))
         for title, text in re.findall(r"^## ([^\n]+)\n(.*?)(?=^## |\Z)", page, re.MULTILINE | re.DOTALL)

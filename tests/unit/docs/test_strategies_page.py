@@ -1,4 +1,4 @@
-"""Check the table and run the classes of docs/strategies.md."""
+"""Check the table and run the classes of docs/research/strategies.md."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from fedbus.agents.core.rounds.aggregation import RoundAggregation
 from fedbus.agents.core.strategies.registry import built_in
 from tests.support.builders import BASE, Stream, assigned, config, planned, run_started, submitted
 
-PAGE = (Path(__file__).parents[3] / "docs" / "strategies.md").read_text()
+PAGE = (Path(__file__).parents[3] / "docs/research/strategies.md").read_text()
 
 
 def test_the_first_table_lists_all_strategies_and_their_settings() -> None:

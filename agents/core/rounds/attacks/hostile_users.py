@@ -20,7 +20,7 @@ COMPARE_UPDATES = ("min-max", "fang")
 
 
 class AttackError(FedbusError):
-    """The [attack](guides/attacks.md) of a run does not fit its users, data or other settings.
+    """The [attack](../research/attacks.md) of a run does not fit its users, data or other settings.
 
     The message names the reason.
     """

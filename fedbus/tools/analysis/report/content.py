@@ -110,7 +110,7 @@ class RoundReport(_Figures, _Numbered):
     megabytes_down: float | None = Field(default=None, description="received by all users")
     model_sha256: str | None = None
     failed: str | None = Field(default=None, description="why the round ended without a model")
-    code: str | None = optional(None, "error code of the failure, if it has one (see docs/errors.md)")
+    code: str | None = optional(None, "error code of the failure, if it has one (see docs/reference/errors.md)")
     privacy: RoundPrivacy | None = optional(None, "only in protected runs, once the round has its model")
     scored_by: tuple[str, ...] = optional((), "the real users whose scores are pooled")
     new_examples: int | None = optional(None, "examples that visitors report for the first time")

@@ -243,10 +243,10 @@ def _how_to_use(token: str, record: TokenRecord, visible: str) -> list[str]:
         owner = ""
     lines = [
         f"link: {gateway}/#/train?token={token}",
-        f"{where} (docs/any_page.md):",
+        f"{where} (docs/browsers/publish.md):",
         *(f"  {line}" for line in embed_code(gateway, token, owner=owner)),
         "Set owner to the name that visitors know you by, and policy to the address of your privacy policy.",
-        f"Everybody who has it can read the models and {visible} of {record.run}, and send updates (docs/security.md).",
+        f"Everybody who has it can read the models and {visible} of {record.run}, and send updates (docs/operate/security.md).",
     ]
     if record.limits.clients is None:
         lines.append(

@@ -33,7 +33,7 @@ _CHECK_OF_RELEASE = "# To check that it is unchanged, compare its sha256 with SH
 _NO_RELEASE = "# It is not a release of fedbus, so you cannot compare its sha256 with a published one."
 _AFTER_INSTALLING = """\
 # Then run your line with your file or folder in place of FILE, and leave it running. After a stop, run it again.
-# For reboots, upgrades and networks without PyPI, read {address}/docs/guides/site_install.md"""
+# For reboots, upgrades and networks without PyPI, read {address}/docs/sites/join.md"""
 
 
 async def install_instructions(url: str) -> str:

@@ -13,7 +13,7 @@ from fedbus.bus.schemas.envelope import Stored
 
 
 class SiteWithdrawnError(FedbusError):
-    """A site was [withdrawn](maintenance.md#withdraw-a-site) from this run, so nobody can compute it again.
+    """A site was [withdrawn](../sites/consortium.md#withdraw-a-site) from this run, so nobody can compute it again.
 
     Its reports and models still work.
     """

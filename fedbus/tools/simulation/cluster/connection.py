@@ -100,7 +100,7 @@ def connect(cluster: Any, most: int | None) -> Iterator[Cluster]:
                     run_to_end(_greet(distributed, cluster))
                 client = stack.enter_context(distributed.Client(cluster, timeout=CONNECT_S, set_as_default=False))
             except (OSError, ValueError, TypeError, RuntimeError) as error:
-                hint = f"{_connection_hint(str(cluster), error)}; see docs/guides/cluster.md"
+                hint = f"{_connection_hint(str(cluster), error)}; see docs/research/cluster.md"
                 raise ClusterError(f"the cluster {cluster} cannot be reached: {error}", hint=hint) from None
         connected = stack.enter_context(contextlib.closing(Cluster(client, most)))
         connected.open()

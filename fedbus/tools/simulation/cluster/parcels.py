@@ -38,7 +38,7 @@ Files = Mapping[str, Path | bytes]
 class ClusterError(FedbusError):
     """The scheduler of `--cluster` cannot be reached, a worker has other software, or files cannot be sent.
 
-    [Clusters](guides/cluster.md) explains how to start one.
+    [Clusters](../research/cluster.md) explains how to start one.
     """
 
     code = "cluster"

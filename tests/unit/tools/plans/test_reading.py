@@ -162,7 +162,7 @@ def test_short_plan_cannot_explode(analyst):
 
 
 def test_example_of_the_manual_is_a_complete_plan(tmp_path):
-    page = (Path(__file__).parents[4] / "docs/plans.md").read_text()
+    page = (Path(__file__).parents[4] / "docs/sites/plans.md").read_text()
     example = page.split("```")[1].removeprefix("toml")
     assert len(Analyst(tmp_path).read(example).entries) == 7
 

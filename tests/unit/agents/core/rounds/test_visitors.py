@@ -81,7 +81,7 @@ def test_settings_that_cannot_work_are_refused(settings, message):
 
 
 def test_the_schema_of_the_guide_is_scaled_by_its_ranges(tmp_path):
-    guide = (PACKAGES / "docs/guides/visitors.md").read_text()
+    guide = (PACKAGES / "docs/browsers/visitors.md").read_text()
     (path := tmp_path / "schema.json").write_text(guide.split("```json")[1].split("```")[0])
     assert read_schema(path)[0].scaling.mean == (25, 0, 0, 0)
 

@@ -55,7 +55,7 @@ class ServerMomentum(Strategy[RunningMean]):
             v += self.beta * step.before["v"]
         step.model[:] = step.parent + v
 '''
-"""Both examples of docs/strategies.md in release 819cc67, unchanged."""
+"""Both examples of docs/research/strategies.md in release 819cc67, unchanged."""
 
 
 class Largest(Strategy[StoredUpdates]):

@@ -43,7 +43,7 @@ def test_the_wheel_has_valid_metadata_a_licence_the_services_and_the_manual() ->
     assert b"MIT" in (info / "licenses/LICENSE").read_bytes()
     assert (root / "fedbus/services/fedbus-site.service").exists()
     assert (root / "fedbus/tools/analysis/paper/style.css").exists()
-    assert (root / "fedbus/manual/docs/guides/site_install.md").exists()
+    assert (root / "fedbus/manual/docs/sites/join.md").exists()
 
 
 def test_data_in_a_checkout_stay_private_and_changed_code_gets_another_version(
