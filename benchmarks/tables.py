@@ -63,7 +63,7 @@ LABELS = {
     "flchain": "death",
     "diamonds": "price",
 }
-"""The label of each table. docs/measurements/accuracy.md names their sources."""
+"""The label of each table. docs/measurements/sites.md names their sources."""
 Array = NDArray[Any]
 
 

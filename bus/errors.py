@@ -13,7 +13,8 @@ class FedbusError(Exception):
     """Base of all errors that fedbus raises on purpose.
 
     Attributes:
-        code: stable, machine-readable name of the error; ``docs/reference/errors.md`` shows the class's docstring for it.
+        code: stable, machine-readable name of the error; ``docs/reference/errors.md`` shows the class's docstring
+            for it.
         hint: what the reader can do about it, or an empty string.
     """
 
@@ -47,8 +48,8 @@ class FedbusError(Exception):
 class MalformedEventError(FedbusError):
     """A message is not a valid CloudEvents 1.0 event, has an unknown type, violates its schema, or is too large.
 
-    Agents move it to the [dead letters](../operate/maintenance.md#dead-letters). Correct the publisher; `docs/asyncapi.json`
-    contains the schemas.
+    Agents move it to the [dead letters](../operate/maintenance.md#dead-letters). Correct the publisher;
+    `docs/asyncapi.json` contains the schemas.
     """
 
     code = "malformed_event"

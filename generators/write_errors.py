@@ -1,4 +1,4 @@
-"""Write the part of docs/reference/errors.md that follows from the code: a section for each error class with a code of its own.
+"""Write the generated part of docs/reference/errors.md: a section for each error class with a code of its own.
 
 The text is the class's docstring, up to its arguments or attributes. Links in it are relative to the folder docs/.
 With ``--check``, the script exits with 1 if the page is out of date.

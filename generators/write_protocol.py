@@ -1,4 +1,4 @@
-"""Write the parts of docs/reference/protocol.md that follow from the code: messages, values, codes, limits and examples.
+"""Write the generated parts of docs/reference/protocol.md: messages, values, codes, limits and examples.
 
 ``python generators/write_protocol.py`` replaces the text between their marks. With ``--check``, it exits with 1 if the
 page is out of date.

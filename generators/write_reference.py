@@ -297,8 +297,8 @@ EARLIER = {
 }
 """Paths of earlier versions, which still work, and their current names. The page lists only the current names."""
 ABOUT_HTTP = """The roles are `watch`, `train` and `admin`, and each includes the ones before
-([security](../operate/security.md#tokens)). The role `help` is separate, and belongs to one helper. A helper's message gets
-the status 201, a repeated one 200, and a different one for the same round 409. Send the token as
+([security](../operate/security.md#tokens)). The role `help` is separate, and belongs to one helper. A helper's
+message gets the status 201, a repeated one 200, and a different one for the same round 409. Send the token as
 `Authorization: Bearer TOKEN`. Request bodies are JSON of up to 64 KiB, unless the table says otherwise. An error is one
 line that ends with its [code](errors.md) in brackets."""
 
@@ -359,7 +359,8 @@ VERSION = "The installed version as text: the day of its commit and the start of
 OLD_NAME = "This is its name in earlier versions."
 """Ends the docstring of a method that only keeps old programs working. The page leaves these methods out."""
 PROMISE = (
-    "This page lists the names in `fedbus.__all__`, which [stay compatible](../operate/upgrading.md#what-stays-compatible). "
+    "This page lists the names in `fedbus.__all__`, which "
+    "[stay compatible](../operate/upgrading.md#what-stays-compatible). "
     "[Python](../use/python.md) shows examples."
 )
 MEMBERS_FOR_USERS: dict[str, tuple[str, ...]] = {

@@ -34,7 +34,8 @@ class GatewaySettings(BaseSettings, Limits):
     )
     join_token: SecretStr | None = Field(
         default=None,
-        description="for the gateway: a [token](../operate/security.md#tokens) that allows training. For a client: its token",
+        description="for the gateway: a [token](../operate/security.md#tokens) that allows training. "
+        "For a client: its token",
     )
     operator_password: SecretStr | None = Field(
         default=None,
@@ -44,8 +45,8 @@ class GatewaySettings(BaseSettings, Limits):
     )
     origins: TextList = Field(
         default=(),
-        description="[other sites](../browsers/publish.md#pages-of-other-sites) whose pages may take part with any token, "
-        "separated by commas, such as `https://shop.example`; `*`: all, but only while clients need a token",
+        description="[other sites](../browsers/publish.md#pages-of-other-sites) whose pages may take part with any "
+        "token, separated by commas, such as `https://shop.example`; `*`: all, but only while clients need a token",
     )
     hosts: TextList = Field(
         default=(),

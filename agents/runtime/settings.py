@@ -67,8 +67,8 @@ class MetricsSettings(BaseSettings):
         default=None,
         ge=0,
         le=65_535,
-        description="port for [metrics](../operate/monitoring.md#metrics); 0: a free port, which the log names. Default: no "
-        "metrics",
+        description="port for [metrics](../operate/monitoring.md#metrics); 0: a free port, which the log names. "
+        "Default: no metrics",
     )
 
 

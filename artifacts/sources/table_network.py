@@ -1,8 +1,8 @@
 """Define the network that fedbus suggests for tables, and the fixed features that it derives from a row.
 
 The network takes encoded rows, in which numbers are standardised and gaps are filled. The features are computed inside
-its graph, so code that encodes rows needs no special case for this model. docs/measurements/accuracy.md has the network's
-measured results.
+its graph, so code that encodes rows needs no special case for this model. docs/measurements/sites.md has the
+network's measured results.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Fit real studies at their own centres, and compare each answer with statsmodels on all complete rows.
 
 Usage: ``python -m benchmarks.fits.centres FOLDER [STUDY ...]``. The folder has a subfolder for each study, with a CSV
-file for each centre. docs/measurements/accuracy.md names their sources.
+file for each centre. docs/measurements/sites.md names their sources.
 
 Each study runs three times: with the sites' defaults, with approved small cells, and with a minimum for the masked
 total. The analyst keeps the model's columns in the schema, and does what ``fedbus site schema`` or a refusal asks for.

@@ -69,7 +69,8 @@ class BusSettings(BaseSettings):
     inbox_prefix: str = Field(
         default_factory=lambda fields: inbox_prefix(fields["user"]),
         min_length=1,
-        description="prefix for replies, if the [login's role](../operate/security.md#logins-of-agents) allows only one",
+        description="prefix for replies, if the [login's role](../operate/security.md#logins-of-agents) allows "
+        "only one",
     )
 
     @field_validator("url")

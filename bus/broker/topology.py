@@ -38,7 +38,9 @@ from fedbus.bus.schemas.subjects import (
 
 MARK = {"fedbus": "stream"}
 """Stream metadata that distinguishes fedbus's streams from those of other applications."""
-OTHER_SERVER_HINT = "set NATS_URL to a server for fedbus alone (`fedbus broker` starts one); see docs/operate/deployment.md"
+OTHER_SERVER_HINT = (
+    "set NATS_URL to a server for fedbus alone (`fedbus broker` starts one); see docs/operate/scale_out.md"
+)
 """Advice if another application has a stream with a name or subject that fedbus needs.
 
 It does not suggest an account for fedbus on that server. After the first account is added, applications without

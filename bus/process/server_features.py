@@ -10,7 +10,7 @@ from fedbus.bus.process.systems import IS_WINDOWS
 
 
 class NeedsWslError(FedbusError):
-    """Only sites and helpers run on [Windows](../sites/services.md) itself.
+    """Only sites and helpers run on [Windows](../sites/services.md#windows) itself.
 
     For everything else, install fedbus in WSL 2, the Linux within Windows.
     """

@@ -1,6 +1,6 @@
 @echo off
 rem Runs a site in the folder of this file, for the scheduled task in fedbus-site.xml.
-rem The guide to both is manual\docs\guides\services.md in the folder of the installed package.
+rem The guide to both is manual\docs\sites\services.md in the folder of the installed package.
 setlocal
 rem Read the rest of this file as UTF-8, which Notepad writes.
 chcp 65001 >nul

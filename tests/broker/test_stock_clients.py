@@ -110,7 +110,8 @@ async def test_nats_py_subscribes_and_gets_objects(server: EmbeddedServer, opera
 
 
 async def test_the_manuals_function_writes_an_object(server: EmbeddedServer, operator: Bus, tmp_path: Path) -> None:
-    put_object = runpy.run_path(save_program(ROOT / "docs/operate/security.md", "put_object.py", tmp_path))["put_object"]
+    program = save_program(ROOT / "docs/operate/security.md", "put_object.py", tmp_path)
+    put_object = runpy.run_path(program)["put_object"]
     content = os.urandom(300_000)
     async with stock_client(server, "evaluator") as js:
         ref = Ref.model_validate(await put_object(js, "evaluator", content))

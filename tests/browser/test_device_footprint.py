@@ -103,7 +103,7 @@ async def test_the_browser_keeps_only_the_latest_model_and_no_data_of_earlier_ve
             events = await system.events_until("run-a", RunFinished)
             stored = await stored_in(page)
             rest = await page.evaluate(LIST_REST)
-    # docs/operate/security.md lists these entries.
+    # docs/browsers/visitor_privacy.md lists these entries.
     assert rest == {
         "local": ["fedbus.token"],
         "session": ["fedbus.client", "fedbus.token", "fedbus.training"],

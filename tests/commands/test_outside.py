@@ -1,4 +1,4 @@
-"""What a command leaves outside the folder that it writes to: nothing but what docs/operate/maintenance.md lists."""
+"""What a command leaves outside the folder that it writes to: nothing but what docs/start/install.md lists."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """The codes with which the gateway refuses messages, rejects updates and closes connections.
 
-The tables in docs/reference/protocol.md are generated from this module. Programs rely on the codes, including the reasons of
-closed connections, so codes never change. The explanations are for people and may change.
+The tables in docs/reference/protocol.md are generated from this module. Programs rely on the codes, including the
+reasons of closed connections, so codes never change. The explanations are for people and may change.
 """
 
 from __future__ import annotations

@@ -9,8 +9,8 @@ A run's *terms* are the privacy settings that its helpers promise. Among them, `
 differential privacy. ``clip_norm`` is the largest L2 norm of an update.
 
 ``client_rules`` and ``client_uploads`` are the client's part. In ``fedbus.agents.core.rounds``, ``helper_rules`` is
-that of helpers, and ``run_protection`` that of the server. ``docs/research/protected_runs.md`` states what this protects, and what it
-does not.
+that of helpers, and ``run_protection`` that of the server. ``docs/research/protected_runs.md`` states what this
+protects, and what it does not.
 
 ``reconstruction`` is an attack on updates, and ``audit`` describes its results with and without protection.
 ``row_budget`` accounts for the noise that a site adds itself, for the privacy of its rows.

@@ -19,7 +19,8 @@ const MAX_DELAY_MS = 30_000;
 const UPGRADE_REQUIRED = 426;
 const NO_UPGRADES =
   'the gateway answers, but no WebSocket opens. Probably the proxy does not forward WebSocket upgrades, or changes ' +
-  'the header Host. Its operator finds the settings under "Behind a proxy" in docs/operate/deployment.md on the gateway';
+  'the header Host. Its operator finds the settings under "Behind a proxy" in docs/operate/deployment.md ' +
+  'on the gateway';
 const HANGS =
   'the gateway answers, but its WebSocket hangs. This browser, a filter in the network or a proxy holds it back. ' +
   'Try another browser or network';

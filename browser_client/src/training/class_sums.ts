@@ -1,5 +1,6 @@
 /**
- * Does a task of a run with class sums. agents/core/heads has the method, and docs/reference/protocol.md the order of the values.
+ * Does a task of a run with class sums. agents/core/heads has the method, and docs/reference/protocol.md the order
+ * of the values.
  */
 import { CheckError } from '../schemas/checks';
 import type { Engine } from './engine';

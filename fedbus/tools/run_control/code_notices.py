@@ -80,13 +80,18 @@ def _strategy_notices(config: RunConfig, plan: ServerPlan) -> Iterator[str]:
     for name in dict.fromkeys(plan.strategies):
         counterpart = _COUNTERPARTS.get(name)
         if name in plan.own_strategies:
-            yield f"{uses}, and the ServerApp has its own strategy {name}; see docs/research/strategies.md to write one."
+            yield (
+                f"{uses}, and the ServerApp has its own strategy {name}; see docs/research/strategies.md to write one."
+            )
         elif counterpart is None:
             yield f"{uses}, and leaves out the ServerApp's {name}."
         elif counterpart != config.strategy:
             yield f"{uses}, and the ServerApp uses {name}: the closest is `strategy={counterpart}`."
         elif counterpart != "fedavg":
-            yield f"{uses}, whose settings and defaults are not those of Flower's {name}; see docs/research/strategies.md."
+            yield (
+                f"{uses}, whose settings and defaults are not those of Flower's {name}; "
+                "see docs/research/strategies.md."
+            )
 
 
 def _argument_notices(config: RunConfig, plan: ServerPlan) -> Iterator[str]:

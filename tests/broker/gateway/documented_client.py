@@ -1,4 +1,4 @@
-"""A complete client that was written from docs/reference/protocol.md. It imports numpy and websockets, but nothing of fedbus.
+"""A complete client, written from docs/reference/protocol.md. It imports numpy and websockets, but not fedbus.
 
 It does not train a model. It reports one wrong prediction and changes the parameters randomly. For a real client, call
 your engine in ``work``. Run it with ``asyncio.run(main("http://127.0.0.1:8700", "TOKEN"))``.

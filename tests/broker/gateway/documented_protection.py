@@ -1,4 +1,4 @@
-"""The part of a client for protected runs, written from docs/reference/protocol.md with ``cryptography`` and nothing of fedbus.
+"""A client's part of protected runs, written from docs/reference/protocol.md with ``cryptography``, without fedbus.
 
 ``ProtectedClient`` extends the client of documented_client.py, and sends a random change as well.
 """

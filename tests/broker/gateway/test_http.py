@@ -372,5 +372,5 @@ async def test_the_pages_of_the_manual_are_served_and_no_other_files(http: httpx
     page = await http.get("/docs/operate/deployment.md")
     assert page.text.startswith("# Deployment")
     assert page.headers["content-type"] == "text/plain; charset=utf-8"
-    for name in ("http_paths.toml", "guides", "%2e%2e/CONTRIBUTING.md"):
+    for name in ("http_paths.toml", "operate", "%2e%2e/CONTRIBUTING.md"):
         assert (await http.get(f"/docs/{name}")).status_code == 404

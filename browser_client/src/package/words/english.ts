@@ -87,7 +87,7 @@ export const STATUS = {
 
 /**
  * The consent in a run with class sums. `{owner}` is who runs the website, and `{examples}` is one of the first three
- * words. Change this and the next two groups only together with docs/research/protected_runs.md.
+ * words. Change this and the next two groups only together with docs/browsers/visitor_privacy.md.
  */
 export const CONSENT = {
   texts: 'texts',

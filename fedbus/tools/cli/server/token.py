@@ -246,7 +246,8 @@ def _how_to_use(token: str, record: TokenRecord, visible: str) -> list[str]:
         f"{where} (docs/browsers/publish.md):",
         *(f"  {line}" for line in embed_code(gateway, token, owner=owner)),
         "Set owner to the name that visitors know you by, and policy to the address of your privacy policy.",
-        f"Everybody who has it can read the models and {visible} of {record.run}, and send updates (docs/operate/security.md).",
+        f"Everybody who has it can read the models and {visible} of {record.run}, and send updates "
+        "(docs/browsers/publish.md).",
     ]
     if record.limits.clients is None:
         lines.append(

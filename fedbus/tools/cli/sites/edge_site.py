@@ -41,7 +41,9 @@ from fedbus.tools.system.client_mix import ClientMix
 from fedbus.tools.system.edge import running_edge
 from fedbus.tools.system.local_system import System
 
-REPLACED = "fedbus site join replaces edge sites: it needs no broker and sends no labels. See docs/sites/first_study.md."
+REPLACED = (
+    "fedbus site join replaces edge sites: it needs no broker and sends no labels. See docs/sites/first_study.md."
+)
 log = logging.getLogger(__name__)
 
 

@@ -90,7 +90,7 @@ def _what_runs_send(setup: SiteSetup) -> str:
     scores = "no scores" if setup.keeps_scores else "sums of its scores"
     return (
         "Nothing was sent. In a run, the site also sends its numbers of examples, an update of the model in each "
-        f"round, and {scores} (docs/sites/first_study.md)."
+        f"round, and {scores} (docs/sites/data_protection.md)."
     )
 
 
