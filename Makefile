@@ -13,8 +13,16 @@ PAGE_SOURCES := $(shell find $(PAGE)/src $(PAGE)/kernels/*.* $(PAGE)/licenses/*.
 
 .PHONY: help setup setup-export setup-dev demo scenario example table wheel client release check test test-slow test-full test-docs test-large test-upgrade test-versions lint lint-python lint-page format generate docs site screenshots page-tests pytest light-tests bench bench-peers chaos fuzz load containers platforms clean
 
-help:           ## Say what can be made.
-	@grep -hE '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):[^#]*## */  make \1\t/' | expand -t 20
+# Prints the heading $(1), and the targets $(2) with their descriptions.
+describe = printf '%s\n' "$(1)"; for name in $(2); do \
+	printf '  make %-14s' $$name; sed -n "s/^$$name: .*\#\# //p" Makefile; done; echo
+
+help:
+	@$(call describe,Start here,demo scenario test check clean)
+	@$(call describe,Install and build,setup setup-export setup-dev wheel client site release)
+	@$(call describe,Change the code,format lint generate screenshots)
+	@$(call describe,Further tests,test-slow test-full test-docs test-large test-upgrade test-versions chaos fuzz containers platforms)
+	@$(call describe,Examples and measurements,example table bench bench-peers load)
 
 setup: $(VENV)/installed $(PAGE)/dist/index.html  ## Install what running fedbus needs and build the page.
 
@@ -23,8 +31,9 @@ setup-export: setup $(VENV)/installed-export  ## Install what pretrained models 
 setup-dev: setup $(VENV)/installed-dev  ## Install what tests and building artifacts need too (torch).
 	@$(PY) .ci/editor_stubs.py
 
-demo:           ## Run one federated run of 100 users in two headless browsers, and write its report.
+demo:           ## Run the main job with a small bundled model, and write its report.
 	@sh .ci/needs.sh demo "$(ARGS)"
+	@echo "On two cores, the default demo takes about a minute. The first time, it needs 2 minutes more, and 2 GB of disk."
 	@$(MAKE) --no-print-directory setup || { \
 		echo "Without its page fedbus trains with native clients, and writes no report.html." >&2; \
 		$(MAKE) --no-print-directory $(VENV)/installed; }
@@ -37,12 +46,10 @@ export TYPED_VARIABLES := $(foreach name,$(.VARIABLES),$(if $(findstring command
 $(foreach name,$(TYPED_VARIABLES),$(eval override $(name) := $$(value $(name))))
 $(foreach name,$(TYPED_VARIABLES),$(eval export $(name)))
 endif
-scenario:       ## Run the main job with ViT-base, up to its report. Takes PHOTOS=folder, CLASSES=a,b, LABELLER=openai and USERS=10.
+scenario:       ## Run the main job with ViT-base. Takes PHOTOS=folder, CLASSES=a,b, LABELLER=openai, USERS=10.
 	@sh .ci/scenario.sh
 
-EXAMPLES := logistic_regression photos $(basename $(notdir $(wildcard docs/examples/*.md)))
 example: setup-dev  ## Run an example of the documentation: make example NAME=logistic_regression.
-	@test -n "$(NAME)" || { echo "name one: make example NAME=… ($(EXAMPLES))" >&2; exit 2; }
 	@$(PY) docs/run_example.py $(NAME)
 
 include experiments/prepare.mk
@@ -73,31 +80,32 @@ pytest_of = $(PY) -m pytest -m "$(1)" -n $(WORKERS) --dist worksteal $(ARGS)
 # Apple's make 3.81 cannot keep the output of two targets apart, so it makes one after the other.
 TWO_AT_ONCE := $(if $(filter output-sync,$(.FEATURES)),-j2 --output-sync=target)
 
-check: setup-dev  ## Check style and types, and pass the tests that need no torch, broker, browser or other program.
+check: setup-dev  ## Run lint, type checks and the tests that need no browser or broker.
 	@$(MAKE) --no-print-directory $(TWO_AT_ONCE) lint light-tests
 
-test:           ## Pass lint, types and the quick tests; among them the main job, sites, a visitor, kills and a replay.
+test:           ## Run lint, type checks and the quick tests. They need Chromium.
 	@sh .ci/needs.sh test
+	@echo "On two cores, the tests take up to 15 minutes. The first time, they need 5 minutes more, and 6 GB of disk."
 	@$(MAKE) --no-print-directory setup-dev
 	@$(MAKE) --no-print-directory $(TWO_AT_ONCE) lint-python $(VENV)/compiled page-tests lint-page
 	@$(MAKE) --no-print-directory pytest
 
-test-slow: setup-dev $(VENV)/compiled  ## Pass the other tests of CI. tests/division.py divides them.
+test-slow: setup-dev $(VENV)/compiled  ## Run the other tests of CI. tests/division.py divides them.
 	@$(call pytest_of,not quick and not full)
 
-test-full: setup-dev  ## Pass what CI leaves out: full-size cases, and further architectures, crash points and releases.
+test-full: setup-dev  ## Run what CI leaves out: full-size cases, and further architectures, crash points and releases.
 	@$(call pytest_of,full)
 
-test-docs: setup-dev  ## Type what README and documentation say, page by page, and run their programs.
+test-docs: setup-dev  ## Run the commands and programs of each page of the manual.
 	@$(call pytest_of,docs)
 
-test-large: setup-dev  ## Pass further whole runs, and the comparisons of models and engines with torch.
+test-large: setup-dev  ## Run further whole runs, and the comparisons of models and engines with torch.
 	@$(call pytest_of,large)
 
 test-upgrade: setup-dev  ## Install each released version with pip, leave runs and logins behind, and upgrade it.
 	@$(call pytest_of,upgrade)
 
-test-versions: $(VENV)/bin/uv  ## Pass quick tests with the oldest allowed packages, and with the newest on Python 3.14.
+test-versions: $(VENV)/bin/uv  ## Run quick tests with the oldest allowed packages, and with the newest on Python 3.14.
 	@sh .ci/versions.sh $(ARGS)
 
 lint: lint-python lint-page  ## Check style, types and layers.
@@ -147,7 +155,7 @@ pytest: setup-dev
 light-tests: setup-dev
 	@$(PY) -m pytest -p tests.support.light -m quick -q -rfE -n 2 --dist worksteal tests/unit tests/property tests/replay
 
-bench: setup-dev  ## Measure, as ratios; prints tables and writes benchmarks/out/.
+bench: setup-dev  ## Run the benchmarks, and write their results to benchmarks/out/.
 	@$(PY) -m benchmarks $(ARGS)
 
 bench-peers: setup-dev  ## Race fedbus against Flower and pfl-research on the same work; installs them first.
@@ -161,7 +169,7 @@ fuzz: $(VENV)/installed-fuzz  ## Give every parser of foreign input its share of
 	@$(PY) -m tests.fuzz $(ARGS)
 	@$(PY) -m pytest tests/property tests/unit -q --hypothesis-profile=explore
 
-load: setup-dev ## 500 clients at once for ten minutes, then 10,000 users in one round; nothing may be lost.
+load: setup-dev  ## Check that nothing is lost with 500 clients for ten minutes, or 10,000 users in a round.
 	@$(PY) -m benchmarks.load --clients 500 --minutes 10 $(ARGS)
 	@$(PY) -m benchmarks.load --clients 100 --users 10000 --minutes 0
 
@@ -171,7 +179,7 @@ containers: | $(VENV)/bin/python  ## Build the images with buildah, and run each
 platforms: $(VENV)/bin/uv  ## Resolve the dependencies for every Python and platform that fedbus is for.
 	@sh .ci/platforms.sh
 
-clean:          ## Remove what was built (not runs/).
+clean:          ## Remove the environment and the built page. Your runs stay.
 	rm -rf $(VENV) $(PAGE)/node_modules $(PAGE)/dist
 
 $(VENV)/bin/python:
