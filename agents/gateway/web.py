@@ -37,7 +37,7 @@ from fedbus.agents.gateway.transport.security_headers import WithHeaders, header
 from fedbus.agents.gateway.transport.static_files import dashboard_route
 from fedbus.agents.runtime.metric_values import MetricSource, MetricValue, expose
 from fedbus.agents.runtime.metrics import Telemetry
-from fedbus.bus.manual import manual_pages
+from fedbus.bus.manual import manual_pages, moved_page
 from fedbus.bus.process.tasks import background
 
 
@@ -170,10 +170,12 @@ def _manual_route() -> Route:
     pages = manual_pages()
 
     async def page(request: Request) -> Response:
-        file = pages.get(f"docs/{request.path_params['page']}")
-        if file is None:
+        name = f"docs/{request.path_params['page']}"
+        # Unlike a redirect, the page itself also reaches scripts that follow none.
+        present = name if name in pages else moved_page(name, pages)
+        if present not in pages:
             return PlainTextResponse("the manual has no such page; see docs/README.md\n", 404)
         # Some browsers would download text/markdown instead of showing it.
-        return FileResponse(file, media_type="text/plain")
+        return FileResponse(pages[present], media_type="text/plain")
 
     return Route("/docs/{page:path}", page)

@@ -370,7 +370,8 @@ async def test_other_methods_are_refused(http: httpx.AsyncClient, path: str) -> 
 
 async def test_the_pages_of_the_manual_are_served_and_no_other_files(http: httpx.AsyncClient) -> None:
     page = await http.get("/docs/operate/deployment.md")
-    assert page.text.startswith("# Deployment")
+    assert page.text.startswith("# Deploy")
+    assert (await http.get("/docs/deployment.md")).text == page.text
     assert page.headers["content-type"] == "text/plain; charset=utf-8"
     for name in ("http_paths.toml", "operate", "%2e%2e/CONTRIBUTING.md"):
         assert (await http.get(f"/docs/{name}")).status_code == 404
