@@ -17,9 +17,15 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 DOCS = Path(__file__).parent
-EXAMPLES = {page.stem: (page, "") for page in DOCS.glob("examples/*.md")} | {
-    "logistic_regression": (DOCS / "tutorial.md", "## The same for vectors"),
-    "photos": (DOCS / "examples" / "vit.md", "## Your own classes"),
+EXAMPLES = {
+    "logistic_regression": (DOCS / "start/tutorial.md", "## The same for vectors"),
+    "photos": (DOCS / "browsers/vit.md", "## Your own classes"),
+    "rare_class": (DOCS / "research/rare_class.md", ""),
+    "slow_devices": (DOCS / "research/slow_devices.md", ""),
+    "smollm": (DOCS / "use/smollm.md", ""),
+    "spam_filter": (DOCS / "use/spam_filter.md", ""),
+    "text": (DOCS / "use/text.md", ""),
+    "vit": (DOCS / "browsers/vit.md", ""),
 }
 """The page of each example, and the heading from which it is run."""
 READY_S = 90
@@ -29,6 +35,7 @@ LASTING = {
     "fedbus broker": "NATS on",
     "fedbus agent": "ready",
     "fedbus client": "connected to",
+    "fedbus site join": "is connected",
     "fedbus site up": "joined the hub",
 }
 """Commands that run until they are stopped, and the output that shows that they are ready."""
@@ -103,7 +110,7 @@ class Reader:
             FailedError: a command or program failed.
         """
         for program in DOCS.glob("examples/*.py"):
-            if f"]({program.name})" in page:
+            if f"/examples/{program.name})" in page:
                 (self.folder / program.name).write_bytes(program.read_bytes())
         for block in blocks(page):
             if block.not_run:

@@ -36,7 +36,7 @@ async def test_the_site_is_searched_without_a_server_and_has_its_notices(chromiu
     await expect(page.get_by_text(re.compile(r"\d+ results"))).to_be_visible()
     await page.keyboard.press("Enter")
     await expect(page).to_have_url(re.compile(r"/docs/.+\.html"))
-    await page.goto((index.parent / "docs" / "architecture.html").as_uri())
+    await page.goto((index.parent / "docs/project/architecture.html").as_uri())
     diagrams = page.locator(".diagram svg")
     for diagram in await diagrams.all():
         await expect(diagram).to_be_visible()

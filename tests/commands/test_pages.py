@@ -33,9 +33,12 @@ NEEDED = ("fedbus up --clients native:2", "fedbus up")
 FINISHED = "a finished run, here `shop`"
 """Marks a page that needs a run from earlier."""
 FULL_SIZE = {
-    *(f"docs/{name}.md" for name in ("data", "methods", "models", "privacy", "strategies")),
-    *(f"docs/guides/{name}.md" for name in ("compare", "edge_site", "lab", "lesson", "runs", "simulate", "what_if")),
-    *(f"docs/examples/{name}.md" for name in ("rare_class", "slow_devices", "spam_filter", "text", "vit")),
+    *(f"docs/use/{name}.md" for name in ("data", "models", "runs", "spam_filter", "text")),
+    *(f"docs/research/{name}.md" for name in ("compare", "protected_runs", "replay", "simulate", "strategies")),
+    *(f"docs/research/{name}.md" for name in ("rare_class", "slow_devices")),
+    *(f"docs/teaching/{name}.md" for name in ("lab", "lesson")),
+    "docs/browsers/vit.md",
+    "docs/reference/edge_site.md",
 }
 """Pages that take half a minute or more. Other tests run the same commands with less data."""
 AS_NEW_PROCESSES = "README.md"
