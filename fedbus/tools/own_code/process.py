@@ -46,7 +46,7 @@ _PYTHON_HINT = f"name an interpreter that has the code's packages, as in --pytho
 _PACKAGE_HINT = "install it on that machine, or name an interpreter that has it: --python, or sources.python in a file"
 _CONFIG_HINT = (
     "the ServerApp does not run, so the run needs its config as --param, and a site sets context.node_config with "
-    f"--node-config; {GUIDE}"
+    "--node-config; see docs/use/flower.md"
 )
 _FIXED_VARIABLES = {"PYTHONHASHSEED": "0"}
 """These replace inherited values. A worker of a Dask cluster has another hash seed, which would change the order of

@@ -46,7 +46,7 @@ _ERROR_CODE = re.compile(r" \[\w+\]\Z")
 
 
 class NotForResearchersError(FedbusError):
-    """A [researcher's token](../sites/consortium.md#researchers) does not allow the request, or the gateway refuses it."""
+    """A [researcher's token](../sites/consortium.md#researchers) does not allow this, or the gateway refuses it."""
 
     code = "research_refused"
 
