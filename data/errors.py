@@ -45,7 +45,7 @@ class UserDatasetError(FedbusError):
 class PartitionError(FedbusError):
     """The dataset has too few examples, labels or users for this partition, or the scheme does not exist.
 
-    Use fewer users or examples, or [another scheme](../use/data.md#partition-data-across-users).
+    Use fewer users or examples, or [another scheme](../research/simulate.md#partition-data-across-users).
     """
 
     code = "partition_impossible"

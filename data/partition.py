@@ -26,7 +26,7 @@ from fedbus.data.wording import some_of
 
 Partition = list[list[int]]
 """Indices of each user's examples."""
-SCHEMES_HELP = "iid, dirichlet:ALPHA, by-user or another scheme (see docs/use/data.md)"
+SCHEMES_HELP = "iid, dirichlet:ALPHA, by-user or another scheme (see docs/research/simulate.md)"
 """Help text for options that take a scheme."""
 MAX_MOVED_SHARE = 0.1
 """Maximum share of the examples that ``dirichlet_split`` may move to keep users within `MAX_EXAMPLES_PER_USER`."""
