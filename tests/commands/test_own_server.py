@@ -1,4 +1,4 @@
-"""Follow docs/operate/deployment.md on a nats-server of one's own, with a second client and behind real proxies."""
+"""Follow the manual on a nats-server of one's own, with a second client and behind real proxies."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from fedbus.bus.broker.cluster import free_ports
 from tests.commands.conftest import ROOT, Shell
 from tests.conftest import wait_for
 
-PAGE = (ROOT / "docs/operate/deployment.md").read_text()
+PAGES = "".join((ROOT / page).read_text() for page in ("docs/operate/deployment.md", "docs/operate/scale_out.md"))
 PATH = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
 SHOP = "https://shop.example"
 NGINX = """daemon off; master_process off; pid nginx.pid; events {{}}
@@ -45,7 +45,7 @@ pytestmark = [pytest.mark.large, pytest.mark.timeout(600), pytest.mark.usefixtur
 
 
 def blocks_of(heading: str, language: str = "sh") -> str:
-    section = PAGE.partition(f"\n## {heading}\n")[2].partition("\n##")[0]
+    section = PAGES.partition(f"\n## {heading}\n")[2].partition("\n##")[0]
     return "".join(re.findall(rf"^```{language}\n(.*?)^```$", section, re.MULTILINE | re.DOTALL))
 
 

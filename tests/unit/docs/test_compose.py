@@ -25,7 +25,7 @@ COMPOSE: dict[str, Any] = yaml.safe_load((ROOT / "compose.yaml").read_text())
 SERVICES: dict[str, Any] = COMPOSE["services"]
 DOCKERFILE = (ROOT / "Dockerfile").read_text()
 CLUSTER_ENV = (ROOT / "docker" / "cluster.env").read_text()
-DEPLOYMENT = (ROOT / "docs/operate/deployment.md").read_text()
+GUIDE = (ROOT / "docs/operate/containers.md").read_text()
 SETTINGS = (ROOT / "docs" / "reference" / "settings.md").read_text()
 CLIENTS = {"native-client", "browser-client"}
 OPERATOR = {"streams", "cli", "gc"}
@@ -114,7 +114,7 @@ def test_secrets_have_no_default() -> None:
 def test_every_variable_is_documented_and_known_to_the_gateway() -> None:
     for service in SERVICES.values():
         for variable in service.get("environment", {}):
-            assert f"`{variable}`" in DEPLOYMENT + SETTINGS
+            assert f"`{variable}`" in GUIDE + SETTINGS
     own = {name.removeprefix("FEDBUS_GATEWAY_").lower() for name in SERVICES["gateway"]["environment"]}
     assert own - {"nats_url", "fedbus_log_json", "url"} <= set(GatewaySettings.model_fields)
 
@@ -202,7 +202,7 @@ def test_images_contain_existing_files_and_all_packages() -> None:
     assert {f"{package.rstrip('*')}/" for package in packages} <= set(copied)
 
 
-def test_the_deployment_page_names_existing_profiles_and_services() -> None:
+def test_the_guide_names_existing_profiles_and_services() -> None:
     profiles = {profile for service in SERVICES.values() for profile in service.get("profiles", [])}
-    assert profiles == set(re.findall(r"docker compose .*--profile (\w+)", DEPLOYMENT)) | {"cli", "cluster"}
-    assert set(re.findall(r"docker compose run --rm (?:--\w+ \S+ )*(\w+)", DEPLOYMENT)) == {"cli"}
+    assert profiles == set(re.findall(r"docker compose .*--profile (\w+)", GUIDE)) | {"cli", "cluster"}
+    assert set(re.findall(r"docker compose run --rm (?:--\w+ \S+ )*(\w+)", GUIDE)) == {"cli"}

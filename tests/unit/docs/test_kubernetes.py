@@ -18,7 +18,7 @@ from fedbus.bus.schemas.payload import roles
 from fedbus.tools.system import AGENTS
 
 DOCKER = Path(__file__).parents[3] / "docker"
-DEPLOYMENT = (DOCKER.parent / "docs/operate/deployment.md").read_text()
+GUIDE = (DOCKER.parent / "docs/operate/containers.md").read_text()
 KUSTOMIZATION: dict[str, Any] = yaml.safe_load((DOCKER / "kustomization.yaml").read_text())
 FILES = [DOCKER / name for name in KUSTOMIZATION["resources"]]
 OBJECTS: list[dict[str, Any]] = [resource for path in FILES for resource in yaml.safe_load_all(path.read_text())]
@@ -99,8 +99,8 @@ def test_secrets_are_only_named_and_the_page_creates_them() -> None:
     named = set(re.findall(r"secret(?:Ref)?: \{ name: (\S+?)[, ]", "".join(path.read_text() for path in FILES)))
     assert named == {"fedbus-nats", "fedbus-openai", "fedbus-cli", *(f"fedbus-{name}" for name in (*AGENTS, "helper"))}
     assert {name.removeprefix("fedbus-") for name in named} - {"nats", "openai", "helper"} <= set(roles())
-    assert "kubectl create secret generic fedbus-nats" in DEPLOYMENT
-    assert "kubectl create secret generic fedbus-openai" in DEPLOYMENT
+    assert "kubectl create secret generic fedbus-nats" in GUIDE
+    assert "kubectl create secret generic fedbus-openai" in GUIDE
 
 
 def test_every_variable_is_a_setting() -> None:
