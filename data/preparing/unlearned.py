@@ -17,7 +17,7 @@ from fedbus.data.tables.table import Table
 from fedbus.data.wording import OTHER_DATA, Note
 
 MASKS_REASON = "the models of fedbus learn no segmentation"
-OWN_CODE_HINT = f"to train with your own code, see {OTHER_DATA}"
+OWN_CODE_HINT = "to train with your own code, see docs/use/own_code.md"
 _SOUND_ENDINGS = (".wav", ".flac", ".mp3", ".ogg", ".opus", ".m4a", ".aac", ".aif", ".aiff", ".wma", ".sph")
 
 

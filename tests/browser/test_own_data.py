@@ -112,4 +112,4 @@ async def test_a_hint_links_to_its_page_of_the_manual(system: System, chromium: 
         await page.evaluate(DROP, ["scan.bin", "\0\0\1\2" * 20])
         async with context.expect_page() as opened:
             await page.get_by_role("link", name="docs/use/recipes.md").click()
-        await expect((await opened.value).locator("pre")).to_contain_text("# Other data")
+        await expect((await opened.value).locator("pre")).to_contain_text("# Data recipes")

@@ -1,4 +1,4 @@
-"""The programs of the page on other data run as printed, with the real library `datasets`, and their results train."""
+"""The data recipes run as printed, with the real library `datasets`, and their results train."""
 
 from __future__ import annotations
 
@@ -20,7 +20,10 @@ from tests.commands.conftest import ROOT
 from tests.support.pypi import install_from_pypi
 
 pytestmark = pytest.mark.docs
-PAGE = (ROOT / "docs/use/recipes.md").read_text()
+OWN_CODE = "Segmentation and other tasks"
+"""The one recipe that is on the page about own code."""
+(TEMPLATE,) = re.findall(rf"(?s)\n## {OWN_CODE}\n.*?(?=\n## )", (ROOT / "docs/use/own_code.md").read_text())
+PAGE = (ROOT / "docs/use/recipes.md").read_text() + TEMPLATE
 CODE = {part.partition("\n")[0]: re.findall(r"(?s)```python\n(.*?)```", part) for part in PAGE.split("\n## ")[1:]}
 X = np.random.default_rng(0).normal(size=(400, 6))
 ROW, HIGH = np.arange(400), X[:, 0] > 0
@@ -94,7 +97,7 @@ def run(program: str) -> dict[str, Any]:
 
 
 def test_every_section_is_run() -> None:
-    assert {*CODE} == {*FORMS, "Arrays", "A Hugging Face dataset", "Your own code"}
+    assert {*CODE} == {*FORMS, "Arrays", "A Hugging Face dataset", OWN_CODE}
 
 
 def test_arrays_train() -> None:
@@ -135,10 +138,10 @@ TASKS = {
 @pytest.mark.parametrize("task", TASKS)
 @pytest.mark.usefixtures("programs_with_torch")
 def test_own_code_learns(task: str) -> None:
-    study, rehearsal = CODE["Your own code"]
+    study, _, rehearsal = CODE[OWN_CODE]
     for network, loss in re.findall(rf"\| {task} \|.*\| `(.*)` \| `(.*)` \|", PAGE):
         study += f"def network(): return {network}\ndef loss(out, y): return {loss}\n"
-    Path("study.py").write_text(study)
+    Path("segment.py").write_text(study)
     x, y = TASKS[task]
     for at, site in enumerate(("lyon", "oslo")):
         np.savez(site, x=x[at::2], y=y[at::2])

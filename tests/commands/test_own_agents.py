@@ -49,9 +49,10 @@ def notify(event):
 """
 
 
-async def up(shell: Shell, options: str) -> None:
+async def up(shell: Shell, options: str) -> Running:
     server = await shell.start("up", *options.split(), **FREE_PORTS)
     await server.says("Stop with Ctrl-C")
+    return server
 
 
 async def start_agent(shell: Shell, kind: str, **variables: str) -> Running:
@@ -68,39 +69,53 @@ def calls(agent: Running) -> list[str]:
     return [line.removeprefix("called for ") for line in agent.said.splitlines() if line.startswith("called for")]
 
 
-@pytest.mark.docs
-@pytest.mark.timeout(400)
-async def test_the_guide_works_as_printed(shell: Shell) -> None:
+async def follow(shell: Shell, section: str) -> tuple[dict[str, Running], dict[str, str]]:
+    """Run a section of the guide. Return the programs that still run, and the output of the other commands."""
     programs: dict[str, Running] = {}
     said = {}
-    for block in reading.blocks(GUIDE):
+    for block in reading.blocks(section):
         if block.language == "python":
-            (shell.folder / (block.file or "test_guide.py")).write_text(block.text)
+            (shell.folder / block.file).write_text(block.text)
         if block.language != "sh" or block.not_run:
             continue
         for program, first, *others in map(shlex.split, block.commands):
             if program == "python":
                 programs[first] = await shell.start_program(sys.executable, first)
-                await programs[first].says("ready")
+                await programs[first].says("follows" if first == "notify.py" else "ready")
+            elif program == "pytest":
+                tests = await shell.start_program(sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", first)
+                assert await tests.ended(within_s=120) == 0, tests.said
+                said[first] = tests.said
             elif first == "up":
-                await up(shell, " ".join(others))
+                programs[first] = await up(shell, " ".join(others))
             else:
                 said[first] = await shell.run(first, *others)
+    return programs, said
 
-    await programs["notify.py"].says("shop is completed")
-    assert "shop, round 2: " in programs["notify.py"].said
+
+@pytest.mark.docs
+@pytest.mark.timeout(400)
+async def test_the_guide_works_as_printed(shell: Shell) -> None:
+    notifying, replacing = GUIDE.split("## Replace a built-in agent")
+    programs, said = await follow(shell, notifying)
+    await programs["notify.py"].says("hello is completed")
+    assert "hello, round 2: " in programs["notify.py"].said
+    assert "1 passed" in said["test_notify.py"]
+    assert await programs["notify.py"].stop() == 0
+    await programs["up"].stop()
+
+    programs, said = await follow(shell, replacing)
+    assert "2 passed" in said["test_agents.py"]
     assert "identical to the recorded one" in said["replay"]
     assert "The labeller 'teacher' is not built in" in said["replay"]
-    shown = await shell.run("run", "show", "shop")
+    shown = await shell.run("run", "show", "taught")
     assert "teacher" in shown
     assert "dusk" in shown
-    await shell.run("model", "export", "shop", "-o", "exported")
+    await shell.run("model", "export", "taught", "-o", "exported")
     card = (shell.folder / "exported" / "README.md").read_text()
     assert "teacher labelled" in card
     assert "dusk measured" in card
-    assert [await program.stop() for program in programs.values()] == [0, 0, 0]
-    tests = await shell.start_program(sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "test_guide.py")
-    assert await tests.ended(within_s=120) == 0, tests.said
+    assert [await programs[name].stop() for name in ("label.py", "evaluate.py")] == [0, 0]
 
 
 @pytest.mark.timeout(400)

@@ -16,7 +16,7 @@ from fedbus.data.dataset import load_dataset
 from fedbus.tools.sites.seed_secret import SECRET_FILE
 from tests.commands.federation import Federation, only
 
-GUIDE = Path(__file__).parents[2] / "docs/research/simulate.md"
+GUIDE = Path(__file__).parents[2] / "docs/use/own_code.md"
 
 
 def results(events):

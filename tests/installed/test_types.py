@@ -25,7 +25,7 @@ follow_imports_for_stubs = true
 ignore_missing_imports = true
 """
 IMPORTS_FEDBUS = re.compile(r"^\s*(import|from) .*\bfedbus\b", re.MULTILINE)
-IMPORTS_UNKNOWN = re.compile(r"^\s*(import|from) (dask_jobqueue|datasets|evaluate|net|scipy)\b", re.MULTILINE)
+IMPORTS_UNKNOWN = re.compile(r"^\s*(import|from) (dask_jobqueue|datasets|evaluate|net|notify|scipy)\b", re.MULTILINE)
 """Finds modules that the tests' environment lacks, or has without types."""
 
 

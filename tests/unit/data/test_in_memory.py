@@ -98,7 +98,8 @@ def test_short_strings_with_labels_are_texts() -> None:
 def test_other_objects_lead_to_the_manual(source: Any, problem: str) -> None:
     with pytest.raises(TableError, match=problem) as caught:
         fedbus.prepare(source)
-    assert "recipes.md" in caught.value.hint
+    page = "own_code.md" if "with your own code" in caught.value.hint else "recipes.md"
+    assert page in caught.value.hint
 
 
 def test_users_must_fit_the_examples() -> None:

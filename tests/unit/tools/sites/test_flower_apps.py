@@ -107,7 +107,7 @@ def test_the_program_of_the_guide_reads_the_state_of_an_app(python, tmp_path, py
     with opened(setup, initial=tmp_path / "first.npz", params={"lr": 0.5}) as (learner, base):
         (tmp_path / STATE_FILE).write_bytes(learner.train(base, task()).state)
 
-    guide = (pytestconfig.rootpath / "docs/use/own_code.md").read_text()
+    guide = (pytestconfig.rootpath / "docs/use/flower.md").read_text()
     (program,) = [block for block in re.findall(r"(?s)```python\n(.*?)```", guide) if STATE_FILE in block]
     printed = subprocess.check_output([python, "-c", f"{program}print(state['seen']['tasks'])"], cwd=tmp_path)
     assert printed == b"1\n"
