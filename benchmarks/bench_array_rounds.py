@@ -2,6 +2,9 @@
 
 The array rounds take their tasks from a simulation, evaluate nothing, and must end with the same model. They run with
 and without the SHA-256 of each update, which ``model.published`` needs. ``lr-mnist`` needs Debian's Fashion-MNIST.
+
+On a 2 GHz Xeon, such a round takes 0.3 (``empty``) and 0.5 (``lr-mnist``) of the usual time. fedbus does not simulate
+like that, because simulations, live runs and replays would no longer share their rules.
 """
 
 from __future__ import annotations

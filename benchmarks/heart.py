@@ -40,7 +40,7 @@ SETTINGS = {
     "flamby": (50, "--optimizer adamw --learning-rate 0.001"),
     "defaults": (20, ""),
 }
-"""Rounds, and the optimizer of a logistic regression. benchmarks/README.md says where they come from."""
+"""Rounds, and the optimizer of a logistic regression. docs/measurements/reproductions.md explains the choices."""
 MODEL = "import fedbus, torch\ndef model(): return fedbus.Model(torch.nn.Linear({0}, 1), fedbus.Vectors({0}))\n"
 BUILD = "artifacts build --data schema.json --model model.py:model --train full -o logistic"
 HUB = "10.77.0.1"

@@ -31,7 +31,6 @@ from fedbus.agents.core.schemas.events import ModelPublished
 from fedbus.artifacts.engines.sessions import InferenceSession
 from fedbus.artifacts.graph_names import INPUTS
 from fedbus.artifacts.sources.suggested_models import suggest_model
-from fedbus.artifacts.suggested_build import build_suggested
 from fedbus.data.dataset import DatasetManifest
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.table_rows import vectors_like
@@ -145,17 +144,13 @@ def score(predicted: Array, labels: Array) -> float:
     return mean(float(metrics.roc_auc_score(labels == label, predicted[:, label])) for label in np.unique(labels))
 
 
-def federated(schema: Path, files: Mapping[str, Path], held_out: Rows, rounds: int, *, is_plain: bool) -> float:
-    """Rehearse a run, and return the score of its last model. The plain perceptron is the earlier suggestion."""
-    artifacts = None
-    if is_plain:
-        artifacts = schema.parent / "plain"
-        build_suggested(schema, artifacts, stage=lambda stage: None, for_code=True)
-    run = fedbus.simulate(sites=files, like=schema, model=artifacts, rounds=rounds, skip_alone=True)
+def federated(schema: Path, files: Mapping[str, Path], held_out: Rows, rounds: int) -> float:
+    """Rehearse a run, and return the score of its last model."""
+    run = fedbus.simulate(sites=files, like=schema, rounds=rounds, skip_alone=True)
     last = [event.data for event in run.events() if isinstance(event.data, ModelPublished)][-1]
     parameters = np.frombuffer(run._bus.objects.read(last.model), "<f4")
     # The run's own AUC comes from histograms, and leaves out sites with few held-out rows.
-    model = suggest_model(read_schema(schema)[0], for_code=is_plain)
+    model = suggest_model(read_schema(schema)[0])
     torch.nn.utils.vector_to_parameters(torch.tensor(parameters), model.module.parameters())
     with torch.no_grad():
         outputs = model.module(torch.from_numpy(held_out.filled)).double()
@@ -228,8 +223,7 @@ def compare(folder: Path, label: str, rounds: int) -> dict[str, float]:
         return {
             "additive": from_sums.score,
             "its rounds": from_sums.rounds,
-            "suggested": federated(schema, files, held_out, rounds, is_plain=False),
-            "plain perceptron": federated(schema, files, held_out, rounds, is_plain=True),
+            "suggested": federated(schema, files, held_out, rounds),
             "pooled linear": linear(pooled, held_out, dataset),
             "pooled boosting": boosting(pooled, held_out, dataset),
             "median site alone": median(alone),

@@ -5,6 +5,10 @@ Usage: ``python -m benchmarks.fits.pairs FOLDER [TABLE ...]``, with tables of ``
 The coordinator would choose the pairs from each site's sums of residuals in the cells of all pairs. This program gives
 it these sums without any rule, and counts the cells that the rules would forbid. It then fits the pooled rows with an
 effect for each cell of the best pairs. So the gain is that without the sites' rules.
+
+fedbus fits no pairs, because they gain too little for what they reveal. Of hmeq, fraud, taiwan and fetal, only fraud
+gains more than 0.003 in AUC, from 0.817 to 0.872. A third of its cells have fewer than 10 rows at a site, and a tenth
+have a single row.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 The folder has clones of the data sets' repositories; a missing one is named. Figures are percentages of right
 predictions. A letter is a real request behind a greeting that a language model has written. The encoder runs in torch.
 browser_client/src/texts/pieces.ts has the chosen way: sentences, and the strongest evidence.
+
+With mean logits, the greeting drowns the request, and longer pieces mix the two. Training keeps the first 128 tokens,
+because training on the sentence that best fits the label gets at most a fifth of the letters right.
 """
 
 from __future__ import annotations
