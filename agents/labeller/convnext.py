@@ -1,7 +1,7 @@
 """Run ConvNeXt-tiny, which labels the photos of the main job, in int8 and without torch.
 
 A labeller has to be about as accurate as the model that learns from it. ResNet-50 is less accurate than ViT-base.
-ConvNeXt-tiny takes no longer, and was pretrained on the 22,000 classes of ImageNet (docs/measurements/accuracy.md).
+ConvNeXt-tiny takes no longer, and was pretrained on the 22,000 classes of ImageNet (docs/browsers/labels.md).
 """
 
 from __future__ import annotations
