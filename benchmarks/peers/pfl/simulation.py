@@ -101,6 +101,8 @@ def simulate(task_folder: Path, out: Path) -> None:
     )
     if progress:
         progress.write()
+    # A process that exits while the group's threads still run can abort.
+    torch.distributed.destroy_process_group()
 
 
 def _in_turn(places: int) -> Callable[[], int]:
