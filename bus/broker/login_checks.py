@@ -22,7 +22,7 @@ def outdated_error(address: str) -> BrokerOutdatedError:
     """Return the error for a broker at ``address`` that refuses what this version's permissions allow."""
     return BrokerOutdatedError(
         f"the broker at {address} runs with the logins of an earlier version",
-        hint="restart it with this version; for your own nats-server, write them again with `fedbus nats-config`",
+        hint="restart it with this version; for your own nats-server, repeat your `fedbus nats-config` with --force",
     )
 
 
