@@ -33,8 +33,8 @@ setup-dev: setup $(VENV)/installed-dev  ## Install what tests and building artif
 
 demo:           ## Run the main job with a small bundled model, and write its report.
 	@sh .ci/needs.sh demo "$(ARGS)"
-	@echo "On two cores, the default demo takes about a minute. The first time, it needs 2 minutes more, and 2 GB of disk."
-	@$(MAKE) --no-print-directory setup || { \
+	@echo "On two cores, the default demo takes about a minute. The first time, it needs 3 minutes more, and 2 GB of disk."
+	@$(MAKE) --silent setup || { \
 		echo "Without its page fedbus trains with native clients, and writes no report.html." >&2; \
 		$(MAKE) --no-print-directory $(VENV)/installed; }
 	@$(VENV)/bin/fedbus demo $(ARGS)

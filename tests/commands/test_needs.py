@@ -217,7 +217,7 @@ def test_a_make_without_output_sync_is_not_asked_for_it() -> None:
 @pytest.mark.parametrize("target", ["demo", "test"])
 def test_time_and_disk_are_announced_before_the_setup(target: str) -> None:
     planned = subprocess.check_output(["make", "--dry-run", target, "MAKE=true"], cwd=ROOT, text=True)
-    before_setup = planned.partition("--no-print-directory setup")[0]
+    before_setup = planned[: planned.index(" setup")]
     assert re.search(r"\d minutes.* GB of disk", before_setup)
 
 
