@@ -127,6 +127,9 @@ def prepare(
 ) -> Dataset:
     """Convert data for a run, like ``fedbus data prepare``, whose options have the same names.
 
+    Unlike the command, it always acts as with ``--for-new-model``: without ``artifacts`` or ``like``, photos of your
+    own classes keep their colours, and get the size for a new model instead of the default model's.
+
     Findings, such as a column that gives the label away, go to the logger ``fedbus`` as warnings.
 
     Args:
