@@ -52,7 +52,7 @@ from fedbus.artifacts.model_specs import ImageSpec, TextClassifierSpec, TextSpec
 from fedbus.bus.schemas.values import Ref
 
 PAGE = Path(__file__).resolve().parents[1] / "docs/reference/protocol.md"
-PROTECTION_VECTORS = PAGE.parents[1] / "tests" / "vectors" / "protection.json"
+PROTECTION_VECTORS = PAGE.parents[2] / "tests" / "vectors" / "protection.json"
 PART = re.compile(r"(<!-- written: ([a-z-]+) -->\n).*?(<!-- /written -->)", re.DOTALL)
 
 

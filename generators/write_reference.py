@@ -355,7 +355,7 @@ def routes() -> Iterator[tuple[str, str]]:
 
 # Python
 
-VERSION = "The installed version as text: the day of its commit and the start of the commit's hash."
+VERSION = "The installed version as text. Between releases, it includes the commit's time and hash."
 OLD_NAME = "This is its name in earlier versions."
 """Ends the docstring of a method that only keeps old programs working. The page leaves these methods out."""
 PROMISE = (

@@ -153,7 +153,7 @@ class Remark(Frozen):
 
 
 class FitAnswer(Frozen):
-    """A site's answer to a fit without noise. Sites of the commit 9026a199 do not send it."""
+    """A site's answer to a fit without noise. Sites of earlier versions do not send it."""
 
     min_count: Count = Field(description="the site's --min-count")
     remarks: tuple[Remark, ...] = Field(default=(), max_length=MAX_REMARKS, description="those that stop it come first")
