@@ -14,6 +14,10 @@ from fedbus.tools.analysis.run_model import RunModel
 
 EXPORT_MARK = "Trained by federated learning:"
 """Words in every README.md that ``write_model`` writes. They identify a folder as an earlier export."""
+_REFITTED = (
+    "The fit uses all complete rows, also the held-out ones. "
+    "So each site in it first removed the influence of its held-out rows, and scored that version of the model."
+)
 
 
 def describe_best(model: RunModel) -> str:
@@ -52,6 +56,8 @@ def score_in_words(model: RunModel) -> str:
         return ""
     sites = first_of(model.scored_by, 10)
     pooled = f"Scores that {sites} measured on their own held-out examples, pooled: {measures_text(model.score)}."
+    if model.uses_all_rows and model.round:
+        pooled = f"{_REFITTED} {pooled}"
     # A fit has only its final result and no best round.
     if model.fitted:
         return pooled if model.scored_by else f"Scores on held-out examples: {measures_text(model.score)}."

@@ -82,6 +82,7 @@ class RunModel:
         doubts: sentences on why its score may mean little.
         own_agents: sentences on the own agents that have labelled its examples or scored it.
         fitted: the result of a fit, if this is its last model.
+        uses_all_rows: whether it was also fitted to the rows that sites hold out.
     """
 
     run: str
@@ -106,6 +107,7 @@ class RunModel:
     doubts: tuple[str, ...] = ()
     own_agents: tuple[str, ...] = ()
     fitted: FitResult | None = None
+    uses_all_rows: bool = False
 
     @property
     def trained(self) -> NDArray[np.float32]:
@@ -191,6 +193,7 @@ async def fetched_model(
             doubts=await find_doubts(bus, started, number),
             own_agents=await _describe_own_agents(bus, started.run, number),
             fitted=fitted,
+            uses_all_rows=started.config.uses_all_rows,
         )
 
 

@@ -97,7 +97,7 @@ def last_note(folder: Path, kind: NoteKind) -> dict[str, Any] | None:
 def check_site_folder(folder: Path) -> None:
     """Raise WrongUsageError unless a site has run in this folder."""
     if not (folder / SENT_LOG).is_file():
-        hint = "go to the folder of fedbus site join, or name it with --out"
+        hint = 'go to the folder of fedbus site join, or name it with --out; wait until the site says "is connected"'
         raise WrongUsageError(f"no site has run in {folder.absolute()}", hint=hint)
 
 

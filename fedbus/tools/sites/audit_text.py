@@ -99,7 +99,7 @@ def _scores_text(event: dict[str, Any]) -> str:
         what = f"no scores, because {PROBLEMS[event['problem']]}"
     else:
         what = f"scores on {number_of(event.get('examples') or 0, 'examples')}"
-    description = "; sent a description of its rows" if event.get("description") else ""
+    description = "; sent each column's counts, mean and standard deviation" if event.get("description") else ""
     return f"{event['run']}: round {event['round']}: sent {what}{description}"
 
 

@@ -60,7 +60,7 @@ from fedbus.tools.sites.participant import OwnCells, Participant, SiteScores
 from fedbus.tools.sites.run_feed import RunFeed, RunRewoundError
 from fedbus.tools.sites.run_objects import ObjectDownloader
 from fedbus.tools.sites.split_history import choose_split
-from fedbus.tools.sites.study import describe_study
+from fedbus.tools.sites.study import describe_study, joined_line
 from fedbus.tools.sites.study_book import INEXACT, OPEN
 from fedbus.tools.sites.study_request import run_request
 
@@ -364,8 +364,7 @@ class FollowedRun:
         self._stage = _Stage.JOINED
         self._waiting = None
         self._site.book.note_progress(self._run, "running")
-        counts = f" with {joined.examples:,} examples, and {joined.held_out or 0:,} held out" if joined.examples else ""
-        log.info("%s: joined%s", self._run, counts)
+        log.info("%s: %s", self._run, joined_line(joined, participant.run.started.config))
 
     # Step 4: the rounds
 

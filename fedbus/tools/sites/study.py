@@ -6,6 +6,7 @@ import json
 from collections.abc import Callable, Iterator, Sequence
 
 from fedbus.agents.core.fits.families import family_named
+from fedbus.agents.core.schemas.events import UserJoined
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.setting_tables import flat
@@ -84,6 +85,17 @@ def model_line(run: SiteRun) -> str:
     if started.config.has_class_sums:
         return f"model: {model}, solved from class sums; the site runs an encoder from the coordinator"
     return f"model: {model}, trained by a graph from the coordinator"
+
+
+def joined_line(joined: UserJoined, config: RunConfig) -> str:
+    """Return the log's line on the numbers of examples with which the site has joined."""
+    if not joined.examples:
+        return "joined"
+    examples = number_of(joined.examples, "examples")
+    held_out = joined.held_out or 0
+    if config.uses_all_rows:
+        return f"joined with {examples}, including {held_out:,} for scores"
+    return f"joined with {examples}, and {held_out:,} held out"
 
 
 def settings_line(config: RunConfig) -> str:

@@ -17,6 +17,7 @@ and the commands work whether or not the site is running. A decision names the d
 from __future__ import annotations
 
 import getpass
+import json
 import os
 from collections.abc import Sequence
 from datetime import UTC, datetime
@@ -243,6 +244,20 @@ class StudyBook:
             return False
         decision = self.load(request.name, Decision)
         return bool(decision and decision.identity == request.identity and decision.with_small_cells)
+
+    def needs_small_cells(self, request: Request) -> bool:
+        """Return whether the request is a linear fit that gets no sums until its small cells are approved."""
+        if not request.small_cells:
+            return False
+        try:
+            content = json.loads(self.content_file(request).read_bytes())
+        except (ValueError, OSError):
+            return request.progress == INEXACT and not request.is_plan
+        config = content["run"]["config"]
+        choices = content["site"]
+        has_enough_in_total = config.get("share_min_count", 0) >= choices["min_count"]
+        is_shared = choices.get("shares_min_count") and has_enough_in_total
+        return config.get("fit") == "linear" and not is_shared
 
     def verdict(self, request: Request) -> Verdict:
         """Return the decision that applies to a request now. The site may answer if it is approved or unasked."""

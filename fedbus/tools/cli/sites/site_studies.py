@@ -77,11 +77,15 @@ def approve(
     book.decide(request, approves=True, with_small_cells=small_cells)
     approved = f"{name} with its small cells" if small_cells else name
     content = request.digest[:SHOWN_DIGEST]
-    typer.echo(f"approved {approved} (content {content}); the site goes on whenever it is running")
+    still_waits = not small_cells and book.needs_small_cells(request)
+    outcome = "still waits, and sends no sums" if still_waits else "goes on whenever it is running"
+    typer.echo(f"approved {approved} (content {content}); the site {outcome}")
     if request.at_stake and not small_cells:
         typer.echo(f"this refuses {request.at_stake} for all sites, and for good once the site has answered a round")
     elif request.small_cells and not small_cells:
         typer.echo(f"this does not cover its small cells; to read them: {book.command('studies', name)}")
+    if still_waits:
+        typer.echo(f"to send their sums too: {book.command('approve', name)} --small-cells")
     purpose = "to send nothing more" if request.is_plan else "to take that back"
     typer.echo(f"{purpose}: {book.command('refuse', name)}")
     _print_held_back(book)
@@ -187,7 +191,10 @@ def _print_study(book: StudyBook, request: Request) -> None:
         typer.echo(f"to refuse them for good, and answer the others: {book.command('approve', name)}")
         typer.echo(f"to answer none: {book.command('refuse', name)}")
     elif not request.is_over:
-        typer.echo(f"to decide: {book.command('approve', name)}, or {book.command('refuse', name)}")
+        if book.verdict(request) == "approved":
+            typer.echo(f"to send nothing more: {book.command('refuse', name)}")
+        else:
+            typer.echo(f"to decide: {book.command('approve', name)}, or {book.command('refuse', name)}")
         if request.small_cells and not request.is_plan:
             _print(_SMALL_CELLS)
             typer.echo(f"to allow that for this study only: {book.command('approve', name)} --small-cells")

@@ -70,6 +70,26 @@ def test_other_content_asks_again_and_cannot_be_approved_unseen(run: SiteRun) ->
     assert swapped.lacking
 
 
+@pytest.mark.parametrize(
+    ("fit", "shared", "waits"),
+    [("linear", None, True), ("linear", 9, True), ("linear", 10, False), ("additive", None, False)],
+)
+def test_a_plain_approval_says_whether_the_site_waits_for_small_cells(
+    run: SiteRun, capsys: pytest.CaptureFixture, fit: str, shared: int | None, waits: bool
+) -> None:
+    run = configured(run, fit=fit, share_min_count=shared) if shared else configured(run, fit=fit)
+    asked(run, terms=replace(TERMS, setup=replace(TERMS.setup, shares_min_count=True)))
+    BOOK.note_cells("heart", ["'ward': 'other' in 4 rows"], [])
+    approve("heart")
+    said = capsys.readouterr().out
+    assert ("still waits" in said) == waits
+    assert ("fedbus site approve heart --small-cells" in said) == waits
+    studies("heart")
+    assert "to decide" not in capsys.readouterr().out
+    approve("heart", small_cells=True)
+    assert "goes on" in capsys.readouterr().out
+
+
 def test_a_refusal_holds_at_a_site_that_no_longer_asks(run: SiteRun) -> None:
     BOOK.set_asking(False)
     assert asked(run).lacking is None

@@ -11,10 +11,11 @@ import pandas as pd
 import pytest
 
 import fedbus
-from fedbus.agents.core.schemas.events import ModelPublished, UpdateSubmitted, UserEvaluated, UserJoined
+from fedbus.agents.core.schemas.events import ModelPublished, RunStarted, UpdateSubmitted, UserEvaluated, UserJoined
 from fedbus.bus.errors import FedbusError
 from fedbus.tools.sites.common_schema import merged_schema
 from fedbus.tools.sites.learner import SiteSetup
+from fedbus.tools.sites.study import joined_line
 from fedbus.tools.sites.summaries import summary_of
 from tests.support.fits import assert_as_pooled, cohort, exposed_rows, odds_ratio
 from tests.unit.tools.sites.test_fits import command, events, exported
@@ -77,6 +78,17 @@ def test_small_cells_stop_the_fit_and_both_ways_on_give_the_pooled_odds_ratio(la
         assert not run.replay().differences
     assert [it.user for it in events(run, UserEvaluated) if it.score and it.user != "site0"] == []
     assert not any(it.description for it in events(run, UserEvaluated))
+
+
+@pytest.mark.parametrize(("model", "are_fitted"), [("linear", True), ("additive", False)])
+def test_log_and_readme_say_whether_the_held_out_rows_are_fitted(model, are_fitted):
+    agreed([exposed_rows((40, 60, 30, 70), seed) for seed in range(2)])
+    run = fit(model)
+    line = joined_line(events(run, UserJoined)[0], events(run, RunStarted)[0].config)
+    assert line.startswith("joined with 200 examples, including") == are_fitted
+    assert line.endswith("held out") != are_fitted
+    exported(run)
+    assert ("removed the influence of its held-out rows" in Path("model/README.md").read_text()) == are_fitted
 
 
 @pytest.mark.in_ci("days")
