@@ -128,7 +128,7 @@ esac
 [ -n "$photos" ] || printf ', pictures from Debian (300 MB)'
 echo
 echo "  disk: about $((6 + labeller_gb + used / 1250)) GB, here and in ${XDG_CACHE_HOME:-~/.cache}; 5 GB more with CUDA (docs/start/install.md#pytorch)"
-echo "  time: measured on this machine, and announced before the labelling starts"
+echo "  time: some minutes to set up and to build the model; a long run then estimates the rest on this machine"
 [ "$labeller" != openai ] || echo "  the API receives up to $used photos${options:+, unless ARGS asks for more}; OpenAI charges for them (docs/browsers/labels.md)"
 [ "$used" -le 500 ] || echo "USERS=10 is shorter. After Ctrl-C, the same command continues."
 

@@ -7,12 +7,17 @@ With a labeller, folders may stand for anything, such as persons or locations. A
 from __future__ import annotations
 
 from collections.abc import Sequence
+from difflib import get_close_matches
 from itertools import takewhile
 from typing import NamedTuple
 
 from fedbus.data.class_names import FolderLookup
 from fedbus.data.dataset import DatasetManifest, ExampleEntry
 
+MISSPELT_SIMILARITY = 0.85
+"""A folder this similar to a class differs by about one letter in seven."""
+MOST_SPELLINGS_CHECKED = 100
+"""Each of these folders is compared with every class, which would be slow for thousands."""
 FEWEST_CLASSES = 2
 """A single match can always be chance, and a constant prediction would be right on all of its photos."""
 MANY_CLASSES = 5
@@ -52,6 +57,15 @@ def classes_of_folders(dataset: DatasetManifest) -> FolderClasses:
             others.add(folders[-1] if folders else NO_FOLDER)
     are_classes = _is_beyond_chance(len(set(labels.values())), len(others), len(dataset.classes))
     return FolderClasses(labels if are_classes else {}, sorted(matching), sorted(others))
+
+
+def spelling_hint(folders: Sequence[str], classes: Sequence[str]) -> str:
+    """Return a question about the first folder that nearly names a class, to append to a message, or an empty text."""
+    by_lower_case = {name.lower(): name for name in classes}
+    for folder in folders[:MOST_SPELLINGS_CHECKED]:
+        if near := get_close_matches(folder.lower(), by_lower_case, n=1, cutoff=MISSPELT_SIMILARITY):
+            return f". Did you mean {by_lower_case[near[0]]!r} for {folder!r}? Then rename that folder, and start again"
+    return ""
 
 
 def has_true_classes(dataset: DatasetManifest) -> bool:

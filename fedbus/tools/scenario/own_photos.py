@@ -24,7 +24,7 @@ from fedbus.data.image_format import ImageFormat
 from fedbus.data.images.decoding import read_shape
 from fedbus.data.images.recognising import image_suffixes
 from fedbus.data.preparing.folder_layout import find_parts
-from fedbus.data.true_classes import classes_of_folders
+from fedbus.data.true_classes import classes_of_folders, spelling_hint
 from fedbus.data.wording import number_of, some_of
 from fedbus.tools.cli.shared.console import print_progress
 from fedbus.tools.run_control.data_defaults import DEFAULT_EXAMPLES, DEFAULT_USERS
@@ -150,7 +150,8 @@ def _scored(photos: list[Path], classes: Sequence[str]) -> list[Path]:
     if not folders.labels:
         return photos
     if folders.others:
-        print_progress(f"no photos are held out from folders that name no class: {some_of(folders.others)}")
+        hint = spelling_hint(folders.others, classes)
+        print_progress(f"no photos are held out from folders that name no class: {some_of(folders.others)}{hint}")
     return [photo for photo in photos if str(photo) in folders.labels]
 
 

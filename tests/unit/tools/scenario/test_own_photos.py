@@ -62,6 +62,15 @@ def test_a_division_is_kept_with_its_folders(tmp_path: Path, part: str) -> None:
         assert link.resolve() == tmp_path / link.relative_to(links)
 
 
+@pytest.mark.parametrize(("folder", "is_misspelt"), [("Cardbord", True), ("holidays", False)])
+def test_a_misspelt_folder_gets_a_suggestion(tmp_path: Path, capsys, folder: str, is_misspelt: bool) -> None:
+    write(tmp_path, {"train": 20, "test/glass": 2, "test/metal": 2, f"test/{folder}": 2})
+    own_photos(tmp_path, JobSize(1), ["cardboard", "glass", "metal"])
+    said = "".join(capsys.readouterr())
+    assert f"name no class: {folder}" in said
+    assert ("Did you mean 'cardboard'" in said) == is_misspelt
+
+
 def test_albums_of_the_users_do_not_pass_for_classes(tmp_path: Path) -> None:
     write(tmp_path, {"train/summer": 10, "train/winter": 10, "test/Apple": 2, "test/Leek": 2})
     links, _ = own_photos(tmp_path, JobSize(1), CLASSES)
