@@ -33,7 +33,7 @@ setup-dev: setup $(VENV)/installed-dev  ## Install what tests and building artif
 
 demo:           ## Run the main job with a small bundled model, and write its report.
 	@sh .ci/needs.sh demo "$(ARGS)"
-	@echo "On two cores, the default demo takes about a minute. The first time, it needs 3 minutes more, and 2 GB of disk."
+	@echo "On two cores, the default demo takes about 2 minutes. The first time, it needs 3 minutes more, and 2 GB of disk."
 	@$(MAKE) --silent setup || { \
 		echo "Without its page fedbus trains with native clients, and writes no report.html." >&2; \
 		$(MAKE) --no-print-directory $(VENV)/installed; }
@@ -85,7 +85,7 @@ check: setup-dev  ## Run lint, type checks and the tests that need no browser or
 
 test:           ## Run lint, type checks and the quick tests. They need Chromium.
 	@sh .ci/needs.sh test
-	@echo "On two cores, the tests take up to 15 minutes. The first time, they need 5 minutes more, and 6 GB of disk."
+	@echo "On two cores, the tests take about 15 minutes. The first time, they need 5 minutes more, and 6 GB of disk."
 	@$(MAKE) --no-print-directory setup-dev
 	@$(MAKE) --no-print-directory $(TWO_AT_ONCE) lint-python $(VENV)/compiled page-tests lint-page
 	@$(MAKE) --no-print-directory pytest
