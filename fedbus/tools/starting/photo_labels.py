@@ -6,7 +6,7 @@ and the key of an API.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from fedbus.agents.core.labels.image_size import small_images_warning
@@ -16,7 +16,7 @@ from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.data.class_names import labels_in
 from fedbus.data.dataset import DatasetManifest, load_dataset, write_labels
 from fedbus.data.errors import PreparationError
-from fedbus.data.true_classes import FolderClasses, classes_of_folders
+from fedbus.data.true_classes import FolderClasses, classes_of_folders, spelling_hint
 from fedbus.data.wording import some_of
 from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.tools.starting.listener import PreparationListener
@@ -77,7 +77,7 @@ def label_held_out(
     if labelling.provider == "openai" and (warning := small_images_warning(manifest.image)):
         listener.note(warning)
     folders = classes_of_folders(manifest)
-    if note := _note_on_folders(folders, total):
+    if note := _note_on_folders(folders, total, manifest.classes):
         listener.note(note)
     if folders.labels:
         listener.run_labeller(
@@ -102,7 +102,7 @@ def _label_by_folders(folder: Path, listener: PreparationListener) -> None:
     dataset = load_dataset(folder)
     folders = classes_of_folders(dataset.manifest)
     if folders.labels:
-        listener.note(_note_on_folders(folders, len(dataset)))
+        listener.note(_note_on_folders(folders, len(dataset), dataset.classes))
         write_labels(dataset, folders.labels, dataset.classes, drop_unlabelled=True)
     elif any(entry.label is None for entry in dataset.manifest.entries):
         raise PreparationError(
@@ -111,7 +111,7 @@ def _label_by_folders(folder: Path, listener: PreparationListener) -> None:
         )
 
 
-def _note_on_folders(folders: FolderClasses, total: int) -> str:
+def _note_on_folders(folders: FolderClasses, total: int, classes: Sequence[str]) -> str:
     """Say which held-out photos have true classes, or return "" if no folder names a class."""
     if not folders.matching:
         return ""
@@ -126,4 +126,4 @@ def _note_on_folders(folders: FolderClasses, total: int) -> str:
             f"; left out: {total - len(folders.labels):,} whose folders name no class or several "
             f"({some_of(folders.others, _SHOWN_FOLDERS)}). A folder counts if it is spelt like its class"
         )
-    return note
+    return note + spelling_hint(folders.others, classes)
