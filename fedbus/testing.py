@@ -42,6 +42,7 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import payloads
 from fedbus.data.dataset import load_dataset, write_dataset
 from fedbus.own_agents.agent import OwnAgent, feed_recording
+from fedbus.own_agents.errors import AgentFunctionError
 from fedbus.recordings import Recording, load_recording
 from fedbus.results import Event, public_event
 from fedbus.run_settings import Settings, prepared_run
@@ -194,13 +195,18 @@ def feed(agent: OwnAgent[Any], recording: Recording | Simulation | str | os.Path
         AgentResultError: The function returned something impossible.
         ObjectMissingError: The recording lacks the examples or the model. ``--include all`` records them.
     """
+    __tracebackhide__ = True  # for pytest
     if not isinstance(agent, OwnAgent):
         raise TypeError('feed takes an agent, such as fedbus.Labeller("mine", function), and then a recording')
     if isinstance(recording, Simulation):
         recording = recording.recording
     elif not isinstance(recording, Recording):
         recording = load_recording(recording)
-    return list(map(public_event, run_to_end(feed_recording(agent, recording._recorded))))
+    try:
+        return list(map(public_event, run_to_end(feed_recording(agent, recording._recorded))))
+    except AgentFunctionError as error:
+        # The cause has the user's frames. This error has only those of fedbus and asyncio.
+        raise error.with_traceback(None) from error.__cause__
 
 
 def _check_event_type(name: str) -> None:

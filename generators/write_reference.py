@@ -26,6 +26,7 @@ from tables import cell, table, type_of  # beside this script
 from written_page import keep
 
 import fedbus
+import fedbus.events
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.__main__ import DESCRIPTION
 from fedbus.agents.core.schemas.real_users import UserSums
@@ -98,8 +99,10 @@ def events() -> str:
                 "every role" if event.PUBLISHERS == EVERY_ROLE else ", ".join(f"`{role}`" for role in event.PUBLISHERS)
             )
             parts += [f"### {event.TYPE}", prose(event.__doc__)]
+            is_public = event.__name__ in fedbus.events.__all__
+            python_class = f" Python class: `fedbus.events.{event.__name__}`." if is_public else ""
             parts += [
-                f"Subject `{addresses[event.__name__]}`, published by {publishers}.",
+                f"Subject `{addresses[event.__name__]}`, published by {publishers}.{python_class}",
                 fields(schemas[event.__name__], schemas),
             ]
     parts += [OBJECTS, VALUES]

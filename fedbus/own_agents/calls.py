@@ -36,6 +36,7 @@ class AgentFunction(Generic[Argument]):
         self._thread.shutdown(wait=False)
 
     def _call(self, argument: Argument, about: str) -> object:
+        __tracebackhide__ = True  # for pytest
         try:
             result = self._function(argument)
             return self._loop.run(_awaited(result)) if inspect.isawaitable(result) else result

@@ -77,6 +77,8 @@ def test_an_error_of_the_function_reaches_the_test(run):
     with pytest.raises(AgentFunctionError, match="mine failed on user-000: ZeroDivisionError") as caught:
         feed(fedbus.Labeller("mine", lambda user: 1 / 0), run)
     assert isinstance(caught.value.__cause__, ZeroDivisionError)
+    shown = str(caught.getrepr(style="short"))
+    assert set(re.findall(r"(\w+\.py):\d+: in", shown)) == {"test_own_agents.py"}
 
 
 def test_an_exit_of_the_function_counts_as_its_error(run):
