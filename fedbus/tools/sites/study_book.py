@@ -255,7 +255,7 @@ class StudyBook:
             return request.progress == INEXACT and not request.is_plan
         config = content["run"]["config"]
         choices = content["site"]
-        has_enough_in_total = config.get("share_min_count", 0) >= choices["min_count"]
+        has_enough_in_total = (config.get("share_min_count") or 0) >= choices["min_count"]
         is_shared = choices.get("shares_min_count") and has_enough_in_total
         return config.get("fit") == "linear" and not is_shared
 
