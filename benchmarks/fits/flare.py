@@ -1,7 +1,7 @@
 """Time a logistic regression at four live hospitals beside NVIDIA FLARE's Newton-Raphson recipe in its simulator.
 
-Usage: ``python -m benchmarks.fits.flare FOLDER``, with the folder of ``benchmarks.heart``. Both times run from the start
-of the first process to the end of the last. The sites have ``--min-count 1``, because FLARE has no such rules.
+Usage: ``python -m benchmarks.fits.flare FOLDER``, with the folder of ``benchmarks.heart``. Both times run from the
+start of the first process to the end of the last. The sites have ``--min-count 1``, because FLARE has no such rules.
 """
 
 from __future__ import annotations
