@@ -85,7 +85,7 @@ check: setup-dev  ## Run lint, type checks and the tests that need no browser or
 
 test:           ## Run lint, type checks and the quick tests. They need Chromium.
 	@sh .ci/needs.sh test
-	@echo "On two cores, the tests take about 15 minutes. The first time, they need 5 minutes more, and 6 GB of disk."
+	@echo "On two cores, the tests take about 8 minutes. The first time, they need 5 minutes more, and 6 GB of disk."
 	@$(MAKE) --no-print-directory setup-dev
 	@$(MAKE) --no-print-directory $(TWO_AT_ONCE) lint-python $(VENV)/compiled page-tests lint-page
 	@$(MAKE) --no-print-directory pytest
