@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import atexit
 import contextlib
+import itertools
 import os
 import signal
 import socket
@@ -84,6 +85,8 @@ class Shell:
         self.folder = folder
         self.forks = forks
         self._running: list[Running] = []
+        # A program that is still starting has a log, but is not in that list yet.
+        self._log_numbers = itertools.count()
         self.environment = command_environment()
 
     async def start(self, *words: str, **environment: str) -> Running:
@@ -117,7 +120,7 @@ class Shell:
         return self._running[-1]
 
     def _next_log(self) -> Path:
-        log = self.folder / f"said-{len(self._running)}.txt"
+        log = self.folder / f"said-{next(self._log_numbers)}.txt"
         log.touch()
         return log
 
