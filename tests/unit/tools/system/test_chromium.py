@@ -82,12 +82,15 @@ async def test_a_browser_that_hangs_is_killed_with_its_child_processes(
     await wait_for(lambda: not is_in_use(program))
 
 
+# `make check` also runs on machines without a browser.
+needs_chromium = pytest.mark.skipif(not shutil.which("chromium"), reason="needs Debian's package chromium")
+
+
+@needs_chromium
 def test_the_next_browser_on_path_is_used_if_the_first_does_not_start(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     real = shutil.which("chromium")
-    if real is None:
-        pytest.fail("Chromium is missing: install Debian's package chromium")
     (tmp_path / "google-chrome").symlink_to(real)
     fake_browser(tmp_path, SNAP, "chromium-browser")
     shell = [str(Path(found).parent) for name in ("sh", "dirname") if (found := shutil.which(name))]
@@ -148,6 +151,7 @@ def test_chromium_uses_no_proxy_even_on_the_machine_of_a_remote_gateway() -> Non
     assert "--no-proxy-server" in network_flags("https://fl.example")
 
 
+@needs_chromium
 def test_chromium_connects_only_to_the_gateway(tmp_path: Path) -> None:
     with recording_server("127.0.0.1") as gateway, recording_server("127.0.0.2", gateway.server_port) as other:
         url = f"http://127.0.0.1:{gateway.server_port}"
