@@ -104,6 +104,15 @@ def forgetting(others: Path, outcome: Outcome) -> Figures:
     return {"others before": accuracy(outcome.base), "others after": accuracy(outcome.last)}
 
 
+def without_training(outcome: Outcome) -> Figures:
+    """Return the accuracy of the base model if it may only choose among the classes of the held-out photos."""
+    files = outcome.prepared.files
+    judge = judge_of(files.artifacts)
+    held_out = load_dataset(files.evaluated_on, verify=False)
+    features = judge.features(held_out.images)
+    return {"restricted": judge.restricted_accuracy(outcome.base, features, _classes_in(held_out))}
+
+
 @cache
 def _samples(others: Path, artifacts: Path) -> tuple[Classes, Floats]:
     samples = reported_samples(others)
@@ -145,7 +154,11 @@ def measure_table(name: str, arguments: argparse.Namespace, folder: Path) -> dic
     """Lay out the photos of a table in a folder, and return its figures."""
     if name != "own-classes":
         photos = example_photos() if name == "example" else shop.lay_out(arguments.shop, folder, shop.imagenet_class)
-        return measure(_job(CONVNEXT, data=photos), ROWS[name], arguments.seeds, partial(forgetting, arguments.others))
+
+        def comparisons(outcome: Outcome) -> Figures:
+            return without_training(outcome) | forgetting(arguments.others, outcome)
+
+        return measure(_job(CONVNEXT, data=photos), ROWS[name], arguments.seeds, comparisons)
     shop.lay_out(arguments.shop, folder, shop.coarse_class)
     classes = sorted(path.name for path in (folder / TEST).iterdir())
     pooled: Figures = {}

@@ -42,8 +42,17 @@ class Judge:
 
     def accuracy(self, head: Floats, features: Floats, classes: Classes) -> float:
         """Return the share of the photos whose class the model with this head predicts."""
+        return float(np.mean(self._logits(head, features).argmax(1) == classes))
+
+    def restricted_accuracy(self, head: Floats, features: Floats, classes: Classes) -> float:
+        """Return the accuracy of a model that may only choose among the classes that these photos have."""
+        allowed = np.unique(classes)
+        predicted = allowed[self._logits(head, features)[:, allowed].argmax(1)]
+        return float(np.mean(predicted == classes))
+
+    def _logits(self, head: Floats, features: Floats) -> Floats:
         self._engine.begin(head, None)
-        return float(np.mean(self._engine.predict(features).argmax(1) == classes))
+        return self._engine.predict(features)
 
 
 def reported_samples(folder: Path) -> dict[int, Path]:
