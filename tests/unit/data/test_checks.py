@@ -17,6 +17,7 @@ from typer.testing import CliRunner
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.bus.errors import FedbusError
 from fedbus.data.dataset import load_dataset
+from fedbus.data.errors import PreparationError
 from fedbus.tools.cli.datasets.data import app
 
 N = 600
@@ -418,9 +419,9 @@ def test_persons_at_the_beginning_of_file_names(r):
     for folder, at, _ in photos(r, 96):
         (folder / f"{at}.png").rename(folder / f"S{at % 16}_{at}.png")
     settle("scans", "persons", "--user-pattern '(.+?)[-_]'")
-    with pytest.raises(FedbusError, match="matches no name, such as 'S"):
+    with pytest.raises(PreparationError, match=r"no name.*'S"):
         run("scans", "--user-pattern patient")
-    with pytest.raises(FedbusError, match="not a valid regular expression"):
+    with pytest.raises(FedbusError, match="regular expression"):
         run("scans", "--user-pattern '('")
 
 

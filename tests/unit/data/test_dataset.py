@@ -71,7 +71,7 @@ def test_written_vectors_and_tokens_are_read_unchanged(form: dict[str, int], exa
     assert np.array_equal(loaded.examples, examples)
     assert written.parts[0].path == f"{header.form.name}-00000.safetensors"
     assert "image" not in json.loads((tmp_path / "manifest.json").read_text())
-    with pytest.raises(DatasetError, match=f"has {header.form}, but images are needed"):
+    with pytest.raises(DatasetError, match=f"has {header.form}.*images"):
         _ = loaded.images
     with pytest.raises(DatasetError, match="does not match"):
         write_dataset(tmp_path, header, entries(4), random_images(4))
@@ -135,7 +135,7 @@ def test_images_that_do_not_match_the_manifest_are_rejected_before_writing(tmp_p
         ({"image": {"size": 0, "channels": 3}}, "size"),
         ({"image": {"size": 4, "channels": 2}}, "channels"),
         ({"extra": 1}, "extra"),
-        ({"values": 3}, "exactly one of image, values and tokens"),
+        ({"values": 3}, "exactly one of"),
     ],
 )
 def test_a_malformed_manifest_is_rejected(change: dict[str, Any], reason: str, tmp_path: Path) -> None:

@@ -160,5 +160,5 @@ def test_settings_that_fedbus_cannot_follow_are_rejected_with_the_fix(settings: 
 def test_an_image_that_is_too_narrow_to_crop_is_rejected() -> None:
     stream = io.BytesIO()
     Image.new("L", (20_000, 1)).save(stream, "PNG")
-    with pytest.raises(ImageFileError, match="20000x1 pixels are too far from a square"):
+    with pytest.raises(ImageFileError, match=r"20000x1.*square"):
         read_image(stream, ImageFormat(size=224, channels=3), Resizing(3, 256))

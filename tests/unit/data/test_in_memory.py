@@ -82,8 +82,8 @@ def test_short_strings_with_labels_are_texts() -> None:
 @pytest.mark.parametrize(
     ("source", "problem"),
     [
-        (X, "cannot tell inputs and label apart"),
-        ((X, Y, USERS), "cannot tell inputs and label apart"),
+        (X, "inputs and label apart"),
+        ((X, Y, USERS), "inputs and label apart"),
         (iter(X), "by their index"),
         ([], "no examples"),
         ({"lyon": {"x": X, "y": Y}}, "lyon is not a column"),

@@ -73,7 +73,7 @@ def test_the_default_length_cuts_few_texts(tokenizer_file: Path) -> None:
 
 def test_texts_need_room_and_content(tokenizer_file: Path) -> None:
     tokenizer = open_tokenizer(tokenizer_file)
-    with pytest.raises(TextError, match="2 tokens have no room for text beside 2 special tokens"):
+    with pytest.raises(TextError, match=r"2 tokens.* 2 special"):
         texts_to_classify(LabelledTexts(["a"], ["x"], [None], ["1"]), tokenizer, tokens=2)
     with pytest.raises(TextError, match="all texts are empty"):
         texts_to_classify(LabelledTexts(["", " "], ["x"] * 2, [None] * 2, ["1", "2"]), tokenizer, tokens=16)

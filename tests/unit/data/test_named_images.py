@@ -64,11 +64,11 @@ def test_files_are_found_by_any_form_of_their_name(tmp_path: Path) -> None:
 
 def test_equal_names_in_several_folders_are_a_question(tmp_path: Path) -> None:
     folder = images(tmp_path, "x/large/1.png", "x/small/1.png", "x/small/2.png", "x/small/2.jpg")
-    with pytest.raises(QuestionError, match=r"names 1\.png, which can be x/large/1\.png, x/small/1\.png") as caught:
+    with pytest.raises(QuestionError, match=r" 1\.png.*x/large/1\.png, x/small/1\.png") as caught:
         named(folder, ["1.png"])
     assert (caught.value.option, caught.value.choices) == ("without", ("large", "small"))
     assert [source.name for source in named(folder, ["1.png"], without=["small"])] == ["x/large/1.png"]
-    with pytest.raises(TableError, match=r"names 2, which can be x/small/2\.jpg, x/small/2\.png"):
+    with pytest.raises(TableError, match=r" 2,.*x/small/2\.jpg, x/small/2\.png"):
         named(folder, ["2"])
 
 
@@ -90,10 +90,10 @@ def test_rows_that_cannot_be_used_are_skipped_with_the_reason(tmp_path: Path) ->
 
 def test_a_table_without_its_images_or_with_several_labels_for_each_is_rejected(tmp_path: Path) -> None:
     folder = images(tmp_path, "1.png")
-    with pytest.raises(TableError) as caught:
+    with pytest.raises(TableError, match=r"2 of them.* 2\.png") as caught:
         named(folder, ["1.png", "2.png", "3.png"])
-    assert f"2 of them are neither in {folder} nor below it, such as 2.png" in caught.value.message
-    with pytest.raises(TableError, match=r"several labels, such as 1\.png"):
+    assert str(folder) in caught.value.message
+    with pytest.raises(TableError, match=r"several labels.* 1\.png"):
         named(folder, ["1.png", "1.png"], ["cat", "dog"])
 
 

@@ -128,7 +128,7 @@ def test_with_two_shards_users_have_at_most_two_classes() -> None:
     counts = class_counts(shards(LABELS, [20] * 100, shards_per_user=2, seed=0), LABELS, 10)
     assert (counts.sum(axis=1) == 20).all()
     assert set((counts > 0).sum(axis=1)) <= {1, 2}
-    with pytest.raises(PartitionError, match="cannot be cut into 21 shards"):
+    with pytest.raises(PartitionError, match="21 shards"):
         shards(LABELS, [20], shards_per_user=21, seed=0)
 
 
@@ -147,7 +147,7 @@ def test_a_dirichlet_split_that_exceeds_the_maximum_per_user_by_far_is_rejected(
     monkeypatch.setattr("fedbus.data.partition.MAX_EXAMPLES_PER_USER", 1_000)
     # A few excess examples go to other users.
     assert max(map(len, partition(SAMPLE, 2, 1_000, "dirichlet-split:1000", seed=0))) == 1_000
-    with pytest.raises(PartitionError, match="exceed the maximum of 1000 per user"):
+    with pytest.raises(PartitionError, match="maximum of 1000 "):
         partition(SAMPLE, 2, 1_000, "dirichlet-split:0.001", seed=0)
 
 
@@ -163,7 +163,7 @@ def test_by_user_gives_each_user_the_examples_of_its_owners_up_to_the_maximum() 
             partition(dataset, users, 1, scheme, seed=0)
     with pytest.raises(PartitionError, match="determines the sizes itself"):
         partition(dataset, 2, 1, "by-user+linear", seed=0)
-    with pytest.raises(PartitionError, match="train image 40000 has no owner"):
+    with pytest.raises(PartitionError, match=r"train image 40000.*owner"):
         partition(SAMPLE, 2, 1, "by-user", seed=0)
 
 
@@ -214,7 +214,7 @@ def test_alpha_must_be_positive(alpha: float) -> None:
 
 def test_each_top_level_folder_is_a_user() -> None:
     assert by_folder(["bob/cat/1.png", "al/2.png", "bob/dog/3.png"]) == [[1], [0, 2]]
-    with pytest.raises(PartitionError, match="is not in a folder"):
+    with pytest.raises(PartitionError, match="not in a folder"):
         by_folder(["bob/1.png", "2.png"])
 
 
@@ -254,7 +254,7 @@ def test_by_folder_gives_each_user_the_first_images_of_a_folder_of_any_size() ->
     dataset = Dataset(Path("nowhere"), manifest)
     assert partition(dataset, 3, 2, "by-folder", seed=0) == [[0, 1], [3], [4, 5]]
     assert partition(dataset, 2, 1_000, "by-folder", seed=0) == [[0, 1, 2], [3]]
-    with pytest.raises(PartitionError, match="the dataset has folders for 3 users, not 4") as caught:
+    with pytest.raises(PartitionError, match="3 users, not 4") as caught:
         partition(dataset, 4, 3, "by-folder", seed=0)
     assert caught.value.hint.startswith("`users=3` fits; ")
 

@@ -131,7 +131,7 @@ def test_examples_can_be_held_out_as_a_share_or_as_another_source() -> None:
     assert [len(part) for part in examples_of(text, SourceOptions(tokens=8), other={"": "0123456789"})] == [92, 2]
     vectors = content_of(SAVED / "vectors")
     assert [len(part) for part in examples_of(vectors, SourceOptions(), share=0.3)] == [2, 1]
-    with pytest.raises(PreparationError, match="one source has texts, the other a table"):
+    with pytest.raises(PreparationError, match=r"texts.*a table"):
         examples_of(vectors, SourceOptions(), other=text)
 
 

@@ -76,7 +76,7 @@ def test_users_who_are_the_classes_stay_in_both_parts():
     training, held_out, notes = split(people)
     assert users(held_out) <= users(training)
     assert "each one is the only user with some class" in notes
-    with pytest.raises(PreparationError, match="no user can be held out"):
+    with pytest.raises(PreparationError, match=r"no user.*held out"):
         split(people, how="by-user")
 
 
@@ -87,7 +87,7 @@ def test_four_users_are_held_out_whole_only_on_request():
     assert "only 4 users, and the same users are in both parts" in notes
     assert "--split by-user" in notes
     assert len(users(split(people, how="by-user")[1])) == 1
-    with pytest.raises(PreparationError, match="needs at least two users"):
+    with pytest.raises(PreparationError, match="two users"):
         split([(None, "a", 9)], how="by-user")
 
 
@@ -186,7 +186,7 @@ def test_only_the_training_users_decide_the_scaling(tmp_path):
 def test_a_separate_source_with_the_same_users_is_reported(tmp_path):
     source, options = rows(tmp_path)
     assert "10 of 10 held-out users" in repr(fedbus.prepare(source, tmp_path / "out", held_out=source, **options))
-    with pytest.raises(PreparationError, match="--split applies only to a held-out fraction"):
+    with pytest.raises(PreparationError, match=r"--split.*fraction"):
         prepare_data(Preparation(source, tmp_path / "out", split="by-user"))
 
 

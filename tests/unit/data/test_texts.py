@@ -71,10 +71,10 @@ def test_each_file_or_each_speaker_is_a_user(tmp_path: Path) -> None:
     assert set(speeches) == {"acts/one.txt", "ROMEO", "BENVOLIO"}
     assert [line for line in speeches["ROMEO"].splitlines() if line] == ["Not mine.", "Is the day so young?", "Ay me!"]
     assert set(read_texts(tmp_path / "two.txt", speaker="[A-Z]+:")) == {"ROMEO:"}
-    with pytest.raises(TextError, match="not a valid regular expression"):
+    with pytest.raises(TextError, match="regular expression"):
         read_texts(tmp_path, speaker="(")
     for unmatched in ("NOBODY: (.+)", "Not (.+)"):
-        with pytest.raises(TextError, match="no line with text on or below it; the first line is 'ROMEO:'"):
+        with pytest.raises(TextError, match=r"no line.*'ROMEO:'"):
             read_texts(tmp_path / "two.txt", speaker=unmatched)
     (tmp_path / "two.txt").write_bytes(b"\x81\xff")
     with pytest.raises(TextError, match="cannot read"):

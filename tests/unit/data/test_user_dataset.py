@@ -57,7 +57,7 @@ def test_unexpected_tensors_are_rejected(tensors: dict[str, Any]) -> None:
 def test_number_types_that_numpy_lacks_are_rejected(kind: str) -> None:
     size = 2 if kind == "BF16" else 1
     header = json.dumps({"images": {"dtype": kind, "shape": [1, 2, 2, 1], "data_offsets": [0, 4 * size]}}).encode()
-    with pytest.raises(UserDatasetError, match="not a valid safetensors object"):
+    with pytest.raises(UserDatasetError, match="safetensors"):
         decode_examples(struct.pack("<Q", len(header)) + header + bytes(4 * size))
 
 

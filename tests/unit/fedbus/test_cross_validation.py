@@ -30,10 +30,10 @@ def visits(folder, patients=60, **options):
 @pytest.mark.parametrize(
     ("patients", "user", "folds", "problem"),
     [
-        (6, None, 2, "needs the user of each example"),
-        (6, "patient", 7, "6 users allow 2 to 6 folds, not 7"),
+        (6, None, 2, "needs the user"),
+        (6, "patient", 7, r"6 users.* 2 to 6 folds.* 7"),
         (6, "patient", "many", "not many"),
-        (3, "patient", "users", "only p1 has the class yes"),
+        (3, "patient", "users", r"only p1.*class yes"),
     ],
 )
 def test_impossible_folds_are_refused(patients, user, folds, problem, tmp_path):

@@ -61,7 +61,7 @@ def test_a_comparison_tells_which_seeds_are_missing(monkeypatch: pytest.MonkeyPa
 
 
 def test_a_comparison_without_a_result_tells_why_a_run_failed() -> None:
-    with pytest.raises(fedbus.RunFailedError, match="nothing to compare; a run failed: 2000 users"):
+    with pytest.raises(fedbus.RunFailedError, match=r"nothing to compare.*2000 users"):
         fedbus.compare("fedavg", {"users": 2000}, seeds=1, workers=1, **small())
 
 

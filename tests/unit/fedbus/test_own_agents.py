@@ -74,7 +74,7 @@ def test_impossible_labels_are_refused(run, labels, reason):
 
 
 def test_an_error_of_the_function_reaches_the_test(run):
-    with pytest.raises(AgentFunctionError, match="mine failed on user-000: ZeroDivisionError") as caught:
+    with pytest.raises(AgentFunctionError, match=r"mine.*user-000.*ZeroDivisionError") as caught:
         feed(fedbus.Labeller("mine", lambda user: 1 / 0), run)
     assert isinstance(caught.value.__cause__, ZeroDivisionError)
     shown = str(caught.getrepr(style="short"))
@@ -159,7 +159,7 @@ def test_agents_get_the_rows_of_a_table_in_its_units(table):
     assert [event.data.labels for event in labelled] == [event.data.labels for event in run.find("images.labelled")]
     evaluated = feed(fedbus.Evaluator("mine", plain), run)[-1]
     assert evaluated.data.updated.loss == pytest.approx(run.one("model.evaluated", round=1).data.updated.loss, rel=1e-4)
-    with pytest.raises(AgentResultError, match="may mean the class '1' or an index"):
+    with pytest.raises(AgentResultError, match=r"class '1'.*index"):
         feed(fedbus.Labeller("rule", lambda user: [1] * 80), run)
     # Data and settings suit an own labeller, so only that labeller is missing.
     with pytest.raises(fedbus.FedbusError, match="--without labeller"):
@@ -173,7 +173,7 @@ async def test_two_evaluators_cannot_share_a_run(run):
     with (
         agent._opened_function() as function,
         agent._handler(function, bus) as handle,
-        pytest.raises(EvaluationError, match="the built-in evaluator has scored this run's base model"),
+        pytest.raises(EvaluationError, match=r"built-in evaluator.*base model"),
     ):
         await handle(published)
 

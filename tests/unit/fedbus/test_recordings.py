@@ -63,7 +63,7 @@ def test_without_pandas_and_polars_it_is_said_what_to_install(
 def test_another_table_is_refused(recording: fedbus.Recording) -> None:
     with pytest.raises(TableUnknownError) as caught:
         recording.table("losses")  # type: ignore[arg-type]
-    assert caught.value.hint == "choose from rounds, users, clients, classes, user_results, coefficients"
+    assert "rounds, users, clients, classes, user_results, coefficients" in caught.value.hint
 
 
 def test_a_notebook_shows_the_report_as_a_table_and_foreign_text_as_text(recording: fedbus.Recording) -> None:

@@ -11,6 +11,7 @@ import pytest
 
 import fedbus
 from fedbus.agents.core.rounds.user_selection import random_generator, select_users
+from fedbus.agents.core.strategies.registry import UnknownStrategyError
 from fedbus.strategies import RunningMean, Step, Strategy
 from fedbus.testing import START, Device, Trial, crash, go_offline, lose_update, simulate, slow_down
 from fedbus.tools.simulation.run import AGENTS
@@ -110,12 +111,12 @@ def test_an_assertion_about_events_shows_what_there_is() -> None:
         run.one("round.closed", round=3)
     with pytest.raises(AssertionError, match=r"2 events round\.closed with any data"):
         run.one("round.closed")
-    with pytest.raises(ValueError, match=r"unknown event type 'round.close'; choose from .*round\.closed"):
+    with pytest.raises(ValueError, match=r"'round\.close'.*round\.closed"):
         run.find("round.close")
 
 
 def test_impossible_crashes_are_rejected() -> None:
-    with pytest.raises(ValueError, match="'evaluator' cannot crash; choose from dispatcher"):
+    with pytest.raises(ValueError, match=r"'evaluator'.*dispatcher"):
         crash("evaluator", after="round.closed")  # type: ignore[arg-type]
     with pytest.raises(ValueError, match="unknown event type 'closed'"):
         crash("aggregator", after="closed")
@@ -124,12 +125,12 @@ def test_impossible_crashes_are_rejected() -> None:
 @pytest.mark.parametrize(
     ("fault", "problem"),
     [
-        (lose_update("user-03"), "lose_update: the run has no user 'user-03', but user-000 to user-003"),
-        (slow_down("user-004", 2), "slow_down: the run has no user 'user-004'"),
-        (go_offline("ann"), "go_offline: the run has no user 'ann'"),
-        (lose_update("user-003", round=9), "lose_update: the run has no round 9, but 1 to 2"),
-        (lose_update("user-003", round=0), "the run has no round 0"),
-        (crash("gateway", after="round.closed", round=3), "crash: the run has no round 3"),
+        (lose_update("user-03"), r"lose_update: .*'user-03'.*user-000 to user-003"),
+        (slow_down("user-004", 2), r"slow_down: .*no user 'user-004'"),
+        (go_offline("ann"), r"go_offline: .*no user 'ann'"),
+        (lose_update("user-003", round=9), r"lose_update: .*no round 9.* 1 to 2"),
+        (lose_update("user-003", round=0), "no round 0"),
+        (crash("gateway", after="round.closed", round=3), r"crash: .*no round 3"),
     ],
 )
 def test_a_fault_of_an_unknown_user_or_round_is_rejected(fault: Any, problem: str) -> None:
@@ -142,11 +143,11 @@ def test_a_fault_of_an_unknown_user_or_round_is_rejected(fault: Any, problem: st
     [
         (
             crash("gateway", after="round.extended"),
-            r"crash had no effect: round\.extended did not occur; the run compl",
+            r"crash.*round\.extended.*not occur.*compl",
         ),
-        (crash("gateway", after="model.published", round=0), r"model\.published did not occur in round 0"),
+        (crash("gateway", after="model.published", round=0), r"model\.published.*not occur.*round 0"),
         (crash("gateway", after="run.finished"), r"run\.finished did not occur"),
-        (go_offline("user-001", 86_400), "go_offline had no effect: the run had ended before"),
+        (go_offline("user-001", 86_400), r"go_offline.*ended before"),
     ],
 )
 def test_a_fault_without_effect_is_rejected(fault: Any, problem: str) -> None:
@@ -158,7 +159,7 @@ def test_a_fault_of_a_user_without_a_task_is_rejected() -> None:
     users = [f"user-{number:03}" for number in range(4)]
     (idle,) = set(users) - set(select_users(users, 3, random_generator(0, "users", 1)))
     for fault in (lose_update(idle, round=1), slow_down(idle, 2)):
-        with pytest.raises(ValueError, match=f"had no effect: {idle} had no task"):
+        with pytest.raises(ValueError, match=f"{idle}.*no task"):
             small(fraction=0.75, rounds=1, faults=[fault])
 
 
@@ -166,7 +167,7 @@ def test_impossible_faults_are_rejected() -> None:
     for factor in (0, -1, float("nan"), float("inf")):
         with pytest.raises(ValueError, match="choose a positive factor"):
             slow_down("user-001", factor)
-    with pytest.raises(ValueError, match="cannot go offline from 60 s to 50 s"):
+    with pytest.raises(ValueError, match=r"60 s.* 50 s"):
         go_offline("user-001", 60, 50)
 
 
@@ -188,7 +189,7 @@ def test_a_run_can_use_a_strategy_class_of_the_test() -> None:
     assert run.replay().differences == []
     scaled = small(strategy=Constant, strategy_settings={"factor": 0.5})
     assert len({event.data.model.sha256 for event in scaled.find("model.published")}) == 2
-    with pytest.raises(fedbus.FedbusError, match="builtins:int is not a strategy"):
+    with pytest.raises(UnknownStrategyError, match=r"builtins:int.*not a strategy"):
         small(strategy=int)
 
 

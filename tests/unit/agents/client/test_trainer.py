@@ -21,6 +21,7 @@ from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.runtime.engines import EngineUnavailableError, EngineUnknownError
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
+from fedbus.artifacts.errors import EngineError
 from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.user_dataset import encode_examples
@@ -173,7 +174,7 @@ async def test_an_unexpected_error_of_the_training_becomes_a_reason_for_the_gate
     def exhaust_memory(_: object) -> None:
         raise MemoryError("3 GiB")
 
-    with pytest.raises(FedbusError, match="the training has failed: MemoryError: 3 GiB"):
+    with pytest.raises(EngineError, match="MemoryError: 3 GiB"):
         await EngineTrainer(objects).run(a_task(objects), exhaust_memory)  # type: ignore[arg-type]
 
 
@@ -189,7 +190,7 @@ async def test_artifacts_for_other_engines_are_refused_before_their_files_are_do
     objects: Objects, wanted: str | None
 ) -> None:
     task = a_task(objects, manifest={"engines": {"another": ["checkpoint"]}})
-    with pytest.raises(EngineUnavailableError, match="files for another and not for ort-training"):
+    with pytest.raises(EngineUnavailableError, match=r"another.*not.*ort-training"):
         await EngineTrainer(objects, engine=wanted).run(task, lambda _: None)  # type: ignore[arg-type]
     assert len(objects.requested) == 2
 

@@ -49,7 +49,7 @@ def test_identity_and_answers_survive_a_restart(folder: HelperFolder, place: Pat
     assert HelperFolder(folder.path, "north").pin == folder.pin == f"north:{StoredRun(place).signed.key}"
     assert [line.record for line in StoredRun(place).summed.values()] == [answer(1).record, answer(2).record]
     assert StoredRun(place).sum_of(2) == answer(2).sum
-    with pytest.raises(HelperFolderError, match="no longer has the sum"):
+    with pytest.raises(HelperFolderError, match="no longer has"):
         StoredRun(place).sum_of(1)
 
 

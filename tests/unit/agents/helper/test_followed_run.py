@@ -165,7 +165,7 @@ async def test_a_run_with_too_many_events_is_given_up(
 
 @pytest.mark.parametrize(
     ("body", "times", "problem"),
-    [(b"x" * 1_000, 10**9, f"more than {MAX_DOCUMENT_BYTES} bytes"), (b'{"runs": ["../up"]}', 1, "not a list of runs")],
+    [(b"x" * 1_000, 10**9, f"more than {MAX_DOCUMENT_BYTES} bytes"), (b'{"runs": ["../up"]}', 1, "list of runs")],
     ids=["endless", "path"],
 )
 async def test_a_malformed_list_of_runs_is_refused(body: bytes, times: int, problem: str) -> None:
@@ -178,5 +178,5 @@ async def test_a_malformed_list_of_runs_is_refused(body: bytes, times: int, prob
 async def test_an_endless_event_is_refused() -> None:
     transport = httpx.MockTransport(lambda _: streamed(b"x" * MAX_EVENT_BYTES, times=10**9))
     async with httpx.AsyncClient(base_url="http://gateway", transport=transport) as http:
-        with pytest.raises(GatewayUnreachableError, match="an event has more than"):
+        with pytest.raises(GatewayUnreachableError, match=r"event.*more than"):
             await anext(Gateway(http, "north").events(RUN))

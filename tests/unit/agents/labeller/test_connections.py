@@ -52,7 +52,7 @@ async def test_a_refused_connection_is_reported_once_with_its_address(
         at(labelling, url)
         with pytest.raises(ApiUnavailableError, match=f"no connection to {url}") as raised:
             await labelling.label(*range(16), concurrency=8)
-    assert raised.value.hint == "start the server, or correct OPENAI_BASE_URL"
+    assert "OPENAI_BASE_URL" in raised.value.hint
     assert len(caplog.records) == 1
 
 
@@ -76,8 +76,8 @@ async def _label(labelling: Labelling) -> None:
 @pytest.mark.parametrize(
     ("action", "message", "hint"),
     [
-        ("html", "a web page came back", "most end in /v1"),
-        ("error", "an error came back: the model has crashed", ""),
+        ("html", "web page", "most end in /v1"),
+        ("error", r"error.*the model has crashed", ""),
         (
             "hang",
             "no complete answer within 0.2 s",

@@ -177,7 +177,7 @@ async def test_grey_images_can_be_labelled_by_a_model_for_colours_and_the_revers
 
 async def test_a_model_without_a_common_class_or_without_a_head_is_refused(model: Path, tmp_path: Path) -> None:
     folder = dataset(tmp_path / "data", "zebra", "yak")
-    with pytest.raises(LabelModelError, match=r"knows none of the classes: it has ant, bee, .* have zebra, yak"):
+    with pytest.raises(LabelModelError, match=r"ant, bee, .* zebra, yak"):
         await label(folder, model, tmp_path)
     ViTModel(tiny_model().config).save_pretrained(model)
     with pytest.raises(LabelModelError, match=r"lacks the weights classifier\.bias"):
@@ -186,7 +186,7 @@ async def test_a_model_without_a_common_class_or_without_a_head_is_refused(model
 
 def test_a_missing_package_or_model_is_reported_before_a_run(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("huggingface_hub.constants.ENDPOINT", "http://127.0.0.1:1")
-    with pytest.raises(LabelModelError, match="the folder 'no-such-model' does not exist"):
+    with pytest.raises(LabelModelError, match="folder 'no-such-model'"):
         check_provider("model:no-such-model", LabellerSettings())
     monkeypatch.setattr(providers, "find_spec", lambda name: None if name == "torch" else name)
     with pytest.raises(LabelModelError, match="needs the package torch") as raised:

@@ -83,7 +83,7 @@ async def test_when_no_reply_can_be_read_it_stops_early_with_the_reason_and_a_sa
 
 async def test_labelling_stops_if_every_reply_is_truncated(labelling: Labelling, server: LabelServer):
     server.always = "truncated"
-    with pytest.raises(UnreadableRepliesError, match="cut off at its limit of tokens"):
+    with pytest.raises(UnreadableRepliesError, match="limit of tokens"):
         await labelling.label(*range(40), images_per_request=5)
     assert len(server.requests) <= 24
 

@@ -112,7 +112,7 @@ async def test_a_server_that_sends_without_an_end_is_cut_off_before_it_fills_the
     labelling.settings = labelling.settings.model_copy(update={"attempts": 2})
     server.always = action
     before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-    with pytest.raises(ApiUnavailableError, match=r"the answer has more than \d+ bytes"):
+    with pytest.raises(ApiUnavailableError, match=r"more than \d+ bytes"):
         await labelling.label(0)
     assert resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - before < 150 << 10
     assert len(server.requests) == 2

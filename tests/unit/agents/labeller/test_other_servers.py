@@ -131,7 +131,7 @@ async def test_a_text_that_was_cut_off_gives_no_label(labelling: Labelling, serv
 
 async def test_a_model_that_never_names_a_class_is_stopped(labelling: Labelling, server: LabelServer):
     server.provider = lambda _, __: Answered(200, completion("What a nice picture."))
-    with pytest.raises(UnreadableRepliesError, match="name no class: 'What a nice") as raised:
+    with pytest.raises(UnreadableRepliesError, match=r"no class.*'What a nice") as raised:
         await labelling.label(*range(60), concurrency=1)
     assert len(server.requests) <= MAX_STRAY_REPLIES + 1
     assert "fewer" not in raised.value.hint

@@ -184,7 +184,7 @@ async def test_an_answer_in_flight_does_not_end_the_report_of_a_rate_limit(
 
 async def test_a_command_does_not_wait_for_the_end_of_a_daily_limit(labelling: Labelling, server: LabelServer) -> None:
     server.provider = lambda _, __: Answered(429, limit("Too many requests per day."), {"Retry-After": "18000"})
-    with pytest.raises(ApiUnavailableError, match="asks to wait 5 h: daily limit reached") as raised:
+    with pytest.raises(ApiUnavailableError, match=r"5 h.*daily limit reached") as raised:
         await labelling.label_files(0)
     assert "all answers so far are kept" in raised.value.hint
     assert len(server.requests) == 1

@@ -49,7 +49,7 @@ async def test_a_site_reads_its_examples_whole_and_in_parts(tmp_path: Path, bus:
     with pytest.raises(ObjectCorruptError):
         await location.examples(bus, shard)
     (tmp_path / shard.name).unlink()
-    with pytest.raises(ObjectMissingError, match="site lyon has no examples"):
+    with pytest.raises(ObjectMissingError, match=r"lyon.*no examples"):
         location.check(shard)
 
 

@@ -155,7 +155,7 @@ async def test_an_update_from_own_examples_is_neither_attacked_nor_added():
     bus = changed(
         plain(), UpdateSubmitted, "user-000", metrics=update.metrics.model_copy(update={"own_examples": True})
     )
-    with pytest.raises(AuditRefusedError, match="user-000 trained on own examples"):
+    with pytest.raises(AuditRefusedError, match=r"user-000.*own examples"):
         await audited(bus, "user-000")
     del bus.objects.contents[update.update.sha256]
     audit = await audited(bus, None)
@@ -168,7 +168,7 @@ async def test_a_user_of_an_edge_site_is_neither_attacked_nor_added():
     at_edge = first.model_copy(update={"shard": first.shard.model_copy(update={"bucket": bucket_of("clinic")})})
     ref = await put_document(plain().objects, dataset.model_copy(update={"users": (at_edge, *others)}))
     bus = changed(plain(), RunStarted, dataset=ref)
-    with pytest.raises(AuditRefusedError, match="user of an edge site"):
+    with pytest.raises(AuditRefusedError, match="edge site"):
         await audited(bus, first.user)
     assert (await audited(bus)).columns[1].origin == "computed: 9 updates, no noise"
 
@@ -197,7 +197,7 @@ async def test_missing_users_and_rounds_are_named():
     with pytest.raises(UpdateUnknownError, match="no model of round 2"):
         await audited(plain(), USER, 2)
     left_out = changed(plain(), UpdateSubmitted, USER, base_model="0" * 64)
-    with pytest.raises(UpdateUnknownError, match=f"round 1 has no update of {USER}"):
+    with pytest.raises(UpdateUnknownError, match=f"round 1.*no update.*{USER}"):
         await audited(left_out, USER, 1)
     with pytest.raises(AuditRefusedError, match="omit --noise"):
         await audited(protected(0.5), noise=1)

@@ -41,7 +41,7 @@ def small(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_a_line_cannot_be_longer_than_the_limit(tmp_path: Path) -> None:
     longest = b"x" * (LIMIT - 1) + b"\n"
     assert read(tmp_path, longest) == [longest]
-    with pytest.raises(MalformedRecordingError, match="line 2: it is larger than 1000 bytes, and is not an object"):
+    with pytest.raises(MalformedRecordingError, match=r"line 2.* 1000 bytes.*not an object"):
         read(tmp_path, longest, b"x" + longest)
 
 
@@ -49,7 +49,7 @@ def test_a_line_cannot_be_longer_than_the_limit(tmp_path: Path) -> None:
 def test_the_line_of_an_object_can_be_as_long_as_its_size_requires(tmp_path: Path) -> None:
     data = b"\x01" * 3 * LIMIT
     assert read(tmp_path, object_line(data)) == [object_line(data)]
-    with pytest.raises(MalformedRecordingError, match="the limit for an object of 2900 bytes"):
+    with pytest.raises(MalformedRecordingError, match=r"limit.* 2900 bytes"):
         read(tmp_path, object_line(data, claimed=len(data) - 100))
 
 
@@ -78,7 +78,7 @@ def test_a_decompression_bomb_needs_little_memory(tmp_path: Path) -> None:
             file.write(b" " * (1 << 20))
     tracemalloc.start()
     try:
-        with pytest.raises(MalformedRecordingError, match="line 2: it is larger than"):
+        with pytest.raises(MalformedRecordingError, match=r"line 2.*larger"):
             load_recording(path)
         assert tracemalloc.get_traced_memory()[1] < 8 << 20
     finally:

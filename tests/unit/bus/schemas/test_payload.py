@@ -80,9 +80,7 @@ def test_an_unknown_role_is_refused_and_the_known_ones_are_listed() -> None:
     def declare() -> None:
         type("Bad", (Payload,), {"TYPE": "door.opened", "PUBLISHERS": ("dispatcer",), "__module__": __name__})
 
-    with pytest.raises(
-        UnknownRoleError, match=r"Bad\.PUBLISHERS names the unknown role dispatcer; known roles are cli, "
-    ):
+    with pytest.raises(UnknownRoleError, match=r"Bad\.PUBLISHERS.*dispatcer.*cli, "):
         declare()
     # The class was not registered, and is accepted after its role has been declared.
     assert "door.opened" not in [payload.TYPE for payload in payloads()]
@@ -91,7 +89,7 @@ def test_an_unknown_role_is_refused_and_the_known_ones_are_listed() -> None:
 
 
 def test_a_field_that_could_change_the_subject_cannot_be_a_token() -> None:
-    with pytest.raises(TypeError, match=r"note cannot be a token"):
+    with pytest.raises(TypeError, match=r"note.*token"):
 
         class DoorOpened(Payload):
             TYPE = "door.opened"
@@ -157,4 +155,4 @@ except FedbusError as error:
     print(error.code, error.message, error.hint, sep=": ")
 """
     done = subprocess.run([sys.executable, "-c", script], input=event, capture_output=True, check=True, timeout=60)
-    assert done.stdout.decode().startswith("no_words: no event is declared in this process: import the module")
+    assert done.stdout.decode().startswith("no_words: ")

@@ -100,7 +100,7 @@ def test_limits_and_passwords_are_checked_before_anything_is_written(
     path = packed(tmp_path / "a.zip", {"1": b"0" * 40_000, "2": b""})
     with monkeypatch.context() as patched:
         patched.setattr(archives, "MAX_FILES", 1)
-        with pytest.raises(ArchiveError, match="has 2 files; at most 1 are allowed"):
+        with pytest.raises(ArchiveError, match=r"2 files.*at most 1 "):
             unpack_here(path, tmp_path / "out")
     with monkeypatch.context() as patched:
         patched.setattr(archives, "MAX_BYTES", 39_999)

@@ -55,7 +55,7 @@ def test_after_a_crash_the_next_file_is_read(tmp_path: Path) -> None:
     np.save(tmp_path / "a.npy", [1, 2])
     before = psutil.Process().children()
     with one_child():
-        with pytest.raises(TableError, match=r"a.pkl as pickle: its reader crashed \(Segmentation fault"):
+        with pytest.raises(TableError, match=r"a\.pkl.*crashed.*Segmentation fault"):
             prepare(written(tmp_path / "a.pkl", DEEP_KEY))
         assert read_arrays(tmp_path / "a.npy")["x"].tolist() == [1, 2]
     assert not new_children(before)
@@ -63,7 +63,7 @@ def test_after_a_crash_the_next_file_is_read(tmp_path: Path) -> None:
 
 def test_an_endless_computation_is_stopped_also_in_a_thread(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(child_process, "CPU_S", 1.0)
-    with ThreadPoolExecutor() as threads, pytest.raises(TableError, match="more than the 1 s of processor time"):
+    with ThreadPoolExecutor() as threads, pytest.raises(TableError, match=r" 1 s.*processor time"):
         threads.submit(prepare, written(tmp_path / "a.pkl", WIDE_KEY)).result()
 
 
@@ -78,12 +78,12 @@ def test_declared_sizes_cannot_fill_the_memory(tmp_path: Path, monkeypatch: pyte
     monkeypatch.setattr(child_process, "MEMORY_BYTES", 50_000_000)
     savemat(tmp_path / "a.mat", {"cells": np.zeros((3, 7), object)})
     content = (tmp_path / "a.mat").read_bytes().replace(struct.pack("2i", 3, 7), struct.pack("2i", 20_000, 20_000))
-    with pytest.raises(TableError, match=r"takes more than the 5\d\.\d MB of memory that a file of its size may take"):
+    with pytest.raises(TableError, match=r" 5\d\.\d MB of memory"):
         prepare(written(tmp_path / "a.mat", content))
     name = tarfile.TarInfo("long name")
     name.type, name.size = tarfile.GNUTYPE_LONGNAME, 1_500_000_000
     content = gzip.compress(name.tobuf(tarfile.GNU_FORMAT)) + gzip.compress(b"a" * 1_000_000) * 1_500
-    with pytest.raises(ArchiveError, match=r"a.tar.gz cannot be unpacked: .* 50.0 MB of memory"):
+    with pytest.raises(ArchiveError, match=r"a\.tar\.gz.* 50\.0 MB of memory"):
         prepare(written(tmp_path / "a.tar.gz", content))
 
 
@@ -95,7 +95,7 @@ def test_shapes_that_no_file_of_this_size_can_fill_are_refused(tmp_path: Path) -
             with zipfile.ZipFile(tmp_path / "a.npz", "w") as archive:
                 for name in ("x.npy", "y.npy"):
                     archive.writestr(name, header.getvalue())
-            with pytest.raises(TableError, match=rf"has the shape \[{shape[0]}, .* at most 1,00\d,\d+ rows"):
+            with pytest.raises(TableError, match=rf"shape \[{shape[0]}, .* 1,00\d,\d+ rows"):
                 prepare(tmp_path / "a.npz")
         polars.DataFrame({"label": np.zeros(3_000_000, np.int8)}).write_parquet(tmp_path / "a.parquet")
         with pytest.raises(TableError, match=r"label has the shape \[3000000\]"):

@@ -97,7 +97,7 @@ def test_files_that_belong_together_row_by_row_become_one_table() -> None:
     assert prepared("har/train/X_train.txt")[0].manifest.classes == ("WALKING", "SITTING")
     assert sum(map(len, prepared("har", 0.3))) == 6
     Path("har/test/y_test.txt").write_text("1\n2\n1\n")
-    with pytest.raises(TableError, match="row by row, but have 2 and 3 rows"):
+    with pytest.raises(TableError, match="2 and 3 rows"):
         prepared("har")
 
 
@@ -119,7 +119,7 @@ def test_labels_may_be_one_hot_but_an_image_has_only_one() -> None:
     np.savez("hot.npz", x=np.moveaxis(X, -1, 1), y=np.eye(2)[Y])
     assert_images(prepared("hot.npz"), range(12))
     np.savez("chest.npz", x=X, y=np.ones((12, 14)))
-    with pytest.raises(TableError, match="14 values for each image, but in fedbus an image has one label"):
+    with pytest.raises(TableError, match=r"14 values.*one label"):
         prepared("chest.npz")
 
 
@@ -209,7 +209,7 @@ def test_a_file_of_joblib_is_named_and_converted() -> None:
     joblib = pytest.importorskip("joblib")
     for name, compress in (("a.pkl", 0), ("a.pkl", "zlib"), ("a.pkl", "gzip"), ("a.joblib", 0)):
         joblib.dump((X, Y), name, compress)
-        with pytest.raises(TableError, match="it is a file of joblib"):
+        with pytest.raises(TableError, match="file of joblib"):
             prepared(name)
     assert_images(prepared(convert("a.pkl")), range(12))
 
@@ -288,7 +288,7 @@ def test_a_file_that_unpacks_to_far_too_much_is_refused(name: str, monkeypatch: 
     Path("a.pkl.gz").write_bytes(gzip.compress(pickle.dumps(arrays)))
     Path("repeated.pkl").write_bytes(pickle.dumps({"x": [[[[0] * 100] * 100] * 100] * 100}))
     Path("texts.pkl").write_bytes(pickle.dumps({"x": ["a" * 2_000] * 2_000}))
-    with pytest.raises(TableError, match="would unpack to more than"):
+    with pytest.raises(TableError, match=r"unpack.*more than"):
         array_files._read(Path(name))
 
 
@@ -320,6 +320,6 @@ def test_a_test_table_without_labels_is_not_held_out() -> None:
 def test_boxes_are_refused(format_: str, name: str, content: str) -> None:
     save(picture(1), Path("set/images/1.png"))
     new(f"set/{name}").write_text(content)
-    with pytest.raises(PreparationError, match=f"format of {format_}.*classifies whole images"):
+    with pytest.raises(PreparationError, match=f"of {format_}.*whole images"):
         prepared("set")
     assert len(prepared("set/images")[0]) == 1

@@ -222,7 +222,7 @@ def test_a_folder_never_mixes_labels_with_codes_or_a_file_with_its_export(tmp_pa
     written(tmp_path / "b.dta", [2], variable_value_labels={"X": SEX})
     assert read_column(NUMBER, read_source(tmp_path, SourceOptions()), Notation()).values.tolist() == [1, 2, 2]
     written(tmp_path / "c.xpt", [2])
-    with pytest.raises(TableError, match=r"value labels in a\.sav, but numbers in c\.xpt"):
+    with pytest.raises(TableError, match=r"labels in a\.sav.*numbers in c\.xpt"):
         read_source(tmp_path, SourceOptions())
     (tmp_path / "a.csv").write_text("X,Y\n1,0.5\n2,0.5\n")
     assert len(read_source(tmp_path, SourceOptions())) == 2

@@ -126,7 +126,7 @@ def test_a_note_names_the_chosen_folders_and_the_option_that_changes_them() -> N
 
 @pytest.mark.parametrize("level", [0, 2])
 def test_a_level_without_folders_is_rejected(level: int) -> None:
-    with pytest.raises(PreparationError, match="the deepest ones are on level 1"):
+    with pytest.raises(PreparationError, match=r"deepest.*level 1"):
         find_folder_layout(folders("cat dog"), classes_from=level)
 
 

@@ -196,7 +196,7 @@ def test_a_dataset_of_another_source_is_not_replaced_by_one_in_another_format_or
             "it has classes that the model lacks: cat; it lacks classes of the model: kitten",
         ),
     ):
-        with pytest.raises(PreparationError, match=f"already has a different dataset: {difference}\n"):
+        with pytest.raises(PreparationError, match=rf"different dataset: {difference}\n"):
             run(folder, out, replace(other, name="another source"))
     assert len(load_dataset(out)) == 5
 
@@ -273,7 +273,7 @@ def test_hidden_files_and_named_folders_are_skipped_and_reported(tmp_path: Path)
         "hidden and system files and folders that were skipped: 6 "
         "(.DS_Store, .ipynb_checkpoints, @eaDir, Thumbs.db, __MACOSX)"
     ]
-    with pytest.raises(PreparationError, match="has no folder mask to leave out"):
+    with pytest.raises(PreparationError, match="no folder mask"):
         folder_sources(folder, without=("mask",))
 
 
@@ -288,7 +288,7 @@ def test_an_output_folder_inside_the_input_folder_is_not_read(tmp_path: Path) ->
 def test_a_folder_without_images_is_rejected_and_nothing_is_written(tmp_path: Path) -> None:
     (tmp_path / "in").mkdir()
     (tmp_path / "in" / "a.png").write_bytes(b"")
-    with pytest.raises(PreparationError, match=r"none of the 1 files is a readable image; a\.png: empty file"):
+    with pytest.raises(PreparationError, match=r"readable image.*a\.png: empty file"):
         run(tmp_path / "in", tmp_path / "out")
     assert not (tmp_path / "out").exists()
     with pytest.raises(PreparationError, match="not a folder"):

@@ -83,7 +83,7 @@ def test_a_folder_of_tables_has_the_rows_of_each_user(tmp_path: Path) -> None:
     assert sorted(found.users.values.tolist()) == [[30, 24.5], [40, 25], [50, 22.5]]
     assert any("the columns note, so they are left out" in note for note in found.notes)
     (folder / "other.csv").write_text("a,b,c,d\n1,2,3,4\n")
-    with pytest.raises(TableError, match=r"has 3 tables with different columns: lyon\.csv, oslo\.csv, other\.csv"):
+    with pytest.raises(TableError, match=r"different columns.*lyon\.csv, oslo\.csv, other\.csv"):
         prepared(folder, tmp_path)
 
 
@@ -114,7 +114,7 @@ def test_a_spreadsheet_is_read_with_its_types(tmp_path: Path) -> None:
     assert (
         read_table(book.rename(tmp_path / "people.csv")).notes[1] == "row 1 is a title and was skipped: 'Survey 2024'"
     )
-    with pytest.raises(TableError, match="has no sheet 'data'; it has About, Data"):
+    with pytest.raises(TableError, match=r"sheet 'data'.*About, Data"):
         read_table(tmp_path / "people.csv", sheet="data")
 
 
@@ -177,7 +177,7 @@ def test_malformed_npz_files_are_rejected(tmp_path: Path) -> None:
     with pytest.raises(TableError, match="x has 3 rows, y has 2"):
         prepared(path, tmp_path)
     np.savez(path, x=np.zeros((3, 2)), y=np.zeros((3, 2)))
-    with pytest.raises(TableError, match="y has 2 values for each example"):
+    with pytest.raises(TableError, match="y has 2 values"):
         prepared(path, tmp_path)
     np.savez(path, x=np.array([{}], object), y=np.zeros(1))
     with pytest.raises(TableError, match="cannot read"):

@@ -154,10 +154,10 @@ def test_the_names_of_columns_are_found(content: str, names: list[str], tmp_path
     ("content", "reason"),
     [
         ("", "has no rows"),
-        ("a,label\n", "has no rows below its header"),
-        ("a,label\n1,2\n1,2,3,4\n", r"row 3: 4 fields, the header has 2; the last one is '4'"),
-        ("a,label\n3,5,x\n2,0,y\n", r"row 2: 3 fields, the header has 2; the last one is 'x'"),
-        ('a,label\n1,2\n"1,2\n3,"4"\n', r"row 3: a cell begins with a quote that is not closed"),
+        ("a,label\n", "no rows below"),
+        ("a,label\n1,2\n1,2,3,4\n", r"row 3: 4 fields.* 2;.*'4'"),
+        ("a,label\n3,5,x\n2,0,y\n", r"row 2: 3 fields.* 2;.*'x'"),
+        ('a,label\n1,2\n"1,2\n3,"4"\n', r"row 3: .*quote.*not closed"),
         (b"a,label\n\x81\xff,2\n", "cannot read"),
         (b"a,label\n\0\0\0,2\n", "it has NUL characters"),
         ("<html><table>", "is a web page"),
@@ -187,7 +187,7 @@ def test_texts_of_several_lines_get_no_warning(tmp_path: Path) -> None:
 def test_stray_quotes_that_no_parser_resolves_are_refused(tmp_path: Path) -> None:
     path = tmp_path / "rows.txt"
     path.write_text('# "a"b\t"\tname\t#x\n5 kg\ta b c da\t2020-01-16\t1\n"a"b\t"\tname\t#x\n')
-    with pytest.raises(TableError, match="quotes that make its rows unclear"):
+    with pytest.raises(TableError, match=r"quotes.*unclear"):
         read_table(path)
 
 

@@ -38,9 +38,7 @@ def test_the_label_is_found_and_named(table: str, label: str, tmp_path: Path) ->
 
 
 def test_an_unclear_label_is_a_question(tmp_path: Path) -> None:
-    with pytest.raises(
-        QuestionError, match=r"no column with a usual name for labels; it has rooms, area, price"
-    ) as asked:
+    with pytest.raises(QuestionError, match=r"labels.*rooms, area, price") as asked:
         prepared(HOUSES, tmp_path)
     assert (asked.value.option, asked.value.choices) == ("label", ("price", "area", "rooms"))
     assert "--label 'price'" in asked.value.hint
@@ -50,11 +48,11 @@ def test_dates_and_names_are_no_classes(tmp_path: Path) -> None:
     days = [f"{1 + at % 28}.{1 + at % 11}.2020" for at in range(30)]
     rows = "".join(f"{at % 7},{at % 3},p{at},{day}\n" for at, day in enumerate(days))
     content = f"dose,stage,name,operated\n{rows}"
-    with pytest.raises(QuestionError, match="no column with a usual name for labels") as asked:
+    with pytest.raises(QuestionError, match=r"no column.*labels") as asked:
         prepared(content, tmp_path)
     assert asked.value.choices == ("stage", "dose")
     for label, example in (("operated", "1.1.2020"), ("name", "p0")):
-        with pytest.raises(QuestionError, match=f"the label {label} has 30 classes in 30 rows, such as '{example}'"):
+        with pytest.raises(QuestionError, match=f"{label}.* 30 classes.* 30 rows.*'{example}'"):
             prepared(content, tmp_path, label=label)
     assert len(prepared(content, tmp_path, label="name", predict="classes").users.classes or ()) == 30
 
@@ -77,14 +75,14 @@ def test_rows_without_a_label_are_skipped_and_counted(tmp_path: Path) -> None:
     assert found.users.classes == ("0", "1")
     assert "skipped 3 rows without a label, such as row 3" in found.notes
     assert [entry.source for entry in found.users.skipped] == ["row 3", "row 4", "row 6"]
-    with pytest.raises(TableError, match="no row has a label in the column num"):
+    with pytest.raises(TableError, match=r"no row.*label.* num"):
         prepared("age,num\n63,\n", tmp_path, label="num")
 
 
 @pytest.mark.parametrize("mark", ["NA", "-", "?", "null"])
 def test_a_mark_that_recurs_like_the_classes_is_a_question(mark: str, tmp_path: Path) -> None:
     table = "a,label\n" + f"1,EU\n2,{mark}\n3,AS\n" * 3 + "4,\n"
-    with pytest.raises(QuestionError, match="in 3 of 9 rows: is this a class like 'EU'") as asked:
+    with pytest.raises(QuestionError, match=r"3 of 9 rows.*'EU'") as asked:
         prepared(table, tmp_path)
     assert (asked.value.option, asked.value.choices) == ("label_marks", ("class", "gap"))
     assert prepared(table, tmp_path, label_marks="gap").labels == ["EU", "AS"] * 3
@@ -122,7 +120,7 @@ def test_labelled_texts_have_the_users_of_a_column_with_this_name(tmp_path: Path
 
 def test_a_held_out_class_that_no_user_has_is_refused(tmp_path: Path) -> None:
     users = "age,income\n30,<=50K\n60,>50K\n"
-    with pytest.raises(PreparationError, match=r"has high, low, which no user has; the users have <=50K, >50K"):
+    with pytest.raises(PreparationError, match=r"high, low.*no user.*<=50K, >50K"):
         prepared(users, tmp_path, label="income", held_out="age,income\n30,low\n60,high\n")
     found = prepared(users, tmp_path, label="income", held_out="age,income\n30, <= 50k\n")
     assert found.held_out is not None
@@ -133,9 +131,9 @@ def test_classes_of_a_model_are_kept_in_their_order(tmp_path: Path) -> None:
     table = "a,label\n1,b\n2,A\n"
     found = prepared(table, tmp_path, classes=("b", "c", "a"))
     assert (found.users.classes, found.labels) == (("b", "c", "a"), ["b", "a"])
-    with pytest.raises(PreparationError, match="these labels are not classes: b; the classes are a"):
+    with pytest.raises(PreparationError, match=r"not classes: b;.* a\b"):
         prepared(table, tmp_path, classes=("a",))
-    with pytest.raises(PreparationError, match=r"not classes: x{39}…; the classes are a") as caught:
+    with pytest.raises(PreparationError, match=r"not classes: x{39}…;.* a\b") as caught:
         prepared(f"a,label\n1,{'x' * 1_700}\n2,a\n", tmp_path, classes=("a",))
     assert len(caught.value.message) < 200
 

@@ -162,13 +162,13 @@ def test_rows_with_a_gap_are_skipped_and_listed_or_filled(tmp_path: Path) -> Non
         for at, part in enumerate(split for split in prepared(table, tmp_path, held_out=0.5)[:2] if split is not None)
     ]
     assert [len(manifest.skipped) for manifest in manifests] == [2, 0]
-    with pytest.raises(TableError, match=r"every row of .* lacks a value; row 2: no value in column a"):
+    with pytest.raises(TableError, match=r"every row.*row 2.*column a"):
         prepared("a,b,label\n,1,x\n2,,y\n", tmp_path)
 
 
 @pytest.mark.parametrize("value", ["x", "inf", "1e300"])
 def test_a_cell_that_is_no_number_is_named(value: str, tmp_path: Path) -> None:
-    with pytest.raises(TableError, match=rf"row 3, column height: '{value}' is not a finite number"):
+    with pytest.raises(TableError, match=f"row 3, column height: '{value}'.*finite"):
         prepared(PEOPLE.replace("1.75", value), tmp_path)
     rows = "".join(f"{at}.5,{at % 2}\n" for at in range(20))
     found = prepared(f"height,label\n{rows}{value},0\n", tmp_path)
@@ -178,7 +178,7 @@ def test_a_cell_that_is_no_number_is_named(value: str, tmp_path: Path) -> None:
 
 def test_the_error_for_an_unknown_column_lists_all_columns(tmp_path: Path) -> None:
     for arguments in ({"label": "weight"}, {"user": "weight"}, {"column": ["weight"]}, {"without": ["weight"]}):
-        with pytest.raises(TableError, match=r"no column 'weight'; it has age, height, town, label"):
+        with pytest.raises(TableError, match=r"'weight'.*age, height, town, label"):
             prepared(PEOPLE, tmp_path, **arguments)
     with pytest.raises(TableError, match="no columns except labels"):
         prepared("label\n1\n2\n", tmp_path)
@@ -225,7 +225,7 @@ def test_a_held_out_table_is_read_with_the_schema_of_the_users(tmp_path: Path) -
     assert [entry.label for entry in found.held_out.entries] == ["b"]
     assert "job: 1 word not in the schema, such as 'pilot'" in found.notes
     assert "wide: 1 value outside 1.5 to 3" in found.notes
-    with pytest.raises(TableError, match=r"other\.csv has no column wide; its columns are wid, job, day, label"):
+    with pytest.raises(TableError, match=r"other\.csv.*no column wide.*wid, job, day, label"):
         prepared(users, tmp_path, held_out=users.replace("wide", "wid"))
 
 
@@ -268,7 +268,7 @@ def test_another_table_has_numbers_in_the_same_unit_or_without_one(tmp_path: Pat
     found = prepared(content, tmp_path, held_out=held_out).held_out
     assert found is not None
     assert found.values.tolist() == [[90, 4], [100, 5]]
-    with pytest.raises(TableError, match=r"row 2, column size: '1 GB' is not a finite number in MB"):
+    with pytest.raises(TableError, match=r"row 2, column size: '1 GB'.* MB"):
         prepared(content, tmp_path, held_out="size,price,label\n1 GB,4 SEK,b\n2 GB,5 SEK,a\n")
 
 

@@ -11,7 +11,7 @@ from safetensors.numpy import load_file
 import fedbus
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.artifacts.engines.sessions import InferenceSession
-from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.outputs import OutputTakenError
 from fedbus.data.dataset import load_dataset
 from fedbus.tools.analysis.model_export import check_model_outputs, write_model
 from fedbus.tools.analysis.run_model import ExportFormat, fetched_model
@@ -44,7 +44,7 @@ async def test_every_format_has_the_classes_and_the_preprocessing_of_images(tmp_
 
     check_model_outputs(tmp_path / "onnx")
     (tmp_path / "model_info.json").write_text('{"mine": 1}')
-    with pytest.raises(FedbusError, match="fedbus did not write it"):
+    with pytest.raises(OutputTakenError):
         check_model_outputs(tmp_path)
 
 

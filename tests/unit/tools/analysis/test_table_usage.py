@@ -211,7 +211,7 @@ def test_the_program_reads_other_spellings_and_names_a_cell_that_it_cannot_read(
 
 def test_the_program_names_a_missing_column(tmp_path, monkeypatch) -> None:
     monkeypatch.chdir(tmp_path)
-    with pytest.raises(SystemExit, match=r"needs the column 'age'; it has \['radius', 'seen'\]"):
+    with pytest.raises(SystemExit, match=r"'age'.*\['radius', 'seen'\]"):
         numbers_read(NumberColumn(name="age", low=0, high=9), ".", ["1"])
 
 

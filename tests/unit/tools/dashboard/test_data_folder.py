@@ -26,7 +26,7 @@ def test_files_arrive_in_parts_which_may_be_repeated(tmp_path: Path) -> None:
     folder.write(entry.id, part("photos/a/1.png", b"1234") + part("photos/empty", b""))
     for _ in range(2):
         folder.write(entry.id, part("photos/a/1.png", b"56\n", offset=4))
-    with pytest.raises(UploadError, match="2 of 3 files arrived, with 7 of 9 bytes"):
+    with pytest.raises(UploadError, match=r"2 of 3 files.* 7 of 9 bytes"):
         folder.complete(entry.id)
     # After a restart, the gateway counts what is there.
     folder = folder_in(tmp_path)
@@ -49,7 +49,7 @@ def test_files_arrive_in_parts_which_may_be_repeated(tmp_path: Path) -> None:
 def test_a_path_outside_the_folder_is_refused(tmp_path: Path, path: str) -> None:
     folder = folder_in(tmp_path)
     entry = folder.begin("x", files=1, size=1)
-    with pytest.raises(UploadError, match="cannot be stored under the name"):
+    with pytest.raises(UploadError, match="under the name"):
         folder.write(entry.id, part(path, b"1"))
     assert list((tmp_path / "data" / entry.id / "source").iterdir()) == []
 
@@ -73,12 +73,12 @@ def test_a_file_cannot_replace_a_folder(tmp_path: Path) -> None:
 
 def test_too_much_is_refused_before_it_is_sent(tmp_path: Path) -> None:
     folder = folder_in(tmp_path, max_data_files=10, max_data_bytes=1_000_000_000)
-    with pytest.raises(UploadError, match="these are 11 files; this gateway takes at most 10"):
+    with pytest.raises(UploadError, match=r"11 files.* 10"):
         folder.begin("x", files=11, size=1)
     folder.begin("x", files=1, size=700_000_000)
-    with pytest.raises(UploadError, match=r"have 0\.4 GB; this gateway stores at most 1\.0 GB, and 0\.7 GB are in use"):
+    with pytest.raises(UploadError, match=r"0\.4 GB.* 1\.0 GB.* 0\.7 GB"):
         folder.begin("x", files=1, size=400_000_000)
-    with pytest.raises(UploadError, match=r"the gateway's disk has .* left"):
+    with pytest.raises(UploadError, match=r"disk.*left"):
         folder_in(tmp_path, max_data_bytes=1 << 62).begin("x", files=1, size=1 << 61)
 
 

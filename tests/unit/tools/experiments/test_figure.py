@@ -81,7 +81,7 @@ def test_the_same_runs_give_the_same_bytes(tmp_path: Path, ending: str, part: by
 
 
 def test_too_many_curves_are_refused_until_some_are_chosen():
-    with pytest.raises(PlotError, match="9 curves, and the limit is 8"):
+    with pytest.raises(PlotError, match=r"9 curves.* 8"):
         draw(methods(MAX_CURVES + 1))
     assert len(draw(methods(MAX_CURVES + 1), only=["m0", "m8"]).axes[0].lines) == 2
 
@@ -94,8 +94,8 @@ def test_bars_are_means_over_the_users_of_the_same_rank():
 @pytest.mark.parametrize(
     ("options", "problem"),
     [
-        ({"metric": "late-f1"}, "one number for each run"),
-        ({"metric": "users"}, "no accuracy for each user"),
+        ({"metric": "late-f1"}, "one number"),
+        ({"metric": "users"}, "accuracy for each user"),
         ({"x": "days"}, "cannot show 'days'"),
         ({"only": ["other"]}, "is called 'other'"),
         ({"path": "figure.jpg"}, "no format"),

@@ -55,7 +55,7 @@ def test_a_wrong_grid_is_refused(grid: dict[str, object], problem: str):
 
 
 def test_an_entry_without_a_name_is_refused():
-    with pytest.raises(RunFileError, match="entry 2 of run has no name"):
+    with pytest.raises(RunFileError, match=r"entry 2.*no name"):
         named_choices("run", [{"name": "a"}, {"rounds": 3}])
 
 

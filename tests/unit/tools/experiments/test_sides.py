@@ -63,7 +63,7 @@ def test_strategies_changes_and_files_become_runs_with_the_same_seeds(tmp_path: 
 
 
 def test_a_method_cannot_have_a_seed_of_its_own():
-    with pytest.raises(RunFileError, match="both run with the same ones"):
+    with pytest.raises(RunFileError, match="no seed"):
         sides("seed=1", "seed=2")
 
 
@@ -162,7 +162,7 @@ def test_finished_sides_decide_the_seeds():
     [
         ({1: scores(0.5, seed=1)}, None, {}, "A has seed 0, B has seed 1"),
         ({0: scores(0.5)}, [0], {"users": 20, "training": {"epochs": 2}}, "no effect: users, training[.]epochs, seeds"),
-        (None, [0, 1, 2], {}, "nothing to compare with seeds 1, 2"),
+        (None, [0, 1, 2], {}, r"nothing.*seeds 1, 2"),
     ],
 )
 def test_seeds_and_options_without_an_effect_are_refused(

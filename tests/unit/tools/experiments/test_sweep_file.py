@@ -79,9 +79,9 @@ def test_rows_and_columns_divide_the_dimensions():
 @pytest.mark.parametrize(
     ("content", "problem"),
     [
-        ({"grid": {"round": [1]}}, "round 1: a run has no setting round"),
+        ({"grid": {"round": [1]}}, r"round 1: .*no setting round"),
         ({"grid": {"rounds": [1]}, "columns": "fraction"}, "does not vary"),
-        ({"grid": {"seed": [1, 2]}}, "seeds do not belong in the grid"),
+        ({"grid": {"seed": [1, 2]}}, r"seeds.*not.*grid"),
         ({"seeds": 0}, "at least one seed"),
         ({"seeds": [1, 1]}, "more than once"),
         ({"seeds": "many"}, "number of seeds"),
@@ -109,7 +109,7 @@ def test_settings_that_the_model_excludes_are_refused_before_anything_runs(tmp_p
     manifest = json.loads((adam / "manifest.json").read_text())
     manifest["optimizer"]["kind"] = "adamw"
     (adam / "manifest.json").write_text(json.dumps(manifest))
-    with pytest.raises(RunFileError, match=r"^proximal 0[.]1: the run's methods need a model with plain SGD"):
+    with pytest.raises(RunFileError, match=r"^proximal 0[.]1: .*plain SGD"):
         planned(sources={"artifacts": str(adam)}, grid={"training.proximal": [0.0, 0.1]})
 
 

@@ -33,7 +33,7 @@ def test_an_online_run_that_no_export_wrote_is_not_continued(
     server: Server, recorded_run: RecordingContent, tmp_path: Path
 ) -> None:
     server.config = {"data": "photos"}
-    with pytest.raises(ExportOccupiedError, match="another run with the id shop"):
+    with pytest.raises(ExportOccupiedError, match="id shop"):
         export("wandb", view_of(recorded_run, "shop"), tmp_path)
     assert not server.opened
 

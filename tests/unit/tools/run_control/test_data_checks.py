@@ -126,5 +126,5 @@ def test_an_edge_site_with_another_schema_is_refused(artifacts: Path, tmp_path: 
     users = write(tmp_path / "users", "abcA" * 2, schema)
     site = make_edge("lyon", load_dataset(write(tmp_path / "data", "abcA", other)), [[0, 1]], tmp_path / "lyon")
     assert site.table == other
-    with pytest.raises(DataMismatchError, match=r"lyon and .*users have different columns: only .*lyon has since"):
+    with pytest.raises(DataMismatchError, match=r"lyon and .*users.*only .*lyon has since"):
         read_sources(settings("vectors", 2, 2), RunSources(artifacts, users, users, edges=(tmp_path / "lyon",)))

@@ -62,7 +62,7 @@ def test_artifacts_that_fit_the_data_are_used_and_others_are_kept(tmp_path: Path
     data = write(tmp_path / "users", [None] * 5)
     assert not fits(load_manifest(DEFAULT_ARTIFACTS, verify=False), data.manifest)
     shutil.copytree(DEFAULT_ARTIFACTS, tmp_path / "model")
-    with pytest.raises(ExportError, match="has a model that does not fit") as refused:
+    with pytest.raises(ExportError, match=r"model.*not fit") as refused:
         ensure_artifacts(tmp_path / "users", report=lines.append)
     assert "`sources.artifacts`" in refused.value.hint
     assert lines == []

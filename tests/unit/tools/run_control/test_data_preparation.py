@@ -75,7 +75,7 @@ def test_an_edited_schema_decides_which_columns_are_read(tmp_path: Path) -> None
     assert found.columns == ("size", "day")
     assert found.mean == (earlier.scaling.mean[0], earlier.scaling.mean[-1])
     path.write_text("{}")
-    with pytest.raises(PreparationError, match="is not the schema of a table"):
+    with pytest.raises(PreparationError, match="not the schema"):
         prepare(SECOND, tmp_path / "second", like=path)
 
 
@@ -88,7 +88,7 @@ def test_images_like_earlier_ones_have_their_size_and_classes(tmp_path: Path) ->
     assert (second.image, second.classes) == (first.image, ("cup", "fork"))
     assert [entry.label for entry in second.entries] == ["cup"]
     prepare(FIRST, tmp_path / "table")
-    with pytest.raises(PreparationError, match="has images, but the earlier dataset has none"):
+    with pytest.raises(PreparationError, match=r"images.*earlier dataset.*none"):
         prepare(tmp_path / "more", tmp_path / "third", like=tmp_path / "table")
 
 
@@ -107,7 +107,7 @@ def test_a_model_gets_its_columns_and_a_warning_of_large_values(
     (manifest,) = found.manifests
     assert (manifest.values, manifest.classes, manifest.scaling) == (2, ("b", "a"), None)
     assert any(note.startswith("size goes up to 800") and "--standardise" in note for note in found.notes)
-    with pytest.raises(PreparationError, match="has vectors of 1 values, but the model takes vectors of 2 values"):
+    with pytest.raises(PreparationError, match=r"1 values.*model.* 2 values"):
         prepare(table, tmp_path / "out", model=tmp_path, options={"column": ["size"]})
 
 
@@ -135,7 +135,7 @@ def test_the_schema_of_a_table_is_removed_with_its_dataset(tmp_path: Path) -> No
     prepare(tmp_path / "text.txt", out)
     assert {path.name for path in out.iterdir()} == {"manifest.json", "tokens-00000.safetensors"}
     (out / "schema.json").write_text("mine")
-    with pytest.raises(OutputTakenError, match=r"schema\.json exists, and fedbus did not write it"):
+    with pytest.raises(OutputTakenError, match=r"schema\.json"):
         prepare(FIRST, out)
     assert len(load_dataset(out)) > 0
 

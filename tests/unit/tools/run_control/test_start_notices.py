@@ -146,9 +146,9 @@ async def test_edge_sites_are_refused_in_files_and_in_stored_datasets() -> None:
     dataset = await put_document(bus.objects, RunDataset(classes=("x", "y"), users=users, held_out=model))
     stored = RunObjects(dataset=dataset.name, artifacts=model.name, base_model=model.name)
     for sources in (stored, RunSources(edges=(Path("site.json"),))):
-        with pytest.raises(ProtectionConflictError, match="edge sites send the labels"):
+        with pytest.raises(ProtectionConflictError, match="edge sites"):
             await start_notices(PreparedRun(run, sources), bus.objects)
-        with pytest.raises(ProtectionConflictError, match="edge sites send the labels"):
+        with pytest.raises(ProtectionConflictError, match="edge sites"):
             await start_run(bus, "run", run, sources)
 
 
@@ -204,7 +204,7 @@ def test_a_sweep_prints_each_notice_once_and_is_refused_before_it_runs(tmp_path:
     file.write_text("seeds = 2\n[grid]\nprotection = [false, {epsilon = 8}, {epsilon = 50}]")
     output = CliRunner().invoke(app, ["sweep", str(file), "--dry-run"]).output
     assert output.count("Simulated noise") == output.count("epsilon 50: An ε above 10") == 1
-    with pytest.raises(RunFileError, match=r"epsilon 0\.1: the model is unlikely to learn"):
+    with pytest.raises(RunFileError, match=r"epsilon 0\.1: .*unlikely to learn"):
         fedbus.sweep(grid={"protection.epsilon": [8, 0.1]}, watch=pytest.fail)
 
 

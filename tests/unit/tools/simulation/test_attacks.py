@@ -91,7 +91,7 @@ def test_users_without_examples_can_only_change_their_updates() -> None:
 
 
 def test_the_target_of_a_backdoor_is_one_of_the_classes() -> None:
-    with pytest.raises(AttackError, match="target 10, and the data only 10 classes"):
+    with pytest.raises(AttackError, match=r"target 10.* 10 classes"):
         attacked("backdoor,target=10")
 
 

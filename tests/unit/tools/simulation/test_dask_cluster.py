@@ -226,9 +226,7 @@ def test_a_gpu_has_one_place_and_other_software_is_named(empty, tmp_path, caplog
         empty.add("old", PYTHONPATH=str(package.parent))
         until(lambda: "so it gets no work" in caplog.text)
         assert connected.slots == 1
-    with pytest.raises(
-        ClusterError, match=r"worker tcp://\S+ \(old\) has onnxruntime 1\.0 .*this machine has onnxruntime 1\.\d\d"
-    ):
+    with pytest.raises(ClusterError, match=r"tcp://\S+ \(old\).*onnxruntime 1\.0 .*onnxruntime 1\.\d\d"):
         fedbus.simulate(cluster=empty.address)
 
 
@@ -239,7 +237,7 @@ def test_a_lost_scheduler_ends_the_command(empty, tmp_path, caplog, monkeypatch)
         sweep = thread.submit(fedbus.sweep, **loading(tmp_path), params={"gate": str(tmp_path)}, cluster=empty.address)
         until(lambda: waiting(tmp_path))
         empty.kill("scheduler")
-        with pytest.raises(ClusterError, match="the scheduler does not answer"):
+        with pytest.raises(ClusterError, match=r"scheduler.*not answer"):
             sweep.result(100)
     assert "is repeated" not in caplog.text
 

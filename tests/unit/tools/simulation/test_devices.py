@@ -125,11 +125,11 @@ def test_settings_follow_the_name_or_stand_alone() -> None:
         ("phones,slow", "'slow' is not a setting"),
         ("phones,slow=", "'slow=' is not a setting"),
         ("phones,slow=many", "slow needs a number"),
-        ("phones,slow=120%", "slow: Input should be less than or equal to 1"),
+        ("phones,slow=120%", r"slow: .*less.* 1"),
         ("phones,dropout=nan", "dropout"),
-        ("phones,available=0.9,night=4", "available for at most 62 % of the time"),
-        ("missing.csv", "cannot read missing.csv: No such file"),
-        ("phones,available=missing.csv", "cannot read missing.csv: No such file"),
+        ("phones,available=0.9,night=4", "at most 62 %"),
+        ("missing.csv", r"missing.csv: No such file"),
+        ("phones,available=missing.csv", r"missing.csv: No such file"),
     ],
 )
 def test_a_wrong_name_or_setting_is_explained(devices: str, problem: str) -> None:

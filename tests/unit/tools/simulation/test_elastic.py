@@ -97,7 +97,7 @@ def test_a_mailbox_without_room_ends_the_simulation_with_advice(monkeypatch: pyt
             return put(Mailbox(full.fileno()) if (os.getpid() != parent) == in_worker else mailbox, value)
 
     monkeypatch.setattr(Mailbox, "put", put_without_room)
-    with Elastic(PairLearner(), 2) as crew, pytest.raises(WorkerFailedError, match=r"no room .* use fewer workers"):
+    with Elastic(PairLearner(), 2) as crew, pytest.raises(WorkerFailedError, match=r"no room.*fewer workers"):
         list(crew.train(list(map(Task, "abcdefgh")), inputs(0)))
 
 

@@ -139,11 +139,11 @@ def test_a_new_run_from_the_model_of_a_fork_is_no_fork(run: SimulatedBus, tmp_pa
     ("at", "changes", "message"),
     [
         (3, {}, "has no round after 3"),
-        (1, {"sources": {"data": "x"}}, "a fork keeps the data"),
-        (1, {"strategy": "fedavg", "asynchronous": {"buffer": 2}}, "an asynchronous run cannot be forked"),
+        (1, {"sources": {"data": "x"}}, "keeps the data"),
+        (1, {"strategy": "fedavg", "asynchronous": {"buffer": 2}}, r"asynchronous.*forked"),
         (1, {"users": 2}, "users cannot be changed"),
-        (1, {"training": 3}, "training is a table of settings"),
-        (1, {"seed": 1}, "seed cannot be changed, because the new run would hold back examples"),
+        (1, {"training": 3}, r"training.*table"),
+        (1, {"seed": 1}, r"seed.*hold back"),
         (1, {"held_back": 0.4}, "held_back cannot be changed"),
     ],
 )

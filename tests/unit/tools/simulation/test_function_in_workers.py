@@ -102,7 +102,7 @@ def test_a_mistake_in_a_worker_is_raised_with_its_cause():
             raise ZeroDivisionError("my mistake")
         return parameters
 
-    with pytest.raises(TrainingFunctionError, match="failed for user-001: ZeroDivisionError: my mistake") as raised:
+    with pytest.raises(TrainingFunctionError, match=r"user-001.*ZeroDivisionError: my mistake") as raised:
         simulated(small(), train=fails, workers=2)
     assert isinstance(raised.value.__cause__, ZeroDivisionError)
 

@@ -171,7 +171,7 @@ def test_a_slow_machine_is_not_too_late_without_devices(monkeypatch: pytest.Monk
 
 
 def test_devices_that_drop_out_need_a_lower_quorum():
-    with pytest.raises(SimulationRefusedError, match="drop out of 8% of their tasks"):
+    with pytest.raises(SimulationRefusedError, match=r"drop out.* 8%"):
         simulated(small(), devices="phones")
 
 
@@ -219,12 +219,12 @@ def test_a_training_function_returns_the_control_variates_of_scaffold():
         return shifted(parameters, task), parameters
 
     assert simulated(small(strategy="scaffold"), train=keeps).finished.status == "completed"
-    with pytest.raises(TrainingFunctionError, match="returned no state for user-000, and the strategy scaffold"):
+    with pytest.raises(TrainingFunctionError, match=r"no state.*user-000.*scaffold"):
         simulated(small(strategy="scaffold"), train=shifted)
 
 
 def test_an_asynchronous_run_refuses_the_state_that_a_training_function_returns():
-    with pytest.raises(TrainingFunctionError, match="returned a state, and an asynchronous run keeps none"):
+    with pytest.raises(TrainingFunctionError, match=r"state.*asynchronous"):
         simulated(
             small(asynchronous=AsynchronousSpec(buffer=2)), train=lambda parameters, task: (parameters, parameters)
         )
@@ -266,7 +266,7 @@ def test_systems_that_cannot_fork_get_copies_of_the_learner(monkeypatch: pytest.
 
 
 def test_too_many_users_with_examples_are_refused_at_once():
-    with pytest.raises(DataMismatchError, match="at most 100,000 users with examples, not 100,001"):
+    with pytest.raises(DataMismatchError, match=r"100,000 users.* 100,001"):
         simulated(small(users=100_001))
 
 

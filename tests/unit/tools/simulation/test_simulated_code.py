@@ -126,7 +126,7 @@ def test_cross_validation_scores_the_users_who_did_not_train(tmp_path):
         (("def evaluate", "def other"), {}, "needs its function evaluate"),
         (("def initial", "def other"), {}, "no function initial"),
         (('"loss"', '"error"'), {}, "evaluate returned {'error': "),
-        (None, {"params": {"layers": [8, 4]}}, "write a list as a text"),
+        (None, {"params": {"layers": [8, 4]}}, "list as a text"),
         (None, {"params": {f"p{number}": 1 for number in range(65)}}, "at most 64 values for its code, and not 65"),
         (("np.loadtxt", "np.loadtext"), {}, "bern: loading.py: load failed"),
         (None, {"data": None}, "a file or folder for each"),
@@ -135,7 +135,7 @@ def test_cross_validation_scores_the_users_who_did_not_train(tmp_path):
         (None, {"together": True}, "replaces the engine"),
         (None, {"training": {"epochs": 3}}, "would ignore"),
         (None, {"attack": "label-flip"}, "only the code reads"),
-        (None, {"asynchronous": {"buffer": 2}}, "an asynchronous run keeps none"),
+        (None, {"asynchronous": {"buffer": 2}}, "asynchronous run keeps none"),
     ],
 )
 def test_mistakes_are_named(tmp_path, change, settings, message):

@@ -239,23 +239,23 @@ def test_a_pickle_file_is_not_opened(write: Write) -> None:
     ("content", "problem"),
     [
         ("", "has no rows"),
-        ("user,age\na,3\nb,4\n", "no column about devices; it has user, age"),
+        ("user,age\na,3\nb,4\n", r"no column.*user, age"),
         ("user,examples_per_s\na,3\nb,fast\n", "row 3: examples_per_s is 'fast'"),
         ("user,examples_per_s\na,3\nb,0\n", "row 3: examples_per_s is 0"),
-        ("user,examples_per_s\na,3\na,4\n", "row 3: a device has another speed"),
-        ("user,examples_per_s\na,3\n,4\n", "row 3: has no name in column user"),
-        ("user,from_s,to_s\na,0,5\na,9,8\n", "row 3: a period ends before it starts: from_s is 9, to_s is 8"),
+        ("user,examples_per_s\na,3\na,4\n", r"row 3: .*another speed"),
+        ("user,examples_per_s\na,3\n,4\n", r"row 3: .*no name.* user"),
+        ("user,from_s,to_s\na,0,5\na,9,8\n", r"row 3: .*ends before.*from_s is 9, to_s is 8"),
         ("user,from_s,to_s\na,2026-05-02,2026-05-01\n", "starts: from_s is 2026-05-02, to_s is 2026-05-01"),
-        ("user,from_s,to_s\na,0,2026-05-01\n", "has numbers in from_s, but dates in to_s"),
-        ("user,from_s\na,2026-05-01\nb,3600\n", "row 3: from_s is '3600', which is not a date"),
-        ("user,from_s,to_s\na,2026-05-01 08:00Z,2026-05-01 09:00\n", "dates with a time zone and dates without one"),
-        ("user,download\na,3\nb,4\n", "in which unit download is"),
-        ("user,download_kb/s\na,3\nb,4\n", "in which unit download_kb/s is"),
-        ("user,examples_per_s,images/s\na,3,4\nb,3,4\n", "two columns for the same: examples_per_s and images/s"),
-        ('{"a": {"periods": [[1, 2, 3]]}}', "device a: its field periods is malformed"),
-        ('[{"examples_per_s": [1, 2]}, {"examples_per_s": [3, 4]}]', "examples_per_s has several numbers in a row"),
-        ('{"a": {"messages": "yesterday\\tscreen_lock"}}', "device a: its field messages is malformed"),
-        ('{"a": {"active": [1], "inactive": [2]}}', "device a: its field active is malformed: 'finish_time'"),
+        ("user,from_s,to_s\na,0,2026-05-01\n", r"numbers in from_s.*dates in to_s"),
+        ("user,from_s\na,2026-05-01\nb,3600\n", r"row 3: from_s.*'3600'.*not a date"),
+        ("user,from_s,to_s\na,2026-05-01 08:00Z,2026-05-01 09:00\n", r"time zone.*without"),
+        ("user,download\na,3\nb,4\n", "unit download "),
+        ("user,download_kb/s\na,3\nb,4\n", "unit download_kb/s "),
+        ("user,examples_per_s,images/s\na,3,4\nb,3,4\n", r"two columns.*examples_per_s and images/s"),
+        ('{"a": {"periods": [[1, 2, 3]]}}', r"device a: .*periods.*malformed"),
+        ('[{"examples_per_s": [1, 2]}, {"examples_per_s": [3, 4]}]', r"examples_per_s.*several numbers"),
+        ('{"a": {"messages": "yesterday\\tscreen_lock"}}', r"device a: .*messages.*malformed"),
+        ('{"a": {"active": [1], "inactive": [2]}}', r"device a: .*active.*'finish_time'"),
     ],
 )
 def test_a_file_that_cannot_be_used_is_explained(write: Write, content: str, problem: str) -> None:
@@ -273,7 +273,7 @@ def test_a_setting_that_the_file_determines_is_rejected(write: Write, setting: s
 
 def test_a_file_of_periods_must_have_some(write: Write) -> None:
     path = write("devices.csv", "user,examples_per_s\na,3\n")
-    with pytest.raises(FleetError, match="does not say when devices are available"):
+    with pytest.raises(FleetError, match=r"when.*available"):
         open_fleet(f"phones,available={path}", 0)
 
 

@@ -3,10 +3,10 @@
 import pytest
 
 import fedbus
-from fedbus.bus.errors import FedbusError
+from fedbus.agents.core.rounds.settings import SettingsConflictError
 
 
 def test_a_model_above_the_upload_limit_is_refused_before_it_trains(monkeypatch):
     monkeypatch.setenv("FEDBUS_GATEWAY_MAX_UPLOAD_BYTES", "100")
-    with pytest.raises(FedbusError, match="the gateway accepts at most 100"):
+    with pytest.raises(SettingsConflictError, match=r"bytes.*at most 100\b"):
         fedbus.simulate(users=2, rounds=1)

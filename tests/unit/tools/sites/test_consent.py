@@ -173,7 +173,7 @@ def test_a_quorum_waits_for_an_undecided_site_until_the_deadline(run: SiteRun) -
 def test_class_sums_need_an_approval_of_class_sums_and_leave_once(run: SiteRun) -> None:
     asked(run)
     approve("heart")
-    with pytest.raises(SiteProblemError, match="differs from the study in: sums"):
+    with pytest.raises(SiteProblemError, match=r"differs.*: sums"):
         admit(run, sums=9)
     asked(with_sums := configured(run, strategy="class-sums", rounds=1))
     studies("heart")

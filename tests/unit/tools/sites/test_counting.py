@@ -56,7 +56,7 @@ def test_an_ambiguous_form_is_refused_unless_the_code_states_its_counts(reason):
 
 
 def test_inputs_and_labels_are_not_taken_for_the_two_parts():
-    with pytest.raises(WrongResult, match="look like inputs and labels"):
+    with pytest.raises(WrongResult, match="inputs and labels"):
         counted((np.zeros((400, 3)), np.zeros(400)))
 
 

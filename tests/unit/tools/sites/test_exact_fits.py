@@ -14,7 +14,7 @@ import fedbus
 from fedbus.agents.core.schemas.events import ModelPublished, RunStarted, UpdateSubmitted, UserEvaluated, UserJoined
 from fedbus.bus.errors import FedbusError
 from fedbus.tools.sites.common_schema import merged_schema
-from fedbus.tools.sites.learner import SiteSetup
+from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
 from fedbus.tools.sites.study import joined_line
 from fedbus.tools.sites.summaries import summary_of
 from tests.support.fits import assert_as_pooled, cohort, exposed_rows, odds_ratio
@@ -152,9 +152,7 @@ def test_a_total_with_small_cells_stops_after_a_round_of_counts():
     tables = [exposed_rows((1, 1, 20, 20), seed) for seed in range(3)]
     agreed(tables)
     edit("age", low=-1000, high=-900)
-    with pytest.raises(
-        fedbus.RunFailedError, match="'exposed' differs from its usual value in fewer than 10"
-    ) as failed:
+    with pytest.raises(fedbus.RunFailedError, match=r"'exposed'.*usual value.*fewer than 10") as failed:
         fit(**SHARED)
 
     assert "'age'" not in failed.value.message
@@ -266,7 +264,7 @@ def test_a_prepared_table_that_has_lost_values_is_refused(label, fill, is_exact)
     if is_exact:
         assert_as_pooled(exported(fedbus.simulate(**settings)), tables, label)
     else:
-        with pytest.raises(FedbusError, match="a linear model would not be exact"):
+        with pytest.raises(SiteProblemError, match=r"rounded labels.*exact"):
             fedbus.simulate(**settings)
 
 

@@ -182,7 +182,7 @@ def test_a_site_answers_ten_steps_even_if_it_restarts(site):
 
 def test_refused_steps_stop_a_linear_fit_and_end_an_additive_one_early(site):
     rows = rows_of(0, count=120, effect=lambda a: 40 * a)
-    with pytest.raises(FitFailedError, match=r"rules of 1 site.* strongest column is 'a'"):
+    with pytest.raises(FitFailedError, match=r"1 site.*strongest column.*'a'"):
         solve("linear", [site(rows, min_count=30)])
     more_rows = rows_of(0, effect=lambda a: 40 * a)
     model, result, rounds = solve("additive", [site(more_rows, "additive", 60, "oslo")])

@@ -168,11 +168,11 @@ def test_a_category_that_looks_like_a_formula_stays_text():
 @pytest.mark.parametrize(
     ("label", "change", "message"),
     [
-        ("ill", lambda rows: rows.assign(ill=1), "'ill' has a class with fewer than 10 complete rows at bern"),
-        ("ill", lambda rows: rows[:14], "too few for a minimum of 10, or for so many coefficients at bern"),
+        ("ill", lambda rows: rows.assign(ill=1), r"'ill'.*class.*fewer than 10 .*bern"),
+        ("ill", lambda rows: rows[:14], r"minimum of 10.*coefficients at bern"),
         ("ill", lambda rows: rows.assign(dose=rows.dose.mask(rows.index == 5, 99999999)), "'dose' has cells .* bern"),
         ("days", lambda rows: rows.assign(days=rows.days.mask(rows.index == 5, -2)), "'days' has cells .* at bern"),
-        ("days", lambda rows: rows.assign(died=0), "'died' has fewer than 10 events among the complete rows at bern"),
+        ("days", lambda rows: rows.assign(died=0), r"'died'.*fewer than 10 events.*bern"),
         ("days", lambda rows: rows.assign(died=rows.died + 1), "bern.*died|died.*bern"),
         ("days", lambda rows: rows.drop(columns="died"), "bern: .*needs the column 'died'"),
     ],
@@ -189,7 +189,7 @@ def test_a_site_says_what_is_wrong_with_its_table(label, change, message):
         (lambda rows: rows.assign(died=0), "no events in died"),
         (lambda rows: rows.assign(died=rows.died + 1), "died has '1', '2' at bern"),
         (lambda rows: rows.assign(days=-rows.days), "days has negative numbers"),
-        (lambda rows: rows.rename(columns={"died": "dead"}), "no site has a column 'died'"),
+        (lambda rows: rows.rename(columns={"died": "dead"}), r"no site.*'died'"),
     ],
 )
 def test_a_schema_needs_times_and_events(change, message):

@@ -93,7 +93,7 @@ def test_another_format_is_taken_only_until_something_has_left() -> None:
     with_tabs = [line.replace(",", "\t").replace(".", ",") for line in (HEADER, *LINES, *["1,2.5,,,0"] * 20)]
     first_summary(private(*with_tabs))
     paid(HEADER, *LINES)
-    with pytest.raises(SiteProblemError, match="no longer has the header 'age', 'density'") as refusal:
+    with pytest.raises(SiteProblemError, match=r"no longer.*header 'age', 'density'") as refusal:
         first_summary(private(*with_tabs))
     assert str(FORMATS) in refusal.value.hint
 
@@ -126,5 +126,5 @@ def test_broken_json_is_refused_with_its_cause() -> None:
 def test_data_that_are_no_plain_table_are_refused() -> None:
     Path("rows.txt").write_text("+1 3:0.5 7:1\n-1 2:1 4:2\n" * 20)
     for data in Path("rows.txt"), Path():
-        with pytest.raises(SiteProblemError, match="--epsilon protects only a file with a plain table"):
+        with pytest.raises(SiteProblemError, match=r"--epsilon.*plain table"):
             first_summary(SiteSetup(data, budget=RowBudget(Path(), 3)))

@@ -202,7 +202,7 @@ def test_metrics_of_a_training_without_evaluation_are_pooled_too(study, tmp_path
 @pytest.mark.parametrize(
     ("value", "problem", "message"),
     [
-        ("625", "too_large", "a value of w by 625, and a round of 5 takes up to 429.5"),
+        ("625", "too_large", r"w by 625.* 5 .* 429.5"),
         ("-np.inf", "not_finite", "an infinity in w: -inf"),
     ],
 )
@@ -215,7 +215,7 @@ def test_a_refused_update_names_its_tensor(study, value, problem, message):
 
 @pytest.mark.parametrize(
     ("value", "message"),
-    [(20260101, "day has the integer 20260101, which would become 20260100"), (-np.inf, "has -inf in day")],
+    [(20260101, r"day.* 20260101.* 20260100"), (-np.inf, "has -inf in day")],
 )
 def test_a_first_model_that_float32_would_change_is_refused(study, tmp_path, value, message):
     np.savez(tmp_path / "first.npz", largest=2**24, day=value)

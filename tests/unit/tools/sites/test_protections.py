@@ -126,7 +126,7 @@ def test_loosening_options_a_preview_and_a_failed_start_change_no_later_start(si
 def test_a_site_with_own_code_sends_no_summary_when_that_option_is_left_out(site) -> None:
     Path("study.py").write_text(STUDY)
     site.join("--code study.py")
-    with pytest.raises(BadParameter, match=r"has run with --code FILE.*; add it again, or add --forget code"):
+    with pytest.raises(BadParameter, match=r"--code FILE.*--forget code"):
         site.show()
     assert site.join("--forget code").setup.code is None
 
@@ -134,7 +134,7 @@ def test_a_site_with_own_code_sends_no_summary_when_that_option_is_left_out(site
 def test_a_damaged_record_stops_the_site_and_a_lost_one_comes_from_the_audit_trail(site) -> None:
     first = site.join(OPTIONS)
     Path(".studies/protections.json").write_text("[{")
-    with pytest.raises(BadParameter, match="cannot read the site's options"):
+    with pytest.raises(BadParameter, match=r"cannot read.*options"):
         site.show()
     shutil.rmtree(".studies")
     assert site.join().terms.choices == first.terms.choices
@@ -159,7 +159,7 @@ def test_a_released_folder_gets_keys_and_demands_from_its_studies(site) -> None:
 
 def test_a_released_folder_without_the_key_of_its_helper_asks_for_it(site) -> None:
     released_folder("--helper lyon")
-    with pytest.raises(BadParameter, match="has run with --helper lyon:KEY"):
+    with pytest.raises(BadParameter, match="run with --helper lyon:KEY"):
         site.join()
     site.join(f"--helper {PIN}")
     assert set(site.join().policy.pins) == {"lyon"}

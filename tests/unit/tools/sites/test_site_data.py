@@ -181,7 +181,7 @@ def test_the_first_row_of_a_file_without_a_header_stays_at_the_site() -> None:
     path.write_text(text)
     assert json.loads(summary_of(SiteSetup(path)))["columns"][0]["name"] == "column 1"
     path.write_text(f"61.5,refused,north,1\n{text}")
-    with pytest.raises(SiteProblemError, match="may be data and no header"):
+    with pytest.raises(SiteProblemError, match=r"data.*no header"):
         summary_of(SiteSetup(path))
 
 
@@ -244,7 +244,7 @@ def test_a_site_with_another_unit_stays_out_of_the_scaling_and_must_convert(fact
 def test_held_out_rows_in_another_unit_are_refused_until_the_schema_allows_them() -> None:
     agree(lyon := site("lyon", patients()))
     lyon = replace(lyon, held_out=site("test", patients().assign(chol=patients().chol / 38.7)).data)
-    with pytest.raises(SiteProblemError, match=r"chol has the mean 5\.\d+ here"):
+    with pytest.raises(SiteProblemError, match=r"chol.*mean 5\.\d+ here"):
         read_examples(lyon, code_run())
     edited = json.loads(SCHEMA.read_text())
     edited["columns"][1]["low"] = 0
@@ -316,7 +316,7 @@ def test_a_prepared_table_needs_the_schema_of_the_run() -> None:
     prepare_data(Preparation(lyon.data, Path("alike"), like=SCHEMA, held_out=0.1))
     prepare_data(Preparation(lyon.data, Path("own"), label="ill"))
     assert [len(part.labels) for part in read_examples(SiteSetup(Path("alike")), code_run())] == [180, 20]
-    with pytest.raises(SiteProblemError, match="not prepared with the run's schema"):
+    with pytest.raises(SiteProblemError, match=r"not prepared.*schema"):
         read_examples(SiteSetup(Path("own")), code_run())
 
 

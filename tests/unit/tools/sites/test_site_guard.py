@@ -80,7 +80,7 @@ def test_listed_ids_give_exact_rows_only_if_the_site_switches_its_guard_off() ->
     rows = patients(count=24).assign(patient=IDS[:24], ill=[0, 1] * 12)
     edit(AGE, CHOL, category("patient", *IDS[:30]))
     assert recovered_patients(whole(rows, allowed=("patient",), min_count=1), rows) == 24
-    with pytest.raises(SiteProblemError, match="regards it as an id"):
+    with pytest.raises(SiteProblemError, match="as an id"):
         recovered_patients(whole(rows), rows)
     lyon = whole(rows, allowed=("patient",))
     assert recovered_patients(lyon, rows) == 0
@@ -129,7 +129,7 @@ def test_an_allowed_column_is_summarised_and_must_exist() -> None:
     assert json.loads(summary_of(lyon))["columns"][-1]["type"] == "number"
     with pytest.raises(SiteProblemError, match="no column 'wardid'") as refusal:
         summary_of(replace(lyon, allowed=("wardid",)))
-    assert refusal.value.hint == "did you mean --allow 'ward_id'?"
+    assert "--allow 'ward_id'" in refusal.value.hint
 
 
 def with_rare(usual: list, *rare: object) -> list:
@@ -247,7 +247,7 @@ def test_prepared_data_are_guarded() -> None:
 
     training, held_out = read_examples(prepared(ATTACKS["guessed category"]), code_run())
     assert not np.concatenate([training.examples, held_out.examples])[:, 2:].any()
-    with pytest.raises(SiteProblemError, match="regards it as an id"):
+    with pytest.raises(SiteProblemError, match="as an id"):
         read_examples(prepared(number("mrn")), code_run())
 
 

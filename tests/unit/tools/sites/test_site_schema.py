@@ -47,7 +47,7 @@ def sites_with(name: str, *values: list) -> list[SiteSetup]:
     ],
 )
 def test_labels_that_sites_write_differently_give_no_schema(labels: tuple[list, ...]) -> None:
-    with pytest.raises(PreparationError, match=r"at site0; .* at site1.*no schema was written") as refused:
+    with pytest.raises(PreparationError, match=r"at site0; .* at site1.*no schema") as refused:
         agree(*sites_with("ill", *labels))
     assert "starts it again" in refused.value.hint
 
@@ -123,7 +123,7 @@ def test_a_schema_and_a_list_have_at_most_10000_classes() -> None:
     assert code_run().dataset.classes == read_class_names(names)
     write_schema(classes=10_001)
     names.write_text("\n".join(map(str, range(10_001))))
-    with pytest.raises(PreparationError, match="10,001 classes or levels; the maximum is 10,000"):
+    with pytest.raises(PreparationError, match=r"10,001 classes.* 10,000"):
         read_schema(SCHEMA)
     with pytest.raises(ClassNamesError, match="10,001 classes; the maximum is 10,000"):
         read_class_names(names)

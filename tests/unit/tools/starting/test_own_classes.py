@@ -16,6 +16,7 @@ from PIL import Image
 import fedbus
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.data.class_descriptions import DescribedClasses
+from fedbus.data.errors import ClassNamesError
 from fedbus.data.preparing.folder_layout import Roles, roles_for_classes
 from fedbus.data.preparing.options import Preparation, SourceOptions
 from fedbus.data.preparing.sources import read_sources
@@ -222,7 +223,7 @@ def test_sorted_test_photos_are_held_out_beside_albums_with_the_classes_of_the_m
 
 
 def test_descriptions_after_colons_are_not_taken_for_names() -> None:
-    with pytest.raises(fedbus.FedbusError, match="a name with its description"):
+    with pytest.raises(ClassNamesError, match="its description"):
         checked_for_labeller(DescribedClasses(("glass: a bottle or jar", "metal - a can")))
     varieties = DescribedClasses(("apple: Pink Lady", "apple: Royal Gala"))
     assert checked_for_labeller(varieties) == varieties

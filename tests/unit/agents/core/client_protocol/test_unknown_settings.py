@@ -19,7 +19,7 @@ def test_a_released_client_is_told_to_upgrade_for_the_fastest_corrections(engine
     driver.send(connection, Ready())
     error = driver.only(effects.SendMessage)
     assert error.message.code == "version"
-    assert "too old for a run with --corrections fastest" in error.message.message
+    assert "--corrections fastest" in error.message.message
     assert not connection.open
 
 

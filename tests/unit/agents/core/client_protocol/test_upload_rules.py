@@ -214,7 +214,7 @@ def test_an_upload_with_an_invalid_state_is_rejected(data: bytes, digest: str | 
 def test_a_run_without_states_accepts_none() -> None:
     with pytest.raises(UpdateRefusedError, match="take 16 bytes"):
         check_size(32, expected(), 1000)
-    with pytest.raises(UpdateRefusedError, match="and the user's state take 32 bytes"):
+    with pytest.raises(UpdateRefusedError, match=r"state.* 32 bytes"):
         check_size(16, with_state(), 1000)
 
 

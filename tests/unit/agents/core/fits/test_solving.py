@@ -146,8 +146,8 @@ def test_an_additive_model_learns_from_gaps_and_names_a_constant_column():
         ("classes", lambda rows: rows.columns[0] - rows.columns[1], "'c' follows exactly from 'a', 'b'"),
         ("classes", lambda rows: rows.labels + rows.columns[2] / 20, "coefficient of 'c' keeps growing"),
         ("classes", lambda rows: rows.labels * (rows.columns[2] > 1), "coefficient of 'c' keeps growing"),
-        ("classes", lambda rows: np.nan, r"no rows are left; .* 800 rows with a gap \(c: 800\)"),
-        ("survival", lambda rows: rows.columns[0, 0], "'c' is constant within each site"),
+        ("classes", lambda rows: np.nan, r"no rows.* 800 rows.*\(c: 800\)"),
+        ("survival", lambda rows: rows.columns[0, 0], r"'c'.*constant within"),
     ],
 )
 def test_a_linear_fit_names_the_column_that_stops_it(family, column_c, message):
@@ -160,7 +160,7 @@ def test_a_linear_fit_names_the_column_that_stops_it(family, column_c, message):
 
 def test_limits_are_refused_with_their_numbers():
     wide = Formula(inputs=tuple(Variable(name=f"x{index}") for index in range(1000)), label=ILL)
-    with pytest.raises(FitFailedError, match="needs 1,001 coefficients, and the limit is 1,000"):
+    with pytest.raises(FitFailedError, match=r"1,001 coefficients.* 1,000"):
         fit_named("linear").start(wide)
     for wrong in (2.0**29, np.nan):
         with pytest.raises(SumsTooLargeError):

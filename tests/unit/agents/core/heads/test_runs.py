@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 
 import fedbus
+from fedbus.agents.core.rounds.class_sum_settings import NoLinearHeadError
 from fedbus.agents.core.schemas.events import ModelPublished
 from fedbus.bus.errors import FedbusError
 from fedbus.run_settings import request_of
@@ -57,7 +58,7 @@ def test_settings_of_averaging_are_refused(simulate, settings, reason):
 
 
 def test_a_model_without_a_linear_head_is_refused():
-    with pytest.raises(FedbusError, match="frozen encoder with a linear head"):
+    with pytest.raises(NoLinearHeadError, match="linear head"):
         fedbus.simulate(strategy="class-sums", users=2)
 
 

@@ -76,9 +76,7 @@ def test_a_file_that_lacks_images_of_a_user_is_rejected(content: object):
 
 @pytest.mark.parametrize("content", [{"cat/1.png": "cat", "dog/2.png": None}, label_file("cat/1.png", "dog/2.png")])
 def test_a_file_with_ids_only_is_rejected_with_the_command_that_converts_it(content: object):
-    with pytest.raises(
-        LabelsFileError, match=r"labels\.json names images by id, such as 'cat/1\.png', and not by"
-    ) as raised:
+    with pytest.raises(LabelsFileError, match=r"labels\.json.* by id.*'cat/1\.png'") as raised:
         RecordedLabels(json.dumps(content).encode(), "labels.json")
     assert "fedbus data labels match train.json --dataset" in raised.value.hint
 
@@ -86,7 +84,7 @@ def test_a_file_with_ids_only_is_rejected_with_the_command_that_converts_it(cont
 def test_equal_images_with_different_labels_are_rejected_until_the_user_chooses_one():
     images = dict.fromkeys(("a", "b"), image_digest(IMAGES[0]))
     file = LabelFile.model_validate(label_file("a", images=images) | {"matched": {"a": "dog", "b": "cat"}})
-    with pytest.raises(LabelsFileError, match="'b' is 'cat', and an equal one is 'dog'"):
+    with pytest.raises(LabelsFileError, match=r"'b'.*'cat'.*'dog'"):
         file.by_image()
     file.settle("a", "cot")
     assert file.by_image() == {image_digest(IMAGES[0]): RawLabel("cot")}

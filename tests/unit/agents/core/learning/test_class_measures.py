@@ -74,7 +74,7 @@ def test_the_event_has_the_value_of_one_class_on_all_examples_and_on_each_half(m
 
 @pytest.mark.parametrize("text", ["", "f2", "loss:fraud", "accuracy:fraud", "recall:"])
 def test_a_wrong_criterion_is_refused_with_the_right_ones(text):
-    with pytest.raises(ValueError, match=r"no criterion: use accuracy, loss, .* recall:fraud"):
+    with pytest.raises(ValueError, match=r"accuracy, loss, .* recall:fraud"):
         RunConfig.model_validate(config().model_dump() | {"best_by": text})
 
 

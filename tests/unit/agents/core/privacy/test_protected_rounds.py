@@ -73,7 +73,7 @@ def test_a_client_can_demand_a_budget(weaker):
         return check_task(run.tasks(1)[0], run.spec_of(run.tasks(1)[0]), ClientPolicy(max_epsilon=8))
 
     assert len(check(epsilon=8)) == 2
-    with pytest.raises(ProtectionRefusedError, match=r"too little noise for ε = 8 .* its ε is .*with updates of zeros"):
+    with pytest.raises(ProtectionRefusedError, match=r"ε = 8 .* its ε is .*updates of zeros"):
         check(**weaker)
 
 

@@ -28,7 +28,7 @@ def test_any_setting_of_the_table_switches_protection_on(given):
 def test_protection_that_is_off_leaves_no_trace_and_takes_no_budget():
     assert config_with({"protection.enabled": False}).model_dump_json() == config_with({}).model_dump_json()
     assert config_with({"protection": ProtectionSpec(enabled=False)}).protection is None
-    with pytest.raises(ValidationError, match="switched off, but epsilon is set"):
+    with pytest.raises(ValidationError, match=r"switched off.*epsilon"):
         config_with({"protection": {"enabled": False, "epsilon": 8}})
 
 

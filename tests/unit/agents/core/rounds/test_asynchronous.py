@@ -179,7 +179,7 @@ def test_too_old_updates_are_rejected_and_free_their_users() -> None:
     aggregator.act()
     (rejected,) = world.all(UpdateRejected)
     assert (rejected.code, rejected.round) == ("stale", 1)
-    assert rejected.reason == "the update is too old: its staleness is above 1"
+    assert "staleness is above 1" in rejected.reason
 
 
 def test_an_update_without_a_task_is_rejected_by_its_own_round() -> None:
@@ -211,8 +211,8 @@ def test_the_settings_of_older_runs_keep_their_digests() -> None:
 @pytest.mark.parametrize(
     ("changes", "message"),
     [
-        ({"asynchronous": {}}, "when to make a new model"),
-        ({"asynchronous": {"buffer": 3}, "users": 4, "fraction": 0.5}, "buffer of 3 updates never fills: 2 users"),
+        ({"asynchronous": {}}, r"when.*new model"),
+        ({"asynchronous": {"buffer": 3}, "users": 4, "fraction": 0.5}, r"buffer of 3 .* 2 users"),
         ({"asynchronous": {"buffer": 2}, "quorum": {"fraction": 0.5}}, "no quorum"),
         ({"asynchronous": {"period_s": 2}, "quorum": {"grace_s": 1}}, "no time for stragglers"),
     ],

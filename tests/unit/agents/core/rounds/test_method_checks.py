@@ -27,12 +27,12 @@ def new_config(training: dict[str, Any], **settings: Any) -> RunConfig:
 @pytest.mark.parametrize(
     ("training", "settings", "words"),
     [
-        ({"personal": ("head",), "ditto": 0.1}, {}, "`training.personal` and `training.ditto` exclude each other"),
-        ({"ditto": 0.1}, {"asynchronous": AsynchronousSpec(buffer=2)}, "`training.ditto` needs rounds that wait"),
+        ({"personal": ("head",), "ditto": 0.1}, {}, r"`training.personal`.*`training.ditto`"),
+        ({"ditto": 0.1}, {"asynchronous": AsynchronousSpec(buffer=2)}, r"`training.ditto`.*wait"),
         (
             {"proximal": 20, "learning_rate": 0.05},
             {"strategy": "fednova"},
-            "fednova` needs a `training.proximal` below",
+            r"fednova`.*`training.proximal` below",
         ),
         ({"proximal": 1, "momentum": 0.5}, {"strategy": "fednova"}, "but not for both"),
         ({"stragglers": {"fraction": 0.5}}, {}, "the run has only one"),
@@ -88,7 +88,7 @@ class StepWeighted(Strategy[NormalisedMean]):
     [
         (
             {"visitors": {"places": 3}, "users": 3, "labelling": {"error_rate": 0}},
-            "a visitor could report any number of steps",
+            r"visitor.*steps",
         ),
         ({"code_digest": "0" * 64}, "own code hides it"),
     ],

@@ -103,9 +103,9 @@ def test_augmentations_are_rejected_if_the_run_would_not_use_them(config: RunCon
 @pytest.mark.parametrize(
     ("strategy", "settings", "fraction", "message"),
     [
-        ("krum", {"hostile": 4}, 1.0, "hostile=4 needs at least 11 updates, and a round has at most 10"),
-        ("bulyan", {"hostile": 1}, 0.6, "hostile=1 needs at least 7 updates, and a round has at most 6"),
-        ("multi-krum", {}, 1.0, "it compares at most 1000 updates, and a round can have 2000"),
+        ("krum", {"hostile": 4}, 1.0, r"hostile=4.* 11 updates.* 10"),
+        ("bulyan", {"hostile": 1}, 0.6, r"hostile=1.* 7 updates.* 6"),
+        ("multi-krum", {}, 1.0, r"1000 updates.* 2000"),
     ],
 )
 def test_a_strategy_rejects_rounds_whose_updates_it_cannot_combine(

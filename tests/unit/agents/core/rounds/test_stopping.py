@@ -200,13 +200,13 @@ SELECTED, REPORTED = (half[0] for half in halves_of(20))
 @pytest.mark.parametrize(
     ("settings", "labels", "message"),
     [
-        ({"best_by": "f1:Fraud"}, frauds_at(), "no class 'Fraud': use one of fine, fraud"),
-        ({"best_by": "recall", "kind": REGRESSION}, frauds_at(), "a quantity has no recall"),
-        ({"stop_after": 1}, frauds_at(examples=19), "needs 20 held-out examples, and there are 19"),
-        ({"best_by": "recall:fraud"}, frauds_at(examples=19), "no example of 'fraud' in the held-out"),
-        ({"best_by": "recall:fraud"}, frauds_at(REPORTED), "no example of 'fraud' in the selection half"),
-        ({"best_by": "recall:fraud"}, frauds_at(SELECTED), "no example of 'fraud' in the report half"),
-        ({"best_by": "auc"}, frauds_at(REPORTED), "only one class in the selection half"),
+        ({"best_by": "f1:Fraud"}, frauds_at(), r"'Fraud'.*fine, fraud"),
+        ({"best_by": "recall", "kind": REGRESSION}, frauds_at(), r"quantity.*recall"),
+        ({"stop_after": 1}, frauds_at(examples=19), r"20 held-out.* 19"),
+        ({"best_by": "recall:fraud"}, frauds_at(examples=19), r"no example.*'fraud'.*held-out"),
+        ({"best_by": "recall:fraud"}, frauds_at(REPORTED), r"no example.*'fraud'.*selection half"),
+        ({"best_by": "recall:fraud"}, frauds_at(SELECTED), r"no example.*'fraud'.*report half"),
+        ({"best_by": "auc"}, frauds_at(REPORTED), r"one class.*selection half"),
     ],
 )
 def test_a_criterion_that_cannot_be_measured_is_refused(settings, labels, message):
@@ -216,5 +216,5 @@ def test_a_criterion_that_cannot_be_measured_is_refused(settings, labels, messag
 
 
 def test_a_run_with_an_unknown_class_does_not_start():
-    with pytest.raises(SettingsConflictError, match=r"no class 'fraud': use one of .*sneaker"):
+    with pytest.raises(SettingsConflictError, match=r"no class 'fraud'.*sneaker"):
         simulated(small(best_by="recall:fraud"))

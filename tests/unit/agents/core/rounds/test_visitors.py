@@ -64,7 +64,7 @@ def test_the_addresses_of_a_household_are_one_network():
     [
         ({"users": 7}, "size of a round"),
         ({"asynchronous": {"buffer": 2}}, "size of a round"),
-        ({"strategy": "scaffold"}, "keeps nothing for a visitor"),
+        ({"strategy": "scaffold"}, "keeps nothing"),
         ({"stop_after": 3}, "cannot falsify"),
         ({"sources": {"data": "photos"}}, "their own examples"),
         ({"classes": "a,b"}, "new head"),

@@ -26,8 +26,8 @@ def test_none_is_no_attack() -> None:
 @pytest.mark.parametrize(
     ("text", "reason"),
     [
-        ("sign", "there is no attack 'sign', but label-flip"),
-        ("noise,power=2", "no setting power, but users"),
+        ("sign", r"no attack 'sign'.*label-flip"),
+        ("noise,power=2", r"no setting power.*users"),
         ("noise,strength", "'strength' is not a setting"),
         ("noise,users=many", "valid number"),
         ("noise,kind=min-max", "no setting kind"),

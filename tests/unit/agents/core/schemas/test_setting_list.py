@@ -200,10 +200,10 @@ def test_values_after_an_equals_sign_are_converted(text: str, plain: object, as_
 @pytest.mark.parametrize(
     ("content", "message"),
     [
-        ({"norm_action": "clipp"}, "norm_action: it must be reject or clip"),
-        ({"training": {"train_on": "al"}}, "training.train_on: it must be misclassified or all"),
-        ({"examples_per_user": 0}, "examples_per_user: Input should be greater"),
-        ({"quorum": 0.8}, "quorum: it is a table of settings, such as quorum.fraction"),
+        ({"norm_action": "clipp"}, r"norm_action: .*reject or clip"),
+        ({"training": {"train_on": "al"}}, r"training.train_on: .*misclassified or all"),
+        ({"examples_per_user": 0}, r"examples_per_user: .*greater"),
+        ({"quorum": 0.8}, r"quorum: .*table.*quorum.fraction"),
     ],
 )
 def test_an_invalid_value_is_reported_in_the_words_of_run_files(content: dict[str, Any], message: str) -> None:

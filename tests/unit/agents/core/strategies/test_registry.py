@@ -128,7 +128,7 @@ def test_a_class_that_the_program_has_needs_no_permission(monkeypatch: pytest.Mo
         assert create_strategy("cell:Standstill", {}).model_dump() == {"patience": patience}
     with pytest.raises(StrategyNotAllowedError):
         create_strategy("cell:WithoutStep", {})
-    with pytest.raises(UnknownStrategyError, match="cell:WithoutStep is not a strategy"):
+    with pytest.raises(UnknownStrategyError, match=r"cell:WithoutStep.*not a strategy"):
         name_of(namespace["WithoutStep"])
 
 

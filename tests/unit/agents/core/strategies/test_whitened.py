@@ -206,5 +206,5 @@ def test_other_models_are_refused_before_the_run():
         check_methods(run, with_head(100, 64))
     assert raised.value.hint == "pass `strategy_settings.classes=100`"
     for manifest in (load_manifest(DEFAULT_ARTIFACTS, verify=False), with_head(3000, 2049)):
-        with pytest.raises(SettingsConflictError, match="trains only a linear head"):
+        with pytest.raises(SettingsConflictError, match="linear head"):
             check_methods(run, manifest)

@@ -65,7 +65,7 @@ def test_the_error_for_an_unknown_name_lists_all_engines() -> None:
     ("known", "wanted", "offered", "reason"),
     [
         ({"fast": FAST_UNAVAILABLE, "slow": SLOW}, "fast", None, "no GPU"),
-        ({"fast": FAST, "slow": SLOW}, "fast", ["ort-training"], "files for ort-training and not for step"),
+        ({"fast": FAST, "slow": SLOW}, "fast", ["ort-training"], r"ort-training.*not for step"),
         ({"fast": FAST}, None, ["ort-training"], "not for step"),
         ({"fast": FAST}, None, [], "files for no engine"),
     ],

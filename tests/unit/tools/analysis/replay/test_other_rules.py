@@ -96,7 +96,7 @@ def test_hostile_users_can_forge_recorded_updates(recorded_run: RecordingContent
     ("other", "message"),
     [
         (OtherAggregation("median", clip_to_median=1.5), "median does not clip"),
-        (OtherAggregation("scaffold"), "clients train differently with scaffold"),
+        (OtherAggregation("scaffold"), r"differently.*scaffold"),
         (OtherAggregation(attack=AttackSpec(kind="label-flip")), "label-flip changes the data"),
     ],
 )

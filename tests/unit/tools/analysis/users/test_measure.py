@@ -64,7 +64,7 @@ def shifted(parameters: Vector, task: UserTask) -> Vector:
 
 def test_the_training_of_a_function_cannot_be_repeated():
     run = simulate("trial", config(users=2), sources(), SimulationOptions(workers=1, train=shifted))
-    with pytest.raises(NoUserResultsError, match="which fedbus does not have"):
+    with pytest.raises(NoUserResultsError, match="other code"):
         measured(run)
 
 

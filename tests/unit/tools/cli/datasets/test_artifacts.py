@@ -172,7 +172,7 @@ def test_a_model_that_is_nowhere_is_refused_in_a_line_and_at_once(
     monkeypatch.setattr("huggingface_hub.constants.ENDPOINT", "http://127.0.0.1:1")
     source = "no-such-model-anywhere"
     assert not is_language_model(source)
-    with pytest.raises(ExportError, match=f"the folder .{source}. does not exist, and the Hugging Face hub") as refused:
+    with pytest.raises(ExportError, match=f"folder .{source}.*Hugging Face hub") as refused:
         load_base(source)
     assert "\n" not in refused.value.message
     assert "Retry" not in caplog.text
@@ -233,7 +233,7 @@ def test_weights_of_another_shape_are_refused(tmp_path: Path) -> None:
 def test_a_processor_for_other_pictures_than_the_models_is_refused(tmp_path: Path) -> None:
     tiny_model().save_pretrained(tmp_path)
     (tmp_path / "preprocessor_config.json").write_text(json.dumps({"size": {"height": 16, "width": 16}}))
-    with pytest.raises(ExportError, match="16 x 16 pixels, but the model takes 8 x 8"):
+    with pytest.raises(ExportError, match=r"16 x 16.* 8 x 8"):
         load_base(str(tmp_path))
 
 

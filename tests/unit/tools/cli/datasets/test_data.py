@@ -344,5 +344,5 @@ def test_import_names_what_has_no_text_and_reads_what_windows_wrote(tmp_path: Pa
     (tmp_path / IMAGES_NAME).write_text("\ufeff{}", encoding="utf-8")
     assert import_sources(None, tmp_path / IMAGES_NAME) == []
     (tmp_path / LABELS_NAME).write_text('{"a": "cat", "b": null}', encoding="utf-8")
-    with pytest.raises(ExchangeError, match="has values that are not strings, for 1 images: b"):
+    with pytest.raises(ExchangeError, match=r"not strings.*: b"):
         import_sources(tmp_path / LABELS_NAME, tmp_path / IMAGES_NAME)

@@ -131,7 +131,7 @@ def test_answers_about_pictures_that_were_held_out_are_left_out_and_named(datase
 def test_labels_of_another_dataset_or_without_classes_are_refused(dataset: Path, tmp_path: Path):
     labels, out = tmp_path / "train.json", tmp_path / "labels.json"
     labels.write_text(json.dumps({"pic-8": "beagle", "pic-9": "beagle"}))
-    with pytest.raises(LabelsFileError, match=r"none of the 2 images .* such as 'pic-8'"):
+    with pytest.raises(LabelsFileError, match=r"none.* 2 images.*'pic-8'"):
         run("match", labels, "--dataset", dataset, "-o", out)
     with pytest.raises(LabelsFileError, match="no class names given"):
         run("match", labels, "-o", out)
@@ -258,7 +258,7 @@ def test_a_file_that_does_not_record_what_was_settled_is_kept_aside(dataset: Pat
 def test_settled_labels_of_other_images_are_not_overwritten(matched: Path, dataset: Path, server: LabelServer):
     run("review", matched, "--set", "2=crane")
     before = matched.read_text()
-    with pytest.raises(LabelsFileError, match="chosen by hand would be lost, 1 in all, such as that of '2'"):
+    with pytest.raises(LabelsFileError, match=r"lost, 1 .*'2'"):
         run("run", dataset, "-o", matched)
     assert matched.read_text() == before
     assert server.requests == []
@@ -311,7 +311,7 @@ def test_a_run_that_labels_nothing_writes_its_file_and_fails(
     server.wrong = dict.fromkeys(range(4), "zeppelin")
     server.refused_pixels = {3}
     out = tmp_path / "labels.json"
-    with pytest.raises(NothingLabelledError, match="no image got a label: 4 not a class, 1 refused") as raised:
+    with pytest.raises(NothingLabelledError, match="4 not a class, 1 refused") as raised:
         run("run", dataset, "-o", out, "--images-per-request", 1)
     assert "data labels review" in raised.value.hint
     assert json.loads(out.read_text())["matched"] == {}

@@ -88,7 +88,7 @@ def test_a_file_of_another_size_is_no_model(shard: Path, tmp_path: Path, content
 
 @pytest.mark.parametrize("name", ["typo", "typo.f32", "typo.onnx", "typo.safetensors"])
 def test_what_is_not_there_is_no_model(shard: Path, tmp_path: Path, name: str):
-    with pytest.raises(ComparisonError, match="there is no file or folder"):
+    with pytest.raises(ComparisonError, match="no file or folder"):
         compare_models(DEFAULT_ARTIFACTS, tmp_path / name, shard, artifacts=DEFAULT_ARTIFACTS)
 
 

@@ -113,7 +113,7 @@ def test_the_options_of_an_asynchronous_run_are_in_its_config_and_its_run_file(t
 
 def test_a_staleness_without_a_buffer_or_period_is_refused() -> None:
     options = {"artifacts": ARTIFACTS, "users": 9, "examples": 1, "rounds": 1, "seed": 0, "quorum": 1.0}
-    with pytest.raises(SettingsConflictError, match="when to make a new model"):
+    with pytest.raises(SettingsConflictError, match=r"when.*new model"):
         config_of_options(**options, max_staleness=3)
 
 

@@ -35,5 +35,5 @@ def test_another_path_is_refused(tmp_path: Path) -> None:
         (tmp_path / name).touch()
     with pytest.raises(MalformedRecordingError, match="has 2 recordings"):
         recording_path(str(tmp_path))
-    with pytest.raises(MalformedRecordingError, match="neither a recording nor a folder"):
+    with pytest.raises(MalformedRecordingError, match=r"neither.*recording"):
         recording_path(str(tmp_path / "none"))

@@ -185,13 +185,13 @@ def test_texts_with_many_outputs_are_predicted_in_small_batches() -> None:
 @pytest.mark.parametrize(
     ("kind", "examples", "reason"),
     [
-        ("vectors", np.zeros((2, 3), np.float32), "the vectors have 3 values, the model takes 2"),
+        ("vectors", np.zeros((2, 3), np.float32), r"3 values.*takes 2"),
         ("vectors", IMAGES, "vectors"),
-        ("text", np.zeros((2, 2), np.int32), "the windows have 2 tokens, the model takes 3"),
+        ("text", np.zeros((2, 2), np.int32), r"windows.* 2 tokens.*takes 3"),
         ("text", np.array([[0, 3, 0]], np.int32), "from 0 to 2"),
         ("text", np.array([[0, -1, 0]], np.int32), "from 0 to 2"),
         ("text", IMAGES, "tokens"),
-        ("text-classification", np.zeros((2, 2), np.int32), "the texts have 2 tokens, the model takes 3"),
+        ("text-classification", np.zeros((2, 2), np.int32), r"texts.* 2 tokens.*takes 3"),
         ("text-classification", np.array([[0, 9, -1]], np.int32), "from 0 to 8, or -1 after it"),
         ("text-classification", np.array([[0, -2, 0]], np.int32), "from 0 to 8"),
     ],

@@ -90,8 +90,8 @@ def test_a_strategy_keeps_its_server_state_under_attack() -> None:
 @pytest.mark.parametrize(
     ("attack", "settings", "reason"),
     [
-        ("sign-flip,strength=1000000", {}, "the forged updates cannot be added: .* weighted sum"),
-        ("sign-flip,strength=10", {"max_update_norm": 1.0}, "all users of the round are hostile"),
+        ("sign-flip,strength=1000000", {}, r"forged updates.*weighted sum"),
+        ("sign-flip,strength=10", {"max_update_norm": 1.0}, r"all users.*hostile"),
     ],
 )
 def test_a_round_without_a_usable_update_fails_with_the_reason(
