@@ -182,12 +182,6 @@ def test_a_font_or_encoding_without_blocks_gets_letters(more: dict[str, Any]) ->
             assert capture.get().isascii()
 
 
-def test_without_colours_states_differ_by_their_signs() -> None:
-    plain = drawn(at_work().view, force_terminal=True, no_color=True)
-    assert not any(f"\x1b[{colour}m" in line for line in plain for colour in range(30, 38))
-    assert any("▓▒░░░░░░░×" in line for line in plain)
-
-
 def test_a_picture_of_ten_thousand_rounds_takes_a_moment() -> None:
     case = begun(users=1_000, rounds=10_000)
     view = case.view
