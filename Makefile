@@ -2,8 +2,7 @@
 # `make PYTHON=/path/to/python` makes the environment of another Python than the first that fits.
 VENV := .venv
 PY := $(VENV)/bin/python
-# pip would report that fedbus lacks onnxruntime where the training build takes its place.
-PIP_INSTALL := $(PY) -m pip install -q --disable-pip-version-check --no-warn-conflicts -c constraints.txt
+STEP := sh $(CURDIR)/.ci/step.sh
 PAGE := browser_client
 # Where the machine has no Node, the environment has one. .ci/programs.sh fills the last folder.
 export PATH := $(CURDIR)/$(VENV)/bin:$(PATH):$(CURDIR)/build/programs/bin
@@ -11,7 +10,15 @@ export PATH := $(CURDIR)/$(VENV)/bin:$(PATH):$(CURDIR)/build/programs/bin
 export PYTHONDONTWRITEBYTECODE :=
 PAGE_SOURCES := $(shell find $(PAGE)/src $(PAGE)/kernels/*.* $(PAGE)/licenses/*.txt $(PAGE)/plugins $(PAGE)/package $(PAGE)/public $(PAGE)/*.html $(PAGE)/vite.config.ts $(PAGE)/tsconfig*.json LICENSE -type f 2>/dev/null)
 
-.PHONY: help setup setup-export setup-dev demo scenario example table wheel client release check test test-slow test-full test-docs test-large test-upgrade test-versions lint lint-python lint-page format generate docs site screenshots page-tests pytest light-tests bench bench-peers chaos fuzz load containers platforms clean
+# An installer uses one core at most, and often waits for the network. So the steps of a set-up run at the same time.
+AT_ONCE = --silent $(if $(findstring jobserver,$(MAKEFLAGS)),,-j3)
+BUILT_PAGE := $(PAGE)/dist/index.html
+PAGE_TOOLS := $(PAGE)/node_modules/.installed-dev
+EXTRAS_FOR_TESTS := arrow cluster dev docs export mlflow otel parquet release tensorboard wandb
+FOR_RUNS := $(VENV)/installed $(BUILT_PAGE)
+FOR_TESTS := $(VENV)/installed-dev $(PAGE_TOOLS) $(BUILT_PAGE)
+
+.PHONY: help setup setup-export setup-dev demo scenario example table wheel client release check test test-slow test-full test-docs test-large test-upgrade test-versions lint lint-python lint-page format generate docs site screenshots page-tests pytest bench bench-peers chaos fuzz load containers platforms clean
 
 # Prints the heading $(1), and the targets $(2) with their descriptions.
 describe = printf '%s\n' "$(1)"; for name in $(2); do \
@@ -24,19 +31,26 @@ help:
 	@$(call describe,Further tests,test-slow test-full test-docs test-large test-upgrade test-versions chaos fuzz containers platforms)
 	@$(call describe,Examples and measurements,example table bench bench-peers load)
 
-setup: $(VENV)/installed $(PAGE)/dist/index.html  ## Install what running fedbus needs and build the page.
+setup:          ## Install what running fedbus needs and build the page.
+	@$(MAKE) $(AT_ONCE) $(FOR_RUNS)
 
-setup-export: setup $(VENV)/installed-export  ## Install what pretrained models need too (torch), without any test tools.
+setup-export:   ## Install what pretrained models need too (torch), without any test tools.
+	@$(MAKE) $(AT_ONCE) $(FOR_RUNS) $(VENV)/installed-export
 
-setup-dev: setup $(VENV)/installed-dev  ## Install what tests and building artifacts need too (torch).
+setup-dev:      ## Install what tests and building artifacts need too (torch).
+	@$(MAKE) $(AT_ONCE) $(FOR_TESTS)
 	@$(PY) .ci/editor_stubs.py
+
+# .ci/needs.sh has said before what it will install.
+chromium-for-%:
+	@sh .ci/needs.sh chromium $* "$(ARGS)"
 
 demo:           ## Run the main job with a small bundled model, and write its report.
 	@sh .ci/needs.sh demo "$(ARGS)"
-	@echo "On two cores, the default demo takes about 2 minutes. The first time, it needs 3 minutes more, and 2 GB of disk."
-	@$(MAKE) --silent setup || { \
-		echo "Without its page fedbus trains with native clients, and writes no report.html." >&2; \
-		$(MAKE) --no-print-directory $(VENV)/installed; }
+	@echo "On two cores, the default demo takes about 2 minutes. The first time, it needs 1 minute more, and 2 GB of disk."
+	@$(MAKE) $(AT_ONCE) --keep-going chromium-for-demo setup || { \
+		$(MAKE) --silent --question $(VENV)/installed && \
+		echo "Without its page fedbus trains with native clients, and writes no report.html." >&2; }
 	@$(VENV)/bin/fedbus demo $(ARGS)
 
 # The script gets the variables of the command line as they were typed. Make would otherwise expand each $ in them.
@@ -69,29 +83,30 @@ client: setup  ## Pack the npm package for other sites' pages: build/client/fedb
 	@rm -rf build/client
 	@$(VENV)/bin/fedbus client-package -o build/client $(ARGS)
 
-release: $(VENV)/installed-release $(PAGE)/dist/index.html  ## Build and check a release in build/release/. Uploads nothing.
+release: $(VENV)/installed-release $(PAGE_TOOLS) $(BUILT_PAGE)  ## Build and check a release in build/release/. Uploads nothing.
 	@$(PY) -m release
 
-# Most tests wait for processes rather than compute.
-WORKERS ?= 4
-# Runs the tests with the marks $(1). A worker keeps neighbouring tests, which share fixtures, until another has none left.
-pytest_of = $(PY) -m pytest -m "$(1)" -n $(WORKERS) --dist worksteal $(ARGS)
-
-# Apple's make 3.81 cannot keep the output of two targets apart, so it makes one after the other.
-TWO_AT_ONCE := $(if $(filter output-sync,$(.FEATURES)),-j2 --output-sync=target)
+# The slow tests often wait for processes, so they have more workers than the quick ones.
+workers = -n $(or $(WORKERS),$(1))
+# Runs the tests with the marks $(1). One worker runs a whole file, whose tests share fixtures. Long files start first.
+pytest_by_file = $(PY) -m pytest -m "$(1)" $(call workers,$(2)) --dist loadfile --no-loadscope-reorder $(ARGS)
+# The same for marks with few and very long files. A worker keeps neighbouring tests until another has none left.
+pytest_of = $(PY) -m pytest -m "$(1)" $(call workers,4) --dist worksteal $(ARGS)
+LINT := lint-python lint-page
 
 check: setup-dev  ## Run lint, type checks and the tests that need no browser or broker.
-	@$(MAKE) --no-print-directory $(TWO_AT_ONCE) lint light-tests
+	@$(MAKE) --silent -j2 $(LINT)
+	@$(PY) -m pytest -p tests.support.light -m quick -q -rfE -n 2 --dist worksteal tests/unit tests/property tests/replay
 
 test:           ## Run lint, type checks and the quick tests. They need Chromium.
 	@sh .ci/needs.sh test
-	@echo "On two cores, the tests take about 8 minutes. The first time, they need 5 minutes more, and 6 GB of disk."
-	@$(MAKE) --no-print-directory setup-dev
-	@$(MAKE) --no-print-directory $(TWO_AT_ONCE) lint-python $(VENV)/compiled page-tests lint-page
-	@$(MAKE) --no-print-directory pytest
+	@echo "On two cores, the tests take about 4 minutes. The first time, they need 3 minutes more, and 6 GB of disk."
+	@$(MAKE) $(AT_ONCE) chromium-for-test setup-dev
+	@$(MAKE) --silent -j2 $(LINT) $(VENV)/compiled page-tests
+	@$(call pytest_by_file,quick,3)
 
-test-slow: setup-dev $(VENV)/compiled  ## Run the other tests of CI. tests/division.py divides them.
-	@$(call pytest_of,not quick and not full)
+test-slow: setup-dev  ## Run the other tests of CI. tests/division.py divides them.
+	@$(call pytest_by_file,not quick and not full,4)
 
 test-full: setup-dev  ## Run what CI leaves out: full-size cases, and further architectures, crash points and releases.
 	@$(call pytest_of,full)
@@ -108,17 +123,15 @@ test-upgrade: setup-dev  ## Install each released version with pip, leave runs a
 test-versions: $(VENV)/bin/uv  ## Run quick tests with the oldest allowed packages, and with the newest on Python 3.14.
 	@sh .ci/versions.sh $(ARGS)
 
-lint: lint-python lint-page  ## Check style, types and layers.
+lint: $(LINT)  ## Check style, types and layers.
 
-lint-python: setup-dev
-	@$(VENV)/bin/ruff check .
-	@$(VENV)/bin/ruff check --quiet --preview --select PLC2701 .
-	@$(VENV)/bin/ruff format --check .
-	@$(VENV)/bin/mypy
-	@$(VENV)/bin/lint-imports --no-logo >/dev/null || $(VENV)/bin/lint-imports --no-logo
+lint-python: $(FOR_TESTS)
+	@$(STEP) "Checking Python's style" sh -ec 'ruff check .; ruff check --preview --select PLC2701 .; ruff format --check .'
+	@$(STEP) "Checking Python's types" mypy
+	@$(STEP) "Checking the layers" lint-imports --no-logo
 
-lint-page: setup
-	@cd $(PAGE) && npm run --silent check
+lint-page: $(FOR_TESTS)
+	@cd $(PAGE) && $(STEP) "Checking the page's style and types" npm run check
 
 # This is the earlier name of the next target.
 docs: generate
@@ -145,15 +158,11 @@ format: setup-dev  ## Format the sources.
 	@$(VENV)/bin/ruff format .
 	@cd $(PAGE) && npm run --silent format
 
-page-tests: setup
-	@cd $(PAGE) && npm test --silent
+page-tests: $(FOR_TESTS)
+	@cd $(PAGE) && $(STEP) "Testing the page" npm test
 
-# One worker runs a whole file, whose tests share brokers. The files from end to end take longest, and start first.
 pytest: setup-dev
-	@$(PY) -m pytest -m quick -n $(WORKERS) --dist loadfile --no-loadscope-reorder $(ARGS)
-
-light-tests: setup-dev
-	@$(PY) -m pytest -p tests.support.light -m quick -q -rfE -n 2 --dist worksteal tests/unit tests/property tests/replay
+	@$(call pytest_by_file,quick,3)
 
 bench: setup-dev  ## Run the benchmarks, and write their results to benchmarks/out/.
 	@$(PY) -m benchmarks $(ARGS)
@@ -163,7 +172,7 @@ bench-peers: setup-dev  ## Race fedbus against Flower and pfl-research on the sa
 
 chaos: setup-dev  ## Kill, stop and cut off every part at every crash point; prints what was survived.
 	@$(PY) -m pytest tests/chaos tests/broker/cluster tests/broker/test_edge_site.py tests/commands/test_cluster.py \
-		-n $(WORKERS) --dist load $(ARGS)
+		$(call workers,4) --dist load $(ARGS)
 
 fuzz: $(VENV)/installed-fuzz  ## Give every parser of foreign input its share of a million inputs; non-zero if one breaks.
 	@$(PY) -m tests.fuzz $(ARGS)
@@ -183,61 +192,51 @@ clean:          ## Remove the environment and the built page. Your runs stay.
 	rm -rf $(VENV) $(PAGE)/node_modules $(PAGE)/dist
 
 $(VENV)/bin/python:
-	@python=$$(sh .ci/needs.sh python) && "$$python" -m venv $(VENV)
-
-# Installs the dependencies and the extras $(1). `pip install -e .` would bring a second onnxruntime (ADR 36).
-define install
-	@wrong=$$($(PY) .ci/requirements.py --wrong-builds) && { [ -z "$$wrong" ] || $(PY) -m pip uninstall -q -y $$wrong; }
-	@$(PY) .ci/requirements.py $(1) >$@.txt
-	@$(PIP_INSTALL) -r $@.txt
-endef
+	@python=$$(sh .ci/needs.sh python) && $(STEP) "Creating $(VENV)" "$$python" -m venv $(VENV)
 
 $(VENV)/installed: pyproject.toml constraints.txt .ci/requirements.py | $(VENV)/bin/python
-	@echo "Installing Python packages into $(VENV), which takes some minutes the first time ..."
-	$(call install)
-	@$(PIP_INSTALL) --no-deps -e .
+	@$(STEP) "Installing Python packages" sh .ci/packages.sh
 	@touch $@
 
 $(VENV)/installed-export: $(VENV)/installed
-	@echo "Installing torch and transformers into $(VENV); that takes some minutes ..."
-	@$(PY) .ci/cpu_torch.py
-	$(call install,export)
+	@$(STEP) "Installing torch and transformers" sh .ci/packages.sh export
 	@touch $@
 
-# This includes the extra above, so that pip resolves all packages once, and together.
-$(VENV)/installed-dev: $(VENV)/installed
-	@echo "Installing test tools and torch into $(VENV); that takes some minutes ..."
-	@$(PY) .ci/cpu_torch.py
-	$(call install,arrow cluster dev docs export mlflow otel parquet release tensorboard wandb)
+# This includes the extra above, so that all packages are resolved once, and together.
+$(VENV)/installed-dev: $(VENV)/installed tests/faster_starts.pth
+	@$(STEP) "Installing torch and the test tools" sh .ci/packages.sh $(EXTRAS_FOR_TESTS)
+	@cp tests/faster_starts.pth $(VENV)/lib/python3*/site-packages/
 	@touch $@ $(VENV)/installed-export
 
 # Python compiles modules at their first import. Each worker of pytest would do that at the same time.
-$(VENV)/compiled: $(VENV)/installed-dev tests/faster_starts.pth
-	@cp tests/faster_starts.pth $(VENV)/lib/python3*/site-packages/
-	@$(PY) -m pytest --collect-only -qq >$@.txt || { cat $@.txt; exit 1; }
+$(VENV)/compiled: $(VENV)/installed-dev
+	@$(STEP) "Compiling the tests" $(PY) -m pytest -m quick --collect-only -qq
 	@touch $@
 
 $(VENV)/installed-fuzz: $(VENV)/installed-dev
-	$(call install,fuzz)
+	@$(STEP) "Installing the fuzzer" sh .ci/packages.sh fuzz
 	@touch $@
 
 # A release needs only these tools. Its checks install the wheels into environments of their own.
 $(VENV)/installed-release: pyproject.toml constraints.txt | $(VENV)/bin/python
-	@echo "Installing the tools for a release into $(VENV) ..."
-	@$(PY) .ci/requirements.py --only-extras docs release >$@.txt
-	@$(PIP_INSTALL) -r $@.txt
+	@$(STEP) "Installing the tools for a release" sh .ci/packages.sh --only-extras docs release
 	@touch $@
 
 $(VENV)/bin/uv: | $(VENV)/bin/python
-	@$(PIP_INSTALL) uv
+	@$(STEP) "Installing uv" $(PY) .ci/install.py uv
 
-$(PAGE)/node_modules/.package-lock.json: $(PAGE)/package.json $(PAGE)/package-lock.json | $(VENV)/bin/python
+# Where the machine has no Node, the page has to wait for the environment that gets one.
+HOME_OF_NODE := $(shell sh .ci/needs.sh has-node || echo $(VENV)/bin/python)
+$(PAGE)/node_modules/.installed: $(PAGE)/package.json $(PAGE)/package-lock.json | $(HOME_OF_NODE)
 	@sh .ci/needs.sh node
-	@echo "Installing the page's packages ..."
-	@cd $(PAGE) && npm ci --silent --no-audit --no-fund
+	@cd $(PAGE) && $(STEP) "Installing the page's packages" npm ci --omit=dev
 	@touch $@
 
-$(PAGE)/dist/index.html: $(PAGE)/node_modules/.package-lock.json $(PAGE_SOURCES)
-	@echo "Building the page ..."
-	@cd $(PAGE) && npm run --silent build
+# npm must not move packages while the build reads them.
+$(PAGE_TOOLS): $(PAGE)/node_modules/.installed | $(BUILT_PAGE)
+	@cd $(PAGE) && $(STEP) "Installing the page's test tools" npm install --include=dev --no-save --prefer-offline
+	@touch $@
+
+$(BUILT_PAGE): $(PAGE)/node_modules/.installed $(PAGE_SOURCES)
+	@cd $(PAGE) && $(STEP) "Building the page" npm run build
 	@touch $@

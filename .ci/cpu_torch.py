@@ -43,7 +43,7 @@ def choose_index() -> str:
     if sys.platform != "linux" or has_nvidia_gpu():
         return ""
     if OWN_SOURCE.search(subprocess.check_output([*PIP, "config", "list"], text=True)):
-        print(f"torch comes from your sources for pip. If it brings CUDA, TORCH_INDEX={CPU_INDEX} saves 5 GB.")
+        print(f"note: torch comes from your sources for pip. If it brings CUDA, TORCH_INDEX={CPU_INDEX} saves 5 GB.")
         return ""
     return CPU_INDEX
 
@@ -60,7 +60,7 @@ def offers(index: str, build: str) -> bool:
 
 def install(index: str, build: str) -> bool:
     """Install only torch from the index, and return whether that has worked."""
-    options = ["--quiet", "--no-deps", "--retries=0", f"--timeout={REPLY_S}", f"--index-url={index}"]
+    options = ["--quiet", "--no-deps", "--no-compile", "--retries=0", f"--timeout={REPLY_S}", f"--index-url={index}"]
     return subprocess.run([*PIP, "install", *options, f"torch=={build}"], capture_output=True).returncode == 0
 
 
@@ -74,9 +74,9 @@ def main() -> None:
         return
     build = f"{version}+cpu"
     if offers(index, build) and install(index, build):
-        print(f"Installed torch {build}, which uses no GPU.")
+        print(f"note: installed torch {build}, which uses no GPU.")
     else:
-        print(f"Could not get torch {build}. pip takes its usual build, which can need 5 GB more.")
+        print(f"note: could not get torch {build}, so make takes its usual build, which can need 5 GB more.")
 
 
 if __name__ == "__main__":

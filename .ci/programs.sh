@@ -12,7 +12,7 @@ if [ "$(id -u)" -eq 0 ] && command -v apt-get >/dev/null; then
     RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive \
         apt-get install -q -y --no-install-recommends --no-upgrade --no-remove $PACKAGES >/dev/null
 else
-    echo "Only root on Debian can install: $PACKAGES" >&2
+    echo "note: only root on Debian can install: $PACKAGES" >&2
 fi
 
 sh .ci/wine.sh install
@@ -24,5 +24,5 @@ if has traefik && has actionlint && has docker-compose; then
 elif command -v micromamba >/dev/null; then
     micromamba create -q -y -p "$PWD/build/programs" -c conda-forge actionlint docker-compose traefik
 else
-    echo "Traefik, actionlint and Compose come from conda-forge, and need micromamba." >&2
+    echo "note: Traefik, actionlint and Compose come from conda-forge, and need micromamba." >&2
 fi

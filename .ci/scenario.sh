@@ -133,6 +133,7 @@ echo "  time: some minutes to set up and to build the model; a long run then est
 [ "$used" -le 500 ] || echo "USERS=10 is shorter. After Ctrl-C, the same command continues."
 
 sh .ci/needs.sh demo "$options"
+sh .ci/needs.sh chromium demo "$options"
 # MAKEFLAGS would pass the variables on, and this make would expand them.
 MAKEFLAGS= "${MAKE:-make}" --silent setup-export
 exec .venv/bin/python -m fedbus.tools.scenario --from-folder="$photos" --labeller="$labeller" \

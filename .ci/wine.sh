@@ -13,12 +13,12 @@ export WINEDLLOVERRIDES='mscoree,mshtml,winedbg.exe,winemenubuilder.exe=;ucrtbas
 
 install() {
     if [ "$(uname -m)" != x86_64 ]; then
-        echo "The tests of Windows need an x86-64 machine." >&2
+        echo "note: the tests of Windows need an x86-64 machine." >&2
         return
     fi
     for program in wine ld micromamba; do
         if ! command -v "$program" >/dev/null; then
-            echo "The tests of Windows need $program." >&2
+            echo "note: the tests of Windows need $program." >&2
             return
         fi
     done

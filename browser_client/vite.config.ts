@@ -2,8 +2,8 @@
  * Build configuration. URLs are relative, so that the page works under any path. Nothing is inlined, so that it runs
  * under a strict Content-Security-Policy.
  */
-import { defaultClientConditions, type Plugin } from 'vite';
-import { defineConfig } from 'vitest/config';
+/// <reference types="vitest/config" />
+import { defaultClientConditions, defineConfig, type Plugin } from 'vite';
 import { clientBundlesPlugin } from './plugins/client-bundles.ts';
 import { clientPackagePlugin } from './plugins/client-package.ts';
 import { compressedPlugin } from './plugins/compressed.ts';

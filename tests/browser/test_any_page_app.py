@@ -61,7 +61,7 @@ async def app(school: School, tmp_path_factory: pytest.TempPathFactory) -> Path:
     shutil.copytree(PERCEPTRON, folder / "public" / "cnn")
     (folder / "package.json").write_text('{"type": "module"}')
     command = school.site.fill_in((APP / "vite.config.js").read_text().splitlines()[0]).split()[1:]
-    vite = json.loads((CLIENT / "package.json").read_text())["devDependencies"]["vite"]
+    vite = json.loads((CLIENT / "package.json").read_text())["dependencies"]["vite"]
     await run_in(folder, *(f"vite@{vite}" if word == "vite" else word for word in command), "--no-audit", "--no-fund")
     return folder
 

@@ -70,7 +70,7 @@ def test_a_failing_index_leaves_torch_to_pip(
         else:
             next(tmp_path.glob("torch/*.whl")).write_text("<html>Blocked</html>")
         script.main()
-    assert "pip takes its usual build" in capsys.readouterr().out
+    assert "takes its usual build" in capsys.readouterr().out
     assert not (tmp_path / "target").exists()
 
 

@@ -94,7 +94,7 @@ def test_classes_reach_the_demo_as_typed_and_choose_siglip(tmp_path: Path) -> No
 @pytest.mark.parametrize(("target", "has_tools"), [("setup-export", False), ("setup-dev", True)])
 def test_each_setup_installs_torch_once_and_only_one_has_test_tools(target: str, has_tools: bool) -> None:
     planned = subprocess.check_output(["make", "--dry-run", "--always-make", target], cwd=ROOT, text=True)
-    (extras,) = re.findall(r"requirements\.py (\w[\w ]*) >", planned)
+    (extras,) = re.findall(r"packages\.sh (\w[\w ]*)$", planned, re.MULTILINE)
     assert "export" in extras.split()
     assert (extras != "export") == has_tools
 

@@ -15,6 +15,8 @@ from tests.installed.test_wheel import distribution
 CLIENT = ROOT / "browser_client"
 NOTICES = "THIRD_PARTY_LICENSES.md"
 ORT_PACKAGES = ("onnxruntime-web", "onnxruntime-web-training")
+BUILD_TOOLS = {"typescript", "vite"}
+"""The page cannot be built without these dependencies, but contains at most a part of them."""
 INDIRECT = ("@hpke/common", "assemblyscript", "eventsource-parser", "rolldown")
 """Libraries that come with a dependency, and tools that add code of their own."""
 
@@ -46,7 +48,7 @@ def lacking(notices: str, *libraries: str) -> set[str]:
 
 
 def test_the_dashboard_and_the_wheel_have_the_licence_of_each_dependency(page: Path, declared: str) -> None:
-    dependencies = json.loads((CLIENT / "package.json").read_text())["dependencies"]
+    dependencies = json.loads((CLIENT / "package.json").read_text())["dependencies"].keys() - BUILD_TOOLS
     assert lacking((page / NOTICES).read_text(), *dependencies, *INDIRECT) == set()
     assert lacking(declared, *dependencies, *INDIRECT) == set(), "run `make generate`"
 
