@@ -6,6 +6,14 @@ on:
     branches: [main]
   pull_request:
   workflow_dispatch:
+  workflow_call:
+    inputs:
+      targets:
+        description: Targets of make that run in place of CI's tests
+        type: string
+      minutes:
+        description: Time limit
+        type: number
 
 permissions:
   contents: read
@@ -17,7 +25,7 @@ concurrency:
 jobs:
   ci:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: ${{ inputs.minutes || 90 }}
     container:
       # It has git, make and a compiler.
       image: python:3.11-bookworm
@@ -45,6 +53,9 @@ jobs:
           init-shell: none
       - name: Run all checks and tests
         # The runner's user owns the checkout and the default home. git, Firefox and Wine refuse another user's folders.
+        env:
+          TARGETS: ${{ inputs.targets }}
         run: |
           chown -R root:root .
-          HOME=/root .ci/run
+          # shellcheck disable=SC2086
+          HOME=/root .ci/run $TARGETS

@@ -20,5 +20,12 @@ def test_actionlint_accepts_the_workflows() -> None:
 
 def test_the_workflow_runs_the_whole_ci_and_may_only_read() -> None:
     workflow = yaml.safe_load((WORKFLOWS / "ci.yml").read_text())
-    assert workflow["jobs"]["ci"]["steps"][-1]["run"].split()[-1] == ".ci/run"
+    assert workflow["jobs"]["ci"]["steps"][-1]["run"].split()[-2:] == [".ci/run", "$TARGETS"]
     assert workflow["permissions"] == {"contents": "read"}
+
+
+def test_the_full_tests_have_a_schedule() -> None:
+    # YAML's usual loader reads the key `on` as true.
+    workflow = yaml.load((WORKFLOWS / "full.yml").read_text(), yaml.BaseLoader)
+    assert workflow["on"]["schedule"]
+    assert workflow["jobs"]["full"]["with"]["targets"] == "test-full"
