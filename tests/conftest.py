@@ -31,6 +31,7 @@ from fedbus.tools.dashboard import data_jobs
 from tests import warm_python
 from tests.division import mark_quick_tests, may_contain_quick_tests
 from tests.support import shared_sessions
+from tests.support.file_times import print_file_times
 from tests.support.matrix import mark_further_cases
 
 # Several test processes share the CPUs. OpenMP threads that wait by spinning would slow down all of them.
@@ -110,8 +111,7 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     """Keep ``pytest -m quick`` from importing files without quick tests. None leaves the decision to pytest."""
     if config.getoption("markexpr") != "quick":
         return None
-    path = collection_path.relative_to(HERE.parent).as_posix()
-    return None if may_contain_quick_tests(path) else True
+    return None if may_contain_quick_tests(collection_path) else True
 
 
 # The option -m must find the marks that this hook adds.
@@ -143,13 +143,16 @@ def _start_order(item: pytest.Item) -> int:
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Print a table of the disturbances that the chaos tests survived.
-
-    The rows come from the tests' reports, because the tests may have run in other processes.
-    """
+    """Print what the tests' reports add up to. The tests may have run in other processes."""
     reports = [
         report for group in terminalreporter.stats.values() for report in group if isinstance(report, pytest.TestReport)
     ]
+    _print_survived(terminalreporter, reports)
+    print_file_times(terminalreporter, reports)
+
+
+def _print_survived(terminalreporter: pytest.TerminalReporter, reports: list[pytest.TestReport]) -> None:
+    """Print a table of the disturbances that the chaos tests survived."""
     finished = [report for report in reports if report.when == "teardown"]
     rows = [cells for report in finished for name, cells in report.user_properties if name == SURVIVED]
     if not rows:
@@ -192,7 +195,7 @@ def _fork_programs(imports: str, request: pytest.FixtureRequest, monkeypatch: py
     # `make test-full` has the time to start programs as users do.
     if request.node.get_closest_marker("full"):
         return
-    for name, value in warm_python.variables(imports).items():
+    for name, value in warm_python.of_checkout(imports).variables.items():
         monkeypatch.setenv(name, value)
 
 

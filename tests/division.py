@@ -1,99 +1,108 @@
-"""Divide the tests of CI between ``make test`` and ``make test-slow``.
+"""Divide the tests of CI between ``make test`` and ``make test-slow``, by what their code needs.
 
-``make test`` runs the tests with the mark ``quick``, which this module adds. ``make test-slow`` runs all others, except
-those with the mark ``full``. So a change to the lists below cannot take a test out of CI.
+``make test`` runs the tests with the mark ``quick``, and ``make test-slow`` all others, except those with the mark
+``full``. So the division cannot take a test out of CI. It reads code and no clock, and is the same on every machine.
 
-Each entry is a folder, a file or a test. The quick files import neither torch nor transformers at their top, because
-every worker of pytest would need ten seconds for that.
+A few tests from end to end have that mark in their source. A test in ``UNIT_FOLDERS`` gets it, unless
+
+- its file imports a package that takes seconds to load, which every worker of pytest would have to do, or
+- the test, or a helper or fixture that it uses, has one of the ``COSTLY_NAMES``, or
+- it has one of the ``SLOW_MARKS``.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import inspect
+import re
+from collections.abc import Callable, Iterable, Iterator
+from functools import cache
+from pathlib import Path
+from types import CodeType
 
 import pytest
 
-END_TO_END = (
-    # The main job, and its replay.
-    "tests/commands/test_main_job.py",
-    # Sites.
-    "tests/commands/test_federation.py::test_four_tables_give_each_site_a_model_and_nothing_of_their_rows_leaves",
-    # A visitor.
-    "tests/browser/test_visitors_in_any_page.py::test_the_example_predicts_corrects_and_shows_the_new_model",
-    # Killed processes.
-    "tests/chaos/test_crash_matrix.py::test_crashes_of_four_processes_and_the_broker_change_nothing",
+TESTS = Path(__file__).parent
+UNIT_FOLDERS = (TESTS / "unit", TESTS / "property", TESTS / "replay")
+LARGE_PACKAGES = ("distributed", "mlflow", "onnxscript", "statsmodels", "tensorboard", "torch", "transformers", "wandb")
+WITH_TORCH = tuple(f"fedbus.artifacts.{name}" for name in ("building", "default_task", "sources", "torch_engine"))
+COSTLY_NAMES = frozenset(
+    {
+        *LARGE_PACKAGES,
+        # Programs.
+        *("subprocess", "create_subprocess_exec", "embedded_server", "launcher", "supervisor"),
+        # Built models, and whole runs.
+        *("built_once", "simulate", "rehearse", "sweep", "cross_validate"),
+    }
 )
-QUICK = (
-    *END_TO_END,
-    "tests/broker/bus",
-    "tests/broker/gateway/test_client.py",
-    "tests/broker/gateway/test_http.py",
-    "tests/property",
-    "tests/replay",
-    "tests/unit",
-)
-NOT_QUICK = (
-    # These tests need torch.
-    "tests/unit/agents/core/learning/test_run_tasks.py",
-    "tests/unit/agents/core/rounds/test_running_statistics.py",
-    "tests/unit/agents/labeller/test_convnext.py",
-    "tests/unit/agents/labeller/test_forward_pass.py",
-    "tests/unit/agents/labeller/test_model_provider.py",
-    "tests/unit/tools/cli/datasets/test_artifacts.py",
-    "tests/unit/tools/lesson/test_recipe.py",
-    "tests/unit/artifacts",
-    "tests/unit/data/test_image_processors.py",
-    # These tests train models in whole simulated runs.
-    "tests/unit/tools/analysis/users",
-    "tests/unit/tools/experiments",
-    "tests/unit/tools/simulation",
-    "tests/unit/fedbus",
-    # These tests start many programs, or import large packages of others.
-    "tests/unit/tools/exports",
-    "tests/unit/tools/sites/test_code_learner.py",
-    "tests/unit/tools/sites/test_flower_apps.py",
-    "tests/unit/bus/process/test_usage_reports.py",
-    "tests/unit/benchmarks",
-    # Each of these files takes ten seconds or more.
-    "tests/property/test_added_row.py",
-    "tests/unit/agents/core/rounds/test_outliers.py",
-    "tests/unit/agents/labeller/test_openai_requests.py",
-    "tests/unit/tools/sites/test_exact_fits.py",
-    "tests/unit/tools/sites/test_fits.py",
-    "tests/unit/tools/sites/test_participant.py",
-    "tests/unit/tools/sites/test_plans.py",
-    "tests/unit/tools/sites/test_reading.py",
-    "tests/unit/tools/sites/test_site_data.py",
-    "tests/unit/tools/sites/test_site_guard.py",
-    "tests/unit/tools/sites/test_site_split.py",
-    "tests/unit/data/test_checks.py",
-    "tests/unit/data/formats/test_published_formats.py",
-    "tests/unit/data/test_sources.py",
-)
-"""Exceptions within the folders of ``QUICK``."""
+"""Names of modules, functions, fixtures and commands."""
 SLOW_MARKS = frozenset({"large", "chaos", "docs", "upgrade", "full"})
-"""A test with one of these marks is not quick, wherever it is."""
+_IMPORT = re.compile(r"^(?:from|import) ([\w.]+)", re.MULTILINE)
 
 
 def mark_quick_tests(items: Iterable[pytest.Item]) -> None:
-    """Add the mark ``quick`` to the tests of ``make test``."""
+    """Add the mark ``quick`` to the tests that the rule selects."""
     for item in items:
-        marks = {mark.name for mark in item.iter_markers()}
-        if is_listed_as_quick(item.nodeid) and marks.isdisjoint(SLOW_MARKS):
+        if is_light_file(item.path) and _is_light_test(item):
             item.add_marker(pytest.mark.quick)
 
 
-def is_listed_as_quick(name: str) -> bool:
-    """Return whether a folder, file or test lies within an entry of ``QUICK``, and is no exception."""
-    if any(_lies_within(name, entry) for entry in NOT_QUICK):
-        return False
-    return any(_lies_within(name, entry) for entry in QUICK)
-
-
-def may_contain_quick_tests(path: str) -> bool:
+def may_contain_quick_tests(path: Path) -> bool:
     """Return whether pytest must read this folder or file to find all quick tests."""
-    return is_listed_as_quick(path) or any(_lies_within(entry, path) for entry in QUICK)
+    if path.is_dir():
+        return not _loads_slowly(path / "conftest.py")
+    return is_light_file(path) or (path.suffix == ".py" and "pytest.mark.quick" in path.read_text())
 
 
-def _lies_within(inner: str, outer: str) -> bool:
-    return inner == outer or inner.startswith((f"{outer}/", f"{outer}::", f"{outer}["))
+@cache
+def is_light_file(path: Path) -> bool:
+    """Return whether a file lies in one of the ``UNIT_FOLDERS``, and neither it nor its conftest.py loads slowly."""
+    if path.suffix != ".py" or not any(path.is_relative_to(folder) for folder in UNIT_FOLDERS):
+        return False
+    conftests = [folder / "conftest.py" for folder in path.parents if folder.is_relative_to(TESTS)]
+    return not any(map(_loads_slowly, [path, *conftests]))
+
+
+@cache
+def _loads_slowly(path: Path) -> bool:
+    """Return whether a file imports a large package at its top, also through other files of the tests."""
+    if not path.is_file():
+        return False
+    for module in _IMPORT.findall(path.read_text()):
+        if any(f"{module}.".startswith(f"{large}.") for large in (*LARGE_PACKAGES, *WITH_TORCH)):
+            return True
+        if module.startswith("tests.") and _loads_slowly(TESTS.parent / f"{module.replace('.', '/')}.py"):
+            return True
+    return False
+
+
+def _is_light_test(item: pytest.Item) -> bool:
+    if not SLOW_MARKS.isdisjoint(mark.name for mark in item.iter_markers()):
+        return False
+    fixtures = [definitions[-1].func for definitions in item._fixtureinfo.name2fixturedefs.values()]
+    return not any(map(is_costly, [item.function, *fixtures]))
+
+
+@cache
+def is_costly(function: Callable[..., object]) -> bool:
+    """Return whether a function has one of the ``COSTLY_NAMES``, itself or in the tests' helpers that it calls."""
+    seen, waiting = set(), [function]
+    while waiting:
+        helper = inspect.unwrap(waiting.pop())
+        if helper in seen or not inspect.isfunction(helper) or not helper.__module__.startswith("tests."):
+            continue
+        seen.add(helper)
+        names = set(_names_in(helper.__code__))
+        if names & COSTLY_NAMES:
+            return True
+        waiting += filter(inspect.isfunction, map(helper.__globals__.get, names))
+    return False
+
+
+def _names_in(code: CodeType) -> Iterator[str]:
+    """Yield the names in a function and in its inner ones, and their strings, which may be commands."""
+    yield from (*code.co_names, *code.co_varnames)
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield from _names_in(constant)
+        elif isinstance(constant, str):
+            yield constant

@@ -96,6 +96,7 @@ async def says(page: Page, words: str) -> None:
     await page.wait_for_function("words => client.state.visitor?.text.includes(words)", arg=words)
 
 
+@pytest.mark.quick
 async def test_the_example_predicts_corrects_and_shows_the_new_model(school: School, chromium: Browser) -> None:
     other = await start(school, "page", 1, rounds=3)
     async with school.site.visit(chromium, "correct.html", token=other.token) as visitor:

@@ -69,6 +69,7 @@ async def test_the_strategies_make_different_models(undisturbed_with: Undisturbe
 
 
 @pytest.mark.timeout(240)
+@pytest.mark.quick
 async def test_crashes_of_four_processes_and_the_broker_change_nothing(
     undisturbed: Outcome, survived: list[Survived], tmp_path: Path
 ) -> None:

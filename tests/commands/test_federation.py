@@ -91,6 +91,7 @@ async def replayed(federation: Federation, run: str) -> None:
 
 
 @pytest.mark.usefixtures("programs_with_torch")
+@pytest.mark.quick
 async def test_four_tables_give_each_site_a_model_and_nothing_of_their_rows_leaves(shell: Shell) -> None:
     federation, folder = await Federation.of(shell, *SITES), shell.folder
     rows = pd.read_csv(folder / "bern.csv")

@@ -100,6 +100,7 @@ async def text_of(report: Path) -> str:
 
 @pytest.mark.timeout(360)
 @pytest.mark.usefixtures("programs_with_torch")
+@pytest.mark.quick
 async def test_a_browser_corrects_a_vit_in_int8_up_to_the_report_and_a_replay(shell: Shell) -> None:
     write_things(shell.folder / "photos")
     write_classifier(shell.folder / "vit", BELIEVED)

@@ -1,7 +1,7 @@
 """Run every command and program in README and docs as printed, in order, on a machine without extras.
 
 Tests set the environment but never add options to a command: the system chooses ports, and Debian's Fashion-MNIST is
-hidden. ``make test-slow`` runs the pages. ``make test`` reports each block that is not run as skipped, with its reason.
+hidden.
 """
 
 from __future__ import annotations
@@ -129,10 +129,8 @@ def given(name: str, folder: Path) -> None:
         tokenizer.save(str(folder / "tokenizer.json"))
 
 
-@pytest.mark.parametrize(("place", "reason"), NOT_RUN, ids=[place for place, _ in NOT_RUN])
-def test_what_is_not_run_says_why(place: str, reason: str) -> None:
-    assert len(reason.split()) > 2
-    pytest.skip(f"{place} is not run: {reason}")
+def test_what_is_not_run_says_why() -> None:
+    assert [place for place, reason in NOT_RUN if len(reason.split()) <= 2] == []
 
 
 @pytest.mark.parametrize("name", sorted(reading.EXAMPLES))

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.division import NOT_QUICK, QUICK, is_listed_as_quick, may_contain_quick_tests
+from tests.division import LARGE_PACKAGES, is_costly, is_light_file, may_contain_quick_tests
 
 ROOT = Path(__file__).parents[2]
 CONFTEST = """
@@ -75,23 +75,27 @@ def test_make_check_skips_tests_that_need_torch_or_a_program(tmp_path: Path) -> 
     assert "starts a program" in output
 
 
-@pytest.mark.parametrize("entry", [*QUICK, *NOT_QUICK])
-def test_a_renamed_test_cannot_leave_make_test_unnoticed(entry: str) -> None:
-    path, _, test = entry.partition("::")
-    assert (ROOT / path).exists()
-    if test:
-        assert f"def {test}(" in (ROOT / path).read_text()
+def test_a_test_is_costly_through_its_helpers_and_commands() -> None:
+    assert is_costly(test_only_the_cases_that_ci_leaves_out_are_full)
+    assert is_costly(types_a_command)
+    assert not is_costly(passed)
+
+
+def types_a_command() -> None:
+    print("fedbus", "simulate")
 
 
 def test_make_test_reads_only_the_files_with_quick_tests() -> None:
-    assert is_listed_as_quick("tests/unit/data/test_idx.py::test_any[case]")
-    assert not is_listed_as_quick("tests/commands/test_federation.py::test_any")
-    for path in ("tests/commands", "tests/commands/test_federation.py", "tests/unit/data/test_idx.py"):
-        assert may_contain_quick_tests(path)
-    for path in (
-        "tests/installed",
-        "tests/commands/test_demo.py",
-        "tests/unit/artifacts",
-        "tests/units",
-    ):
-        assert not may_contain_quick_tests(path)
+    for path in ("commands", "commands/test_federation.py", "unit/data/test_idx.py"):
+        assert may_contain_quick_tests(ROOT / "tests" / path)
+    for path in ("commands/test_demo.py", "unit/artifacts", "unit/artifacts/test_progress.py"):
+        assert not may_contain_quick_tests(ROOT / "tests" / path)
+    assert not is_light_file(ROOT / "tests/commands/test_federation.py")
+
+
+@pytest.mark.full
+def test_the_quick_tests_are_found_without_a_large_package() -> None:
+    check = "import sys, pytest; pytest.main(['-m', 'quick', '--collect-only', '-qq']); print(*sys.modules)"
+    modules = subprocess.check_output([sys.executable, "-c", check], cwd=ROOT, text=True).splitlines()[-1].split()
+    assert "tests.commands.test_main_job" in modules
+    assert set(modules) & set(LARGE_PACKAGES) == set()

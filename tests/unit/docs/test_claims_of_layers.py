@@ -16,6 +16,7 @@ SOURCES = [
     for path in (ROOT / building).rglob("*.py")
 ]
 _SUBJECT = re.compile(r"(ev|dlq|hb|progress|token)\.[\w*>{]")
+_MAY_HAVE_SUBJECT = re.compile(r"""["'}](ev|dlq|hb|progress|token)\.""")
 
 
 def texts(path: Path) -> Iterator[str]:
@@ -30,7 +31,9 @@ def test_only_one_module_builds_subjects() -> None:
     builders = {
         str(path.relative_to(ROOT))
         for path in SOURCES
-        if any(_SUBJECT.match(text) or text in ("ev.", "dlq.") for text in texts(path))
+        # Parsing all files would take ten seconds.
+        if _MAY_HAVE_SUBJECT.search(path.read_text())
+        and any(_SUBJECT.match(text) or text in ("ev.", "dlq.") for text in texts(path))
     }
     assert builders == {"bus/schemas/subjects.py"}
 

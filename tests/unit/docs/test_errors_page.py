@@ -18,11 +18,15 @@ ROOT = Path(__file__).parents[3]
 PACKAGES = ("agents", "artifacts", "bus", "data", "fedbus")
 _CODED_CALLS = {"ProtocolError": 0, "UpdateRefusedError": 0, "AccessRefusedError": 0, "ErrorMessage": None}
 """Calls whose code is an argument: its position, or none where it is always named."""
+_MAY_HAVE_CODE = re.compile(rf"^ +code = |({'|'.join(_CODED_CALLS)})\(", re.MULTILINE)
+"""Parsing all files would take ten seconds."""
 
 
 def _codes() -> Iterator[str]:
     for package in PACKAGES:
         for path in (ROOT / package).rglob("*.py"):
+            if not _MAY_HAVE_CODE.search(path.read_text()):
+                continue
             for node in nodes_of(path):
                 if isinstance(node, ast.ClassDef) and node.name.endswith("Error"):
                     yield from _code_of_class(node)

@@ -19,8 +19,8 @@ from fedbus.agents.core.learning.encodings import NonFiniteUpdateError
 from fedbus.agents.core.learning.task_types import TaskTypeUnknownError
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.engines import EngineUnavailableError, EngineUnknownError
-from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
 from fedbus.artifacts.errors import EngineError
 from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.schemas.values import Ref
@@ -28,7 +28,7 @@ from fedbus.data.user_dataset import encode_examples
 from tests.conftest import needs_ort_training
 from tests.support.decoding import decode_update
 
-MANIFEST = json.loads((DEFAULT_DIRECTORY / "manifest.json").read_text())
+MANIFEST = json.loads((DEFAULT_ARTIFACTS / "manifest.json").read_text())
 
 
 class Objects:
@@ -55,7 +55,7 @@ class Objects:
 def objects(tmp_path: Path) -> Objects:
     store = Objects(tmp_path)
     for file in MANIFEST["files"].values():
-        store.put((DEFAULT_DIRECTORY / file["path"]).read_bytes() if file else b"")
+        store.put((DEFAULT_ARTIFACTS / file["path"]).read_bytes() if file else b"")
     return store
 
 
@@ -64,7 +64,7 @@ def a_task(objects: Objects, *, manifest: dict[str, Any] | None = None, **spec: 
         "run": "r",
         "round": 1,
         "artifacts": objects.put(json.dumps(MANIFEST | (manifest or {})).encode()),
-        "base_model": objects.put((DEFAULT_DIRECTORY / "trainable.f32").read_bytes()),
+        "base_model": objects.put((DEFAULT_ARTIFACTS / "trainable.f32").read_bytes()),
         "learning_rate": 0.03,
         "epochs": 1,
         "augmentations": 1,
@@ -143,7 +143,7 @@ async def test_a_failed_prefetch_raises_the_error_without_a_group(tmp_path: Path
 
     objects = Emptied(tmp_path)
     for file in MANIFEST["files"].values():
-        objects.put((DEFAULT_DIRECTORY / file["path"]).read_bytes() if file else b"")
+        objects.put((DEFAULT_ARTIFACTS / file["path"]).read_bytes() if file else b"")
     task = a_task(objects)
     trainer = EngineTrainer(objects)  # type: ignore[arg-type]
     await trainer.prepare(task)
@@ -156,7 +156,7 @@ async def test_a_failed_prefetch_raises_the_error_without_a_group(tmp_path: Path
 @pytest.mark.parametrize("hostile", ["odd base", "short base", "base of NaN", "pictures", "channels", "labels", "no"])
 async def test_a_task_that_does_not_fit_is_refused_with_a_typed_error(objects: Objects, hostile: str) -> None:
     task = a_task(objects)
-    base = (DEFAULT_DIRECTORY / "trainable.f32").read_bytes()
+    base = (DEFAULT_ARTIFACTS / "trainable.f32").read_bytes()
     shapes = {"pictures": (4, 13, 57, 1), "channels": (4, 28, 28, 3)}
     bases = {"odd base": base[:-1], "short base": base[:-4], "base of NaN": b"\xff" * len(base), "no": b""}
     if hostile in bases:

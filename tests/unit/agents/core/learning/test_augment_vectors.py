@@ -12,14 +12,12 @@ from fedbus.agents.core.client_protocol.frames import parse_client_message, pars
 from fedbus.agents.core.client_protocol.messages import ClientMessage, ServerMessage
 from tests.vectors.make_vectors import FOLDER, all_vectors
 
-NAMES = sorted(all_vectors())
 
-
-@pytest.mark.parametrize("name", NAMES)
-def test_vectors_are_up_to_date(name: str) -> None:
-    recorded = json.loads((FOLDER / f"{name}.json").read_text(encoding="utf-8"))
-    computed = json.loads(json.dumps(all_vectors()[name]))
-    assert recorded == computed, "run `python -m tests.vectors.make_vectors` and have the browser client follow"
+def test_vectors_are_up_to_date() -> None:
+    for name, cases in all_vectors().items():
+        recorded = json.loads((FOLDER / f"{name}.json").read_text(encoding="utf-8"))
+        advice = f"{name}: run `python -m tests.vectors.make_vectors` and have the browser client follow"
+        assert recorded == json.loads(json.dumps(cases)), advice
 
 
 @pytest.mark.parametrize(

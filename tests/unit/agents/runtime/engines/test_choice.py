@@ -12,6 +12,7 @@ import pytest
 
 import fedbus.agents.runtime.engines
 from fedbus.agents.core.learning.interfaces import Engine
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.engines import (
     EngineMalformedError,
     EngineUnavailableError,
@@ -19,7 +20,6 @@ from fedbus.agents.runtime.engines import (
     choose,
     engines,
 )
-from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
 from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
 from tests.conftest import needs_ort_training
 
@@ -79,7 +79,7 @@ def test_the_error_for_an_unusable_engine_has_the_reason(
 
 @needs_ort_training
 def test_the_bundled_artifacts_have_files_for_native_training() -> None:
-    offered = load_manifest(DEFAULT_DIRECTORY).offered
+    offered = load_manifest(DEFAULT_ARTIFACTS).offered
     assert choose(offered=offered).name == "onnxruntime"
     assert {"onnxruntime", "ort-training"} <= engines().keys()
 

@@ -10,13 +10,13 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.interfaces import Engine
 from fedbus.agents.core.learning.task_types import open_task_type
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.engines import choose, engines
-from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
 from fedbus.artifacts.manifest import ArtifactManifest, artifact_paths, load_manifest
 from fedbus.bus.errors import FedbusError
 
-MANIFEST = load_manifest(DEFAULT_DIRECTORY)
-BASE = np.fromfile(DEFAULT_DIRECTORY / MANIFEST.files["trainable"].path, "<f4").astype(np.float32)
+MANIFEST = load_manifest(DEFAULT_ARTIFACTS)
+BASE = np.fromfile(DEFAULT_ARTIFACTS / MANIFEST.files["trainable"].path, "<f4").astype(np.float32)
 KIND = open_task_type(MANIFEST.kind, MANIFEST.model)
 IMAGES = np.random.default_rng(5).integers(0, 256, (4, 28, 28, 1), np.uint8)
 LABELS = np.array([7, 0, 3, 7])
@@ -37,7 +37,7 @@ def engine(request: pytest.FixtureRequest) -> Engine:
     obstacle = engines()[request.param].rejection_reason()
     if obstacle is not None:
         pytest.skip(obstacle)
-    return open_named(request.param, MANIFEST, DEFAULT_DIRECTORY)
+    return open_named(request.param, MANIFEST, DEFAULT_ARTIFACTS)
 
 
 def features(engine: Engine, images: NDArray[np.uint8] = IMAGES) -> NDArray[np.float32]:
@@ -110,7 +110,7 @@ def test_a_task_is_independent_of_the_previous_one(engine: Engine) -> None:
 
 
 def test_two_engines_give_the_same_bits(engine: Engine, request: pytest.FixtureRequest) -> None:
-    other = open_named(request.node.callspec.params["engine"], MANIFEST, DEFAULT_DIRECTORY)
+    other = open_named(request.node.callspec.params["engine"], MANIFEST, DEFAULT_ARTIFACTS)
     assert np.array_equal(train(engine), train(other))
 
 

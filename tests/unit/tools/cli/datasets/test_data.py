@@ -15,7 +15,7 @@ from PIL import Image
 from typer.main import get_command
 from typer.testing import CliRunner, Result
 
-from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import ExchangeError, PartitionError, PreparationError, SourceMissingError
 from fedbus.data.fashion_mnist import USERS
@@ -32,7 +32,7 @@ def test_prepare_takes_the_models_resolution_and_says_what_it_left_out(tmp_path:
     save(picture(1), tmp_path / "in" / "bag" / "1.jpg")
     save(picture(2), tmp_path / "in" / "spoon [bold]" / "2.jpg")
     (tmp_path / "in" / "note.txt").write_text("text")
-    result = run("prepare", tmp_path / "in", "--out", tmp_path / "out", "--artifacts", DEFAULT_DIRECTORY)
+    result = run("prepare", tmp_path / "in", "--out", tmp_path / "out", "--artifacts", DEFAULT_ARTIFACTS)
     assert result.exit_code == 0, result.exception
     assert "2 images of 28x28x1, 1 labelled with one of 10 classes" in result.stdout
     assert "skipped note.txt" in result.stdout
@@ -67,7 +67,7 @@ def test_an_option_for_new_models_is_refused_with_a_given_format_and_noted_for_t
     (tmp_path / "a.csv").write_text("a,y\n" + "1,2\n3,4\n" * 9)
     command = ("prepare", tmp_path / "a.csv", "-o", tmp_path / "out", "--for-new-model")
     for option in ("--artifacts", "--like"):
-        refused = run(*command, option, DEFAULT_DIRECTORY)
+        refused = run(*command, option, DEFAULT_ARTIFACTS)
         assert refused.exit_code == 2
         assert f"but {option} sets it" in refused.stderr
     assert not (tmp_path / "out").exists()
@@ -261,7 +261,7 @@ def test_export_and_import_give_the_same_images_and_labels(tmp_path: Path) -> No
     assert run("export", USERS, "-o", tmp_path / "files").exit_code == 0
     labels = json.loads((tmp_path / "files" / LABELS_NAME).read_text())
     assert labels["train-40000"] == "sneaker"
-    result = run("import", tmp_path / "files", "-o", tmp_path / "back", "--model", DEFAULT_DIRECTORY)
+    result = run("import", tmp_path / "files", "-o", tmp_path / "back", "--model", DEFAULT_ARTIFACTS)
     assert result.exit_code == 0, result.exception
     before, after = load_dataset(USERS), load_dataset(tmp_path / "back")
     assert np.array_equal(before.images, after.images)
@@ -312,7 +312,7 @@ def test_labels_that_are_no_class_or_several_are_named(tmp_path: Path) -> None:
     save(picture(2), tmp_path / "in" / "bag" / "2.jpg")
     assert run("prepare", tmp_path / "in", "-o", tmp_path / "plain").exit_code == 0
     assert run("export", tmp_path / "plain", "-o", tmp_path / "files").exit_code == 0
-    result = run("import", tmp_path / "files", "-o", tmp_path / "back", "--model", DEFAULT_DIRECTORY)
+    result = run("import", tmp_path / "files", "-o", tmp_path / "back", "--model", DEFAULT_ARTIFACTS)
     assert "1 labelled with one of 10 classes" in result.stdout
     assert "no label for images of these classes, which the model does not have: spoon" in result.stdout
 
