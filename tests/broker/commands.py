@@ -6,7 +6,7 @@ import tempfile
 from pathlib import Path
 
 from fedbus.bus.broker.server import EmbeddedServer
-from tests.commands.conftest import Shell, shared_forks
+from tests.commands.conftest import Shell
 from tests.commands.program import COMMAND
 
 WITHIN_S = 120.0
@@ -15,7 +15,7 @@ WITHIN_S = 120.0
 async def run_module(*words: str, **variables: str) -> tuple[int, str]:
     """Run ``python -m WORDS`` with further environment variables, and return its exit code and output."""
     with tempfile.TemporaryDirectory() as folder:
-        shell = Shell(Path(folder), shared_forks())
+        shell = Shell(Path(folder))
         try:
             running = await shell.start_module(*words, **variables)
             return await running.ended(within_s=WITHIN_S), running.said

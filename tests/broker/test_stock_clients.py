@@ -26,7 +26,7 @@ from fedbus.bus.schemas.values import Ref
 from fedbus.data.user_dataset import encode_examples
 from fedbus.tools.cli.main import app
 from tests.broker.bus.test_permissions import logged_in
-from tests.commands.conftest import ROOT, Shell, shared_forks
+from tests.commands.conftest import ROOT, Shell
 from tests.conftest import wait_for
 from tests.support.builders import config, labelled, run_started
 
@@ -51,7 +51,7 @@ async def operator(server: EmbeddedServer) -> AsyncIterator[Bus]:
 @pytest.fixture
 async def shell(tmp_path: Path) -> AsyncIterator[Shell]:
     (tmp_path / "node_modules").symlink_to(ROOT / "browser_client" / "node_modules")
-    shell = Shell(tmp_path, shared_forks())
+    shell = Shell(tmp_path)
     yield shell
     await shell.close()
 

@@ -12,7 +12,7 @@ from playwright.async_api import Browser, expect
 
 from fedbus.tools.analysis.report.write import render_html
 from tests.browser.test_dashboard import AXE, go, problems_of
-from tests.commands.conftest import Shell, shared_forks
+from tests.commands.conftest import Shell
 from tests.commands.federation import Federation
 
 pytestmark = [pytest.mark.asyncio(loop_scope="session"), pytest.mark.large]
@@ -21,7 +21,7 @@ LACKING = re.compile("label|misclassified|deadline|photo|in this tab|rejected up
 
 @pytest_asyncio.fixture(loop_scope="session")
 async def shell(tmp_path: Path, client_page: Path) -> AsyncIterator[Shell]:
-    shell = Shell(tmp_path, shared_forks())
+    shell = Shell(tmp_path)
     shell.environment["FEDBUS_GATEWAY_STATIC_DIR"] = str(client_page)
     yield shell
     await shell.close()

@@ -17,7 +17,7 @@ import fedbus
 from fedbus.bus.broker.cluster import free_ports
 from fedbus.bus.process.tasks import gather_or_cancel
 from fedbus.tools.system import AGENTS
-from tests.commands.conftest import Running, Shell, shared_forks
+from tests.commands.conftest import Running, Shell
 from tests.conftest import wait_for
 
 pytestmark = [pytest.mark.large, pytest.mark.timeout(300), pytest.mark.asyncio(loop_scope="session")]
@@ -122,7 +122,7 @@ class Views:
 @contextlib.asynccontextmanager
 async def started_server(folder: Path, page: Path) -> AsyncIterator[Server]:
     broker_port, gateway_port = free_ports(2)
-    server = Server(Shell(folder, shared_forks()), broker_port)
+    server = Server(Shell(folder), broker_port)
     server.shell.environment |= {
         "FEDBUS_GATEWAY_PORT": str(gateway_port),
         "FEDBUS_GATEWAY_URL": f"http://127.0.0.1:{gateway_port}",

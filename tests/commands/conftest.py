@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import atexit
 import contextlib
 import itertools
 import os
@@ -11,16 +10,16 @@ import signal
 import socket
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
-from functools import cache
 from pathlib import Path
 
 import pytest
 
 from fedbus.tools.system import local_system
 from tests import warm_python
-from tests.commands.forked import CommandForks, ForkedProcess
+from tests.commands import launcher
 from tests.commands.program import COMMAND
 from tests.conftest import wait_for
+from tests.warm_python import ForkedProcess, WarmPython
 
 ROOT = Path(__file__).parents[2]
 
@@ -81,9 +80,8 @@ def command_environment() -> dict[str, str]:
 class Shell:
     """Runs commands in one folder; what still runs when the test ends is killed."""
 
-    def __init__(self, folder: Path, forks: CommandForks) -> None:
+    def __init__(self, folder: Path) -> None:
         self.folder = folder
-        self.forks = forks
         self._running: list[Running] = []
         # A program that is still starting has a log, but is not in that list yet.
         self._log_numbers = itertools.count()
@@ -95,12 +93,14 @@ class Shell:
 
     async def start_module(self, *words: str, **environment: str) -> Running:
         """Start ``python -m WORDS``."""
-        return self.start_fork(self.forks, *words, **environment)
+        return self.start_fork(warm_python.of_checkout(), *words, **environment)
 
-    def start_fork(self, forks: CommandForks, *words: str, **environment: str) -> Running:
+    def start_fork(self, server: WarmPython, *words: str, **environment: str) -> Running:
         """Start ``python -m WORDS`` with the Python and the modules of this fork server."""
         log = self._next_log()
-        process = forks.start(self.folder, words, {**self.environment, **environment}, log)
+        process = server.start(
+            self.folder, ("tests.commands.program", *words), {**self.environment, **environment}, log
+        )
         self._running.append(Running(process, log))
         return self._running[-1]
 
@@ -142,27 +142,15 @@ class Shell:
             await one.process.wait()
 
 
-def shared_forks() -> CommandForks:
-    """Return this process's fork server. It has imported torch if the test has asked for ``programs_with_torch``."""
-    return _forks_with(warm_python.chosen_imports())
-
-
-@cache
-def _forks_with(imports: str) -> CommandForks:
-    forks = CommandForks(command_environment() | warm_python.variables(imports))
-    atexit.register(forks.close)
-    return forks
-
-
 @pytest.fixture(autouse=True)
 def warm_launcher(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let a fedbus that runs in the test's process start its agents without importing them again."""
-    monkeypatch.setattr(local_system, "launcher", lambda: shared_forks().launcher())
+    monkeypatch.setattr(local_system, "launcher", launcher.warm_launcher)
 
 
 @pytest.fixture
 async def shell(tmp_path: Path) -> AsyncIterator[Shell]:
-    one = Shell(tmp_path, shared_forks())
+    one = Shell(tmp_path)
     try:
         yield one
     finally:

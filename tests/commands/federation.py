@@ -15,6 +15,7 @@ import pandas as pd
 from fedbus.agents.core.schemas.events import RunFinished
 from fedbus.bus.schemas.envelope import parse_event
 from tests.commands.conftest import Running, Shell
+from tests.upgrade.releases import TODAY, Version
 
 STUDY = """
 import pathlib, time
@@ -91,9 +92,9 @@ class Federation:
         self.url = lines[0][0]
         self.tokens |= {name: token for name, (_, token) in zip(names, lines, strict=True)}
 
-    async def join(self, name: str, *options: str, url: str = "") -> Running:
+    async def join(self, name: str, *options: str, url: str = "", version: Version = TODAY) -> Running:
         words = ("--token", self.tokens[name], "--data", f"{name}.csv", "-o", name, *options)
-        self.sites[name] = await self.shell.start("site", "join", url or self.url, *words)
+        self.sites[name] = await version.start(self.shell, "site", "join", url or self.url, *words)
         await self.sites[name].says("is connected")
         return self.sites[name]
 

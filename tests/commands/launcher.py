@@ -1,9 +1,9 @@
-"""Give a running fedbus a fork server that is itself a fork, so that it need not import the agents again.
+"""Make the fork server of a running fedbus a fork itself, so that it need not import the agents again.
 
 Such a server talks through a socket instead of two pipes, and ends when the socket is closed.
 ``python -m tests.commands.launcher PATH`` runs one that connects to this path.
 
-This module imports nothing of the tests, because they change environment variables. It also runs with released
+This module imports nothing of the tests that changes environment variables. It also runs with released
 versions of fedbus, so it imports modules by their old names.
 """
 
@@ -14,11 +14,14 @@ import contextlib
 import os
 import socket
 import sys
+import tempfile
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
+from pathlib import Path
 
 from fedbus.agents.tools.system import fork_server, local_system, processes
 from fedbus.bus.process.tasks import background
+from tests import warm_python
 
 try:
     from fedbus.agents.tools.system import launching
@@ -50,6 +53,22 @@ async def launcher_on(connection: socket.socket) -> AsyncIterator[launching.Laun
     with contextlib.closing(server.stdin):
         async with background(client.listen()):
             yield launching.Launcher(client)
+
+
+@contextlib.asynccontextmanager
+async def warm_launcher() -> AsyncIterator[launching.Launcher]:
+    """Yield a launcher for a fedbus that runs in the process of a test."""
+    with tempfile.TemporaryDirectory(dir="/tmp") as folder, socket.socket(socket.AF_UNIX) as listener:
+        path = f"{folder}/socket"
+        listener.bind(path)
+        listener.listen()
+        listener.setblocking(False)
+        await asyncio.to_thread(
+            warm_python.of_checkout().start, Path.cwd(), (__name__, path), os.environ, Path(os.devnull)
+        )
+        connection, _ = await asyncio.get_running_loop().sock_accept(listener)
+    async with launcher_on(connection) as launcher:
+        yield launcher
 
 
 def serve(connection: socket.socket) -> None:

@@ -17,7 +17,7 @@ from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.tokens import id_of
 from fedbus.bus.schemas.values import Ref
 from fedbus.tools.run_control.accountability import local_user
-from tests.commands.conftest import Shell, shared_forks
+from tests.commands.conftest import Shell
 from tests.commands.federation import STUDY, Federation, only
 from tests.conftest import wait_for
 from tests.support.downloads import path_of
@@ -28,7 +28,7 @@ FIT = ("--like", "schema.json", "--model", "linear")
 @pytest.fixture
 async def laptop(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Shell]:
     """Return a shell in a folder that knows nothing of the broker."""
-    shell = Shell(tmp_path_factory.mktemp("laptop"), shared_forks())
+    shell = Shell(tmp_path_factory.mktemp("laptop"))
     yield shell
     await shell.close()
 

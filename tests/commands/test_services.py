@@ -66,7 +66,7 @@ class Service:
 
     async def run(self, *words: str) -> str:
         """Run an operator's command in the service's folder, and return its output."""
-        shell = Shell(self.folder, self._shell.forks)
+        shell = Shell(self.folder)
         try:
             return await shell.run(*words)
         finally:

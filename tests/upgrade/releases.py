@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import atexit
 import shutil
 import subprocess
 import sys
@@ -10,20 +9,25 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import cache, partial
 from pathlib import Path
+from uuid import uuid4
 
 import pytest
 
-from tests.commands.conftest import Running, Shell, command_environment, shared_forks
-from tests.commands.forked import CommandForks
+from tests import warm_python
+from tests.commands.conftest import Running, Shell
 from tests.commands.program import COMMAND
 from tests.conftest import BuiltOnce
 
 ROOT = Path(__file__).parents[2]
-COMMITS = ("6a2ee15", "819cc67", "65950f01", "c6f98618", "09d6d0dc", "9026a199")
+COMMITS = ("6a2ee15", "819cc67", "65950f01", "c6f98618", "09d6d0dc", "9026a199", "c3590a83f")
 EARLY = COMMITS[:3]
 """The modules of these commits have other names than today's, so the tests cannot fork their commands."""
 WITH_STORED_DATA = "c6f98618"
 """From this commit on, users also have datasets, artifacts, label files, helpers and saved models that must open."""
+COMMAND_LINES = ("fedbus.tools.cli", "fedbus.agents.tools.cli", "fedbus.agents.cli", "agents.tools.cli", "agents.cli")
+"""The names that the package of the command line has had, the newest first."""
+RUN_S = 240
+"""Seconds for a command. It may have to wait for its fork server, and to build a model."""
 FOLDERS = {"agents", "artifacts", "bus", "data", "fedbus"}
 FILES = {"pyproject.toml", "setup.py", "constraints.txt", "README.md", "LICENSE"}
 
@@ -40,7 +44,7 @@ class Version:
 
     python: Path
     source: Path | None = None
-    forks: Callable[[], CommandForks] | None = None
+    forks: Callable[[], warm_python.WarmPython] | None = None
 
     @property
     def environment(self) -> dict[str, str]:
@@ -51,12 +55,8 @@ class Version:
     def program(self) -> tuple[str, ...]:
         if self.source is None:
             return (str(self.python.with_name("fedbus")),)
-        package = "fedbus.agents" if (self.source / "fedbus" / "agents").exists() else "agents"
-        return (
-            str(self.python),
-            "-m",
-            f"{package}.tools.cli" if (self.source / "agents/tools").exists() else f"{package}.cli",
-        )
+        module = next(name for name in COMMAND_LINES if self.source.joinpath(*name.split(".")).is_dir())
+        return (str(self.python), "-m", module)
 
     async def start(self, shell: Shell, *words: str, **environment: str) -> Running:
         """Start this version's ``fedbus WORDS``."""
@@ -64,19 +64,18 @@ class Version:
             return await shell.start_program(*self.program, *words, **self.environment, **environment)
         return shell.start_fork(self.forks(), COMMAND, *words, **self.environment, **environment)
 
-    def forking(self) -> Version:
-        """Return this version with commands that are forked, from a server that the first of them starts."""
+    async def run(self, shell: Shell, line: str, **environment: str) -> str:
+        """Return what this version's ``fedbus LINE`` says. It has to succeed."""
+        running = await self.start(shell, *line.split(), **environment)
+        assert await running.ended(within_s=RUN_S) == 0, running.said
+        return running.said
 
-        @cache
-        def forks() -> CommandForks:
-            server = CommandForks(command_environment() | self.environment, python=self.python)
-            atexit.register(server.close)
-            return server
-
-        return replace(self, forks=forks)
+    def forking(self, name: str = "") -> Version:
+        """Return this version with forked commands. The first starts their server, which workers share by its name."""
+        return replace(self, forks=partial(warm_python.of_version, name or uuid4().hex, self.python, self.environment))
 
 
-TODAY = Version(Path(sys.executable), ROOT, shared_forks)
+TODAY = Version(Path(sys.executable), ROOT, warm_python.of_checkout)
 
 
 def is_known(commit: str) -> bool:
@@ -119,4 +118,4 @@ def source_of(commit: str, folder: Path) -> Path:
 def released(commit: str, built_once: BuiltOnce) -> Version:
     """Return the commit, with today's packages. All tests share its folder, and must not change it."""
     version = Version(TODAY.python, built_once(f"release-{commit}", partial(source_of, commit)))
-    return version if commit in EARLY else version.forking()
+    return version if commit in EARLY else version.forking(commit)

@@ -20,21 +20,16 @@ async def start(shell: Shell, version: Version, line: str, **environment: str) -
     return await version.start(shell, *line.split(), **environment)
 
 
-async def run(shell: Shell, version: Version, line: str, **environment: str) -> None:
-    running = await start(shell, version, line, **environment)
-    assert await running.ended(within_s=120) == 0, running.said
-
-
 @pytest.mark.parametrize("commit", COMMITS[1:])
 @pytest.mark.in_ci(COMMITS[-1])
 async def test_agents_continue_a_run_after_the_streams_are_updated(
     commit: str, shell: Shell, built_once: BuiltOnce
 ) -> None:
     old = released(commit, built_once)
-    await run(shell, old, "nats-config -o .")
+    await old.run(shell, "nats-config -o .")
     broker = {"NATS_URL": await start_broker(shell)}
     line = "run start --name open --users 2 --images 2 --rounds 1 --go"
-    await run(shell, old, line, **broker, **login(shell.folder, "cli.env"))
+    await old.run(shell, line, **broker, **login(shell.folder, "cli.env"))
     await shell.close()
 
     await shell.run("nats-config", "-o", ".", "--force")
@@ -58,7 +53,7 @@ async def test_one_command_removes_the_dead_letters_of_an_older_site(shell: Shel
     address = re.findall(r"nats://[^'\s]+", await shell.run("env", "site"))[0]
     assert old.source is not None
     sample = next(old.source.glob("data/**/users/manifest.json")).parent
-    await run(shell, old, f"site prepare {sample} --name lyon --users 2 --images 2 -o lyon")
+    await old.run(shell, f"site prepare {sample} --name lyon --users 2 --images 2 -o lyon")
     site = await start(shell, old, f"site up lyon --port 0 --hub {address}")
     await site.says("http://")
     await hub.stop()

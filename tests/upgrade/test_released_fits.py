@@ -16,7 +16,6 @@ from tests.commands.federation import Federation
 from tests.conftest import BuiltOnce
 from tests.support.fits import exposed_rows, odds_ratio
 from tests.upgrade.releases import Version, released
-from tests.upgrade.test_released_site import join
 
 pytestmark = [pytest.mark.upgrade, pytest.mark.timeout(400)]
 SITES = ("bern", "lyon", "oslo")
@@ -52,7 +51,9 @@ def write_tables(shell: Shell) -> None:
 async def test_a_result_that_a_released_site_may_have_changed_says_so_first(shell: Shell, old: Version) -> None:
     federation = await Federation.of(shell, *SITES)
     write_tables(shell)
-    lyon, *_ = await asyncio.gather(join(federation, old, "lyon"), federation.join("bern"), federation.join("oslo"))
+    lyon, *_ = await asyncio.gather(
+        federation.join("lyon", version=old), federation.join("bern"), federation.join("oslo")
+    )
     await shell.run("site", "schema", "--label", "ill")
     await federation.start("odds", "--like", "schema.json", "--model", "linear")
     watched = await shell.run("watch", "odds")

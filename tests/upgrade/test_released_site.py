@@ -10,7 +10,7 @@ import signal
 import pytest
 
 from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, UserEvaluated, UserJoined
-from tests.commands.conftest import Running, Shell
+from tests.commands.conftest import Shell
 from tests.commands.conftest import shell as shell
 from tests.commands.federation import STUDY, Federation, only, patients
 from tests.conftest import BuiltOnce, wait_for
@@ -27,22 +27,11 @@ def old(built_once: BuiltOnce) -> Version:
     return released("09d6d0dc", built_once)
 
 
-async def start(shell: Shell, version: Version, *words: str) -> Running:
-    return await shell.start_program(*version.program, *words, **version.environment)
-
-
-async def join(federation: Federation, version: Version, name: str, *options: str) -> Running:
-    words = ("--token", federation.tokens[name], "--data", f"{name}.csv", "-o", name, *options)
-    site = await start(federation.shell, version, "site", "join", federation.url, *words)
-    await site.says("is connected")
-    return site
-
-
 async def test_a_released_site_trains_beside_one_of_today_and_its_folder_continues(shell: Shell, old: Version) -> None:
     federation, folder = await Federation.of(shell, "bern", "lyon"), shell.folder
 
     # The suggested model for tables, whose schema and artifacts come from today's version.
-    bern, lyon = await asyncio.gather(join(federation, old, "bern"), federation.join("lyon"))
+    bern, lyon = await asyncio.gather(federation.join("bern", version=old), federation.join("lyon"))
     await shell.run("site", "schema", "--label", "ill")
     await federation.start("table", "--like", "schema.json", "--rounds", "2")
     events = await federation.until("table")
@@ -64,7 +53,7 @@ async def test_a_released_site_trains_beside_one_of_today_and_its_folder_continu
     # Own code in a masked run, with a loss below zero and a criterion that the released site does not know.
     study = STUDY.replace('{"accuracy":', '{"spread": float(np.std(logits)), "accuracy":')
     (folder / "study.py").write_text(study.replace("y * logits).mean()}", "y * logits).mean() - 0.65}"))
-    bern, lyon = await asyncio.gather(join(federation, old, "bern", *CODE), federation.join("lyon", *CODE))
+    bern, lyon = await asyncio.gather(federation.join("bern", *CODE, version=old), federation.join("lyon", *CODE))
     await federation.start("masked", *CODE, "--rounds", "2", "--masked", "--min-users", "2", "--best-by", "max:spread")
     events = await federation.until("masked")
     assert [each.updates for each in only(ModelPublished, events)] == [2, 2]
@@ -87,37 +76,32 @@ async def test_a_released_site_trains_beside_one_of_today_and_its_folder_continu
 async def test_a_released_site_keeps_its_place_and_returns_after_a_kill(shell: Shell, old: Version) -> None:
     up = await shell.start("up", "--port", "0", "--nats-port", "0", FEDBUS_GATEWAY_HEARTBEAT_S="1")
     federation = await Federation.around(shell, up, "bern")
-    first = await join(federation, old, "bern", *CODE)
+    first = await federation.join("bern", *CODE, version=old)
     words = ("--token", federation.tokens["bern"], "--data", "bern.csv", "-o", "twin")
-    twin = await start(shell, old, "site", "join", federation.url, *words)
+    twin = await old.start(shell, "site", "join", federation.url, *words)
     assert await twin.ended(within_s=60) == 1
     assert "another process is connected as bern" in twin.said
     assert not federation.sent("twin")
     first.process.send_signal(signal.SIGKILL)
-    await join(federation, old, "bern", *CODE)
+    await federation.join("bern", *CODE, version=old)
     await federation.start("heart", *CODE, "--rounds", "1", "--skip-alone")
     assert (await federation.until("heart"))[-1].status == "completed"
 
 
 async def test_a_site_of_today_trains_with_a_released_coordinator(shell: Shell, old: Version) -> None:
-    async def run(*words: str) -> str:
-        command = await start(shell, old, *words)
-        assert await command.ended(within_s=90) == 0, command.said
-        return command.said
-
-    federation = Federation(shell, await start(shell, old, "up", "--port", "0", "--nats-port", "0"))
+    federation = Federation(shell, await old.start(shell, "up", "--port", "0", "--nats-port", "0"))
     await federation.up.says("Start a run")
-    invitation = re.search(r"fedbus site join (\S+) --token (\S+)", await run("site", "invite", "bern"))
+    invitation = re.search(r"fedbus site join (\S+) --token (\S+)", await old.run(shell, "site invite bern"))
     federation.url, federation.tokens["bern"] = invitation.groups()
     patients(0).to_csv(shell.folder / "bern.csv", index=False)
     bern = await federation.join("bern")
-    assert "the classes are 0, 1" in await run("site", "schema", "--label", "ill")
+    assert "the classes are 0, 1" in await old.run(shell, "site schema --label ill")
     await bern.stop()
 
     # The released version would need torch for a suggested model, and that takes long.
     (shell.folder / "study.py").write_text(STUDY)
     bern = await federation.join("bern", *CODE, "--run", "heart")
-    await run("run", "start", "--name", "heart", "--sites", "all", *CODE, "--rounds", "2", "--start-round")
+    await old.run(shell, "run start --name heart --sites all --code study.py --rounds 2 --start-round")
     assert await bern.ended(within_s=90) == 0, bern.said
     assert "round 2 at this site: accuracy" in bern.said
     assert "the model of round 2 is in" in bern.said
@@ -130,7 +114,7 @@ async def test_a_released_site_trains_a_head_for_texts_and_sends_no_class_sums(
     federation = await Federation.of(shell, "bern", "lyon")
     for seed, name in enumerate(federation.tokens):
         write_messages(shell.folder / f"{name}.csv", seed)
-    bern, _ = await asyncio.gather(join(federation, old, "bern"), federation.join("lyon"))
+    bern, _ = await asyncio.gather(federation.join("bern", version=old), federation.join("lyon"))
     await shell.run("site", "schema", "--label", "label")
     await federation.start("trained", *model, "--rounds", "1")
     assert [each.updates for each in only(ModelPublished, await federation.until("trained"))] == [2]
@@ -151,7 +135,7 @@ async def test_the_folder_of_a_released_site_keeps_its_protections_and_approvals
 ) -> None:
     federation = await Federation.of(shell, "bern")
     options = ("--without", "ward", "--min-count", "15", "--keep-scores")
-    bern = await join(federation, released(commit, built_once), "bern", *options)
+    bern = await federation.join("bern", *options, version=released(commit, built_once))
     await shell.run("site", "schema", "--label", "ill")
     # The first release knows no fits, and a network takes long to build.
     model = ("--rounds", "1") if commit == "09d6d0dc" else ("--model", "additive")

@@ -14,7 +14,7 @@ from tests.commands.conftest import Shell
 from tests.commands.conftest import shell as shell
 from tests.conftest import BuiltOnce, wait_for
 from tests.upgrade.releases import WITH_STORED_DATA, Version, released
-from tests.upgrade.test_own_server import run, start
+from tests.upgrade.test_own_server import start
 
 pytestmark = [pytest.mark.upgrade, pytest.mark.timeout(600)]
 
@@ -38,9 +38,9 @@ async def test_a_table_and_its_model_train_and_their_recording_replays(shell: Sh
     (shell.folder / "rows.csv").write_text("a,b,label\n" + "".join(f"{a},{b},{int(a > b)}\n" for a, b in rows))
     (shell.folder / "model.py").write_text(MODEL)
     simulate = "simulate --artifacts model --data table/users --users 2 --examples 16 --rounds 2 --momentum 0.9"
-    await run(shell, old, "data prepare rows.csv --held-out 0.2 -o table")
-    await run(shell, old, "artifacts build --model model.py:model --train full --data table/users -o model")
-    await run(shell, old, f"{simulate} --strategy fedavgm --include all --record old.jsonl.gz")
+    await old.run(shell, "data prepare rows.csv --held-out 0.2 -o table")
+    await old.run(shell, "artifacts build --model model.py:model --train full --data table/users -o model")
+    await old.run(shell, f"{simulate} --strategy fedavgm --include all --record old.jsonl.gz")
 
     assert "identical to the recorded one" in await shell.run("replay", "old.jsonl.gz")
     assert "completed" in await shell.run(*simulate.split())
@@ -53,8 +53,8 @@ async def test_a_label_file_applies_to_its_images(shell: Shell, old: Version) ->
         path.parent.mkdir(parents=True, exist_ok=True)
         Image.fromarray(np.random.default_rng(seed).integers(0, 256, (28, 28), np.uint8)).save(path)
     (shell.folder / "answers.json").write_text(json.dumps(dict.fromkeys(names, "a dog.")))
-    await run(shell, old, "data prepare photos -o images")
-    await run(shell, old, "data labels match answers.json --dataset images -o labels.json")
+    await old.run(shell, "data prepare photos -o images")
+    await old.run(shell, "data labels match answers.json --dataset images -o labels.json")
 
     await shell.run("data", "labels", "apply", "labels.json", "images")
     assert load_dataset(shell.folder / "images").labels.tolist() == [1] * len(names)
@@ -64,7 +64,7 @@ async def test_a_helper_keeps_its_identity_and_answers_for_a_run_that_it_had_joi
     up = "up --nats-port 0 --port 0"
     before = await start(shell, old, up)
     await before.says("Start a run")
-    await run(shell, old, "run start --name open --users 4 --examples 2 --rounds 1 --min-users 3 --epsilon 8 --force")
+    await old.run(shell, "run start --name open --users 4 --examples 2 --rounds 1 --min-users 3 --epsilon 8 --force")
     (key,) = await wait_for(lambda: list(shell.folder.glob(".fedbus/**/runs/open.*/key")), within_s=60)
     identity = (key.parents[2] / "identity.key").read_bytes()
     assert await before.stop() == 0

@@ -1,7 +1,10 @@
-"""Import modules once, and run the program of each stand-in that connects in a fork.
+"""Import modules once, and run the program of each caller that connects in a fork.
 
 The listening socket is this server's standard input. Its arguments are a module to import, and the process that it must
-not outlive. It forks a watcher for each stand-in, and the watcher forks the process of the program.
+not outlive. It forks a watcher for each caller, and the watcher forks the process of the program.
+
+A caller sends its open files, a ``Request`` as a line of JSON, and then a byte for each signal to forward. It gets a
+line with the program's process id, and one with its exit code.
 
 This module imports nothing of the tests that changes environment variables.
 """
@@ -36,7 +39,7 @@ CHECK_S = 1.0
 
 @dataclass(frozen=True)
 class Request:
-    """What a stand-in was asked to do. ``program`` are the words after ``python`` and its ``flags``."""
+    """A program to run. ``program`` are the words after ``python`` and its ``flags``."""
 
     flags: list[str]
     program: list[str]
@@ -64,36 +67,39 @@ def main() -> None:
     listener = socket.socket(fileno=sys.stdin.fileno())
     listener.settimeout(CHECK_S)
     while os.path.exists(f"/proc/{owner}"):
-        with contextlib.suppress(TimeoutError), listener.accept()[0] as stand_in:
+        with contextlib.suppress(TimeoutError), listener.accept()[0] as caller:
             if os.fork() == 0:
                 listener.detach()
-                _watch(stand_in)
+                _watch(caller)
     os._exit(0)
 
 
-def _watch(stand_in: socket.socket) -> NoReturn:
-    """Start the stand-in's program, and tell the stand-in how it has ended."""
+def _watch(caller: socket.socket) -> NoReturn:
+    """Start the caller's program, and tell the caller how it has ended."""
     try:
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-        _, files, _, _ = socket.recv_fds(stand_in, 1, MAX_DESCRIPTORS)
-        with stand_in.makefile("rb") as stream:
+        _, files, _, _ = socket.recv_fds(caller, 1, MAX_DESCRIPTORS)
+        with caller.makefile("rb") as stream:
             line = stream.readline()
         if (pid := os.fork()) == 0:
-            stand_in.close()
+            os.setsid()
+            # The caller may signal the new process group at once.
+            caller.sendall(f"{os.getpid()}\n".encode())
+            caller.close()
             _become(Request(**json.loads(line)), files)
         for file in files:
             os.close(file)
-        threading.Thread(target=_forward_signals, args=(stand_in, pid), daemon=True).start()
+        threading.Thread(target=_forward_signals, args=(caller, pid), daemon=True).start()
         _, status = os.waitpid(pid, 0)
-        stand_in.sendall(str(os.waitstatus_to_exitcode(status)).encode())
+        caller.sendall(f"{os.waitstatus_to_exitcode(status)}\n".encode())
     finally:
         os._exit(0)
 
 
-def _forward_signals(stand_in: socket.socket, pid: int) -> None:
-    """Send the program the signals that its stand-in gets. Kill it when the stand-in is killed."""
+def _forward_signals(caller: socket.socket, pid: int) -> None:
+    """Send the program the signals that its caller gets. Kill it when the caller is killed."""
     with contextlib.suppress(OSError):
-        while number := stand_in.recv(1):
+        while number := caller.recv(1):
             os.kill(pid, ord(number))
     with contextlib.suppress(ProcessLookupError):
         os.kill(pid, signal.SIGKILL)
@@ -103,7 +109,6 @@ def _become(request: Request, files: list[int]) -> NoReturn:
     """Run the program in this process, and end as Python does."""
     code = 1
     try:
-        os.setsid()
         signal.signal(signal.SIGINT, signal.default_int_handler)
         _take_over_files(files, request.descriptors)
         _take_over_variables(request.variables)
@@ -128,7 +133,7 @@ def _become(request: Request, files: list[int]) -> NoReturn:
 
 
 def _take_over_files(files: list[int], numbers: list[int]) -> None:
-    """Give the received files the numbers that they had in the stand-in."""
+    """Give the received files the numbers that they had in the caller."""
     # A file may have arrived with the number that another one needs.
     out_of_the_way = [fcntl.fcntl(file, fcntl.F_DUPFD, max(*files, *numbers) + 1) for file in files]
     for file in files:
@@ -139,14 +144,11 @@ def _take_over_files(files: list[int], numbers: list[int]) -> None:
 
 
 def _take_over_variables(variables: dict[str, str]) -> None:
+    """Set the variables, and let the modules read them again that did so during their import."""
     os.environ.clear()
     os.environ.update(variables)
-    forget_variables()
-
-
-def forget_variables() -> None:
-    """Let the modules of a fork read their variables again. They have those of the process that imported them."""
     tempfile.tempdir = None
+    sys.modules["fedbus.bus.process.crash_points"].arm()
     if hub := sys.modules.get("huggingface_hub.constants"):
         importlib.reload(hub)
 

@@ -1,7 +1,6 @@
 """Let a fork of the warm server run this Python's program, and end as that fork ends.
 
-Python runs this file while it starts. It sends the server its open files, arguments, variables and folder. Then it
-sends a byte for each signal that it gets, until the server answers with the exit code.
+Python runs this file while it starts. ``server.py`` describes the messages.
 """
 
 import contextlib
@@ -34,7 +33,9 @@ def run_elsewhere(flags: list[str], program: list[str]) -> int:
     # The other end of a pipe must notice when the program closes it.
     for descriptor in descriptors:
         os.close(descriptor)
-    return int(server.recv(16) or 1)
+    with server.makefile("rb") as answers:
+        _process_id, code = answers.readline(), answers.readline()
+    return int(code or 1)
 
 
 def main() -> None:

@@ -17,6 +17,7 @@ from fedbus.bus.recording.files import read_needed_objects
 from fedbus.tools.analysis.replay import replay_run
 from fedbus.tools.analysis.verify import verify_run
 from fedbus.tools.run_control.run_setup import start_run
+from tests import warm_python
 from tests.broker.agents_at_work import BODIES, DEADLINE_S, answer_all, events, of, running, small
 from tests.broker.aggregator.at_work import (
     MODULE,
@@ -28,7 +29,6 @@ from tests.broker.aggregator.at_work import (
     submit_all,
     until_model,
 )
-from tests.commands.conftest import shared_forks
 from tests.support.builders import model_digest, rounds_of
 from tests.support.small_data import sources
 
@@ -46,7 +46,7 @@ async def nats(tmp_path: Path) -> AsyncIterator[EmbeddedServer]:
 
 async def fork(variables: dict[str, str], log: Path) -> Process:
     """Start an aggregator without importing its modules again."""
-    return await asyncio.to_thread(shared_forks().start, log.parent, [MODULE], variables, log)
+    return await asyncio.to_thread(warm_python.of_checkout().start, log.parent, [MODULE], variables, log)
 
 
 async def model_of_a_round(bus: Bus) -> ModelPublished:

@@ -1,0 +1,61 @@
+"""The plans, results and sites of c3590a83f, the first release with plans, work with today's coordinator."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+
+import pandas as pd
+import pytest
+
+from fedbus.agents.core.schemas.events import UserJoined
+from tests.commands.conftest import Shell
+from tests.commands.conftest import shell as shell
+from tests.commands.federation import Federation
+from tests.conftest import BuiltOnce
+from tests.support.planned_trial import WHOLE, write_trial
+from tests.upgrade.releases import released
+
+pytestmark = [pytest.mark.upgrade, pytest.mark.timeout(400)]
+PLAN = "run start --sites all --plan plan.toml --start-round --name"
+
+
+async def test_a_plan_keeps_its_results_and_a_waiting_one_ends_with_the_same(
+    shell: Shell, built_once: BuiltOnce
+) -> None:
+    old = released("c3590a83f", built_once)
+    write_trial(shell.folder, WHOLE)
+    before = await old.start(shell, "up", "--port", "0", "--nats-port", "0")
+    await before.says("Start a run")
+    federation = Federation(shell, before)
+    invitations = await old.run(shell, "site invite bern lyon")
+    for name, (url, token) in zip(("bern", "lyon"), re.findall(r"join (\S+) --token (\S+)", invitations), strict=True):
+        federation.url, federation.tokens[name] = url, token
+    operator = (await old.run(shell, "token create --role admin")).split()[0]
+    bern, lyon = await asyncio.gather(federation.join("bern", version=old), federation.join("lyon", version=old))
+
+    # Only lyon has a small cell, so it waits for its operator in each run.
+    await old.run(shell, f"{PLAN} finished")
+    await federation.until("finished", UserJoined, token=operator, user="lyon", problem="undecided")
+    await old.run(shell, "site approve finished --small-cells -o lyon")
+    await lyon.says("finished/report")
+    await old.run(shell, "report finished -o before")
+    await old.run(shell, "record finished -o finished.jsonl")
+    await old.run(shell, f"{PLAN} waiting")
+    await federation.until("waiting", UserJoined, token=operator, user="lyon", problem="undecided")
+    await lyon.stop()
+    assert await before.stop() == 0
+
+    # The coordinator and lyon upgrade, and bern does not.
+    await (await shell.start("up", "--port", federation.url.rpartition(":")[2], "--nats-port", "0")).says("Start a run")
+    await federation.join("lyon")
+    await shell.run("site", "approve", "waiting", "--small-cells", "-o", "lyon")
+    await bern.says("waiting/report")
+
+    expected = pd.read_csv(shell.folder / "before/coefficients.csv")
+    for run in ("finished", "waiting"):
+        await shell.run("report", run, "-o", run)
+        found = pd.read_csv(shell.folder / run / "coefficients.csv")
+        assert found.estimate.tolist() == pytest.approx(expected.estimate.tolist(), rel=1e-9)
+    assert "identical to the recorded one" in await shell.run("replay", "finished.jsonl")
+    assert "finished" in await shell.run("site", "audit", "-o", "lyon")
