@@ -24,7 +24,6 @@ import pytest
 TESTS = Path(__file__).parent
 UNIT_FOLDERS = (TESTS / "unit", TESTS / "property", TESTS / "replay")
 LARGE_PACKAGES = ("distributed", "mlflow", "onnxscript", "statsmodels", "tensorboard", "torch", "transformers", "wandb")
-WITH_TORCH = tuple(f"fedbus.artifacts.{name}" for name in ("building", "default_task", "sources", "torch_engine"))
 COSTLY_NAMES = frozenset(
     {
         *LARGE_PACKAGES,
@@ -64,15 +63,13 @@ def is_light_file(path: Path) -> bool:
 
 @cache
 def _loads_slowly(path: Path) -> bool:
-    """Return whether a file imports a large package at its top, also through other files of the tests."""
+    """Return whether a file imports a large package at its top, also through other modules of the repository."""
     if not path.is_file():
         return False
-    for module in _IMPORT.findall(path.read_text()):
-        if any(f"{module}.".startswith(f"{large}.") for large in (*LARGE_PACKAGES, *WITH_TORCH)):
-            return True
-        if module.startswith("tests.") and _loads_slowly(TESTS.parent / f"{module.replace('.', '/')}.py"):
-            return True
-    return False
+    modules = _IMPORT.findall(path.read_text())
+    if any(module.partition(".")[0] in LARGE_PACKAGES for module in modules):
+        return True
+    return any(_loads_slowly(TESTS.parent / f"{module.replace('.', '/')}.py") for module in modules)
 
 
 def _is_light_test(item: pytest.Item) -> bool:

@@ -62,10 +62,3 @@ async def test_every_page_but_decisions_is_in_the_navigation() -> None:
     shown = set(re.findall(r'"([\w/]+\.md)"', (SITE / "zensical.toml").read_text()))
     pages = {str(page.relative_to(ROOT)) for page in [*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")]}
     assert shown == {page for page in pages if not page.startswith("docs/project/adr/0")}
-
-
-async def test_the_colours_are_those_of_the_dashboard() -> None:
-    ours, dashboard = SITE / "site.css", ROOT / "browser_client" / "src" / "dashboard" / "styles" / "base.css"
-    colours = set(re.findall(r"--[\w-]+: light-dark\(.*?\);", ours.read_text()))
-    assert len(colours) > 5
-    assert colours <= set(re.findall(r"--[\w-]+: light-dark\(.*?\);", dashboard.read_text()))

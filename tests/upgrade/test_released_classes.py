@@ -18,7 +18,6 @@ CLASSES = ("apple", "leek", "plum")
 DEMO = f"demo --model vit --data photos --classes {','.join(CLASSES)} --labeller openai --clients native:1 --users 2"
 
 
-@pytest.mark.usefixtures("programs_with_torch")
 async def test_a_run_with_own_classes_replays_and_pays_for_no_label_again(shell: Shell, built_once: BuiltOnce) -> None:
     write_photos(shell.folder / "photos")
     write_classifier(shell.folder / "vit", KNOWN)

@@ -36,13 +36,15 @@ async def test_a_plan_keeps_its_results_and_a_waiting_one_ends_with_the_same(
 
     # Only lyon has a small cell, so it waits for its operator in each run.
     await old.run(shell, f"{PLAN} finished")
-    await federation.until("finished", UserJoined, token=operator, user="lyon", problem="undecided")
+    await federation.until("finished", UserJoined, token=operator, user="lyon", problem="inexact")
+    await old.run(shell, "site studies finished -o lyon")
     await old.run(shell, "site approve finished --small-cells -o lyon")
     await lyon.says("finished/report")
     await old.run(shell, "report finished -o before")
     await old.run(shell, "record finished -o finished.jsonl")
     await old.run(shell, f"{PLAN} waiting")
-    await federation.until("waiting", UserJoined, token=operator, user="lyon", problem="undecided")
+    await federation.until("waiting", UserJoined, token=operator, user="lyon", problem="inexact")
+    await old.run(shell, "site studies waiting -o lyon")
     await lyon.stop()
     assert await before.stop() == 0
 
