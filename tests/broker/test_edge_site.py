@@ -254,7 +254,7 @@ async def test_a_site_can_read_what_its_guide_says(tmp_path: Path) -> None:
 @pytest.mark.chaos
 @pytest.mark.timeout(500)
 @pytest.mark.parametrize("half_open", [False, True], ids=["cut", "half-open"])
-@pytest.mark.in_ci("cut")
+@pytest.mark.full
 async def test_a_minute_without_the_link_changes_no_model(tmp_path: Path, half_open: bool) -> None:
     async with joined(tmp_path) as both:
         calm = await both.run("calm")

@@ -29,6 +29,7 @@ from tests.unit.tools.analysis.test_table_usage import CLASSES, GERMAN, predicti
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_the_program_of_an_exported_model_runs_without_fedbus(bus: Bus, unique_run: str, tmp_path: Path) -> None:
     prepared, artifacts, out = prepare_table(table(GERMAN, ";"), tmp_path), tmp_path / "artifacts", tmp_path / "out"
     torch.manual_seed(0)

@@ -64,7 +64,7 @@ async def run(folder: Path, config: RunConfig, disturb: AllAtOnce | None = None)
 
 
 @pytest.mark.parametrize(("users", "deadline"), [(24, 15.0), (60, 15.0), (60, 300.0)])
-@pytest.mark.in_ci("24-15.0")
+@pytest.mark.full
 async def test_all_tasks_survive_gateway_and_clients_that_are_killed_together(
     users: int, deadline: float, survived: list[Survived], tmp_path: Path
 ) -> None:

@@ -27,6 +27,7 @@ def check(outcome: Outcome, reference: Outcome) -> None:
     assert outcome.verdict.problems == []
 
 
+@pytest.mark.full
 async def test_a_broker_that_is_killed_at_every_stage_changes_nothing(
     undisturbed: Outcome, survived: list[Survived], tmp_path: Path
 ) -> None:
@@ -38,7 +39,7 @@ async def test_a_broker_that_is_killed_at_every_stage_changes_nothing(
 
 
 @pytest.mark.parametrize("name", [*AGENTS, "native-1"])
-@pytest.mark.in_ci("aggregator", "gateway")
+@pytest.mark.in_ci('aggregator')
 async def test_a_process_that_stands_still_past_every_time_out_changes_nothing(
     name: str, undisturbed: Outcome, survived: list[Survived], tmp_path: Path
 ) -> None:

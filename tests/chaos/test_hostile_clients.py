@@ -43,7 +43,7 @@ async def run(folder: Path, deadline: float, kind: Kind | None = None) -> Outcom
 
 @pytest.mark.parametrize("deadline", [60.0, 300.0])
 @pytest.mark.parametrize("kind", KINDS)
-@pytest.mark.in_ci("drip-300.0")
+@pytest.mark.full
 async def test_fifty_hostile_names_cost_a_round_a_few_times_what_it_takes_and_change_nothing(
     kind: Kind, deadline: float, survived: list[Survived], tmp_path: Path
 ) -> None:

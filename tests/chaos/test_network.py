@@ -74,6 +74,7 @@ async def test_an_upload_that_the_network_cut_goes_on_at_its_offset(bus: Bus, tm
 
 @pytest.mark.chaos
 @pytest.mark.timeout(180)
+@pytest.mark.full
 async def test_a_client_that_loses_the_gateway_for_a_minute_goes_on_with_its_upload_at_the_offset(
     bus: Bus, tmp_path: Path
 ) -> None:
@@ -190,7 +191,7 @@ async def test_a_run_over_a_bad_network_ends_with_the_same_model(
 @pytest.mark.chaos
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize("line", ["broker", "gateway"])
-@pytest.mark.in_ci("gateway")
+@pytest.mark.full
 async def test_a_line_that_is_lost_again_and_again_changes_nothing(
     line: str, undisturbed: Outcome, survived: list[Survived], tmp_path: Path
 ) -> None:

@@ -170,6 +170,7 @@ async def test_a_run_with_noise_survives_the_broker(tmp_path: Path) -> None:
     assert len(set(outcome.models)) == 2
 
 
+@pytest.mark.full
 async def test_an_asynchronous_run_survives_crashes_of_its_helpers(tmp_path: Path) -> None:
     config = protected(users=8, rounds=4, quorum=None, buffer=3, staleness_exponent=0.0)
     outcome = await with_helpers(tmp_path / "system", config, crash_at=["helper.synced:2", "helper.sent:3"])

@@ -41,6 +41,7 @@ def odd_row(rng: random.Random) -> list:
 
 @pytest.mark.parametrize("pairs", [20, pytest.param(300, marks=pytest.mark.full)])
 @pytest.mark.parametrize("name", WRITERS)
+@pytest.mark.large
 def test_an_added_row_changes_no_other(name: str, pairs: int, tmp_path: Path) -> None:
     rng = random.Random(name)
     with one_child():

@@ -73,6 +73,7 @@ async def test_a_released_site_trains_beside_one_of_today_and_its_folder_continu
     await bern.says("upgraded: the model of round 3 is in")
 
 
+@pytest.mark.full
 async def test_a_released_site_keeps_its_place_and_returns_after_a_kill(shell: Shell, old: Version) -> None:
     up = await shell.start("up", "--port", "0", "--nats-port", "0", FEDBUS_GATEWAY_HEARTBEAT_S="1")
     federation = await Federation.around(shell, up, "bern")
@@ -107,6 +108,7 @@ async def test_a_site_of_today_trains_with_a_released_coordinator(shell: Shell, 
     assert "the model of round 2 is in" in bern.said
 
 
+@pytest.mark.full
 async def test_a_released_site_trains_a_head_for_texts_and_sends_no_class_sums(
     shell: Shell, old: Version, built_once: BuiltOnce
 ) -> None:

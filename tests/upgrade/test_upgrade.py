@@ -20,11 +20,9 @@ from tests.conftest import BuiltOnce
 from tests.installed.wheel import current_wheel
 from tests.unit.agents.labeller.label_server import LabelServer, label_server
 from tests.upgrade.installing import install, installed
-from tests.upgrade.releases import COMMITS, EARLY, TODAY, Version, released
+from tests.upgrade.releases import COMMITS, EARLY, TODAY, WITH_STORED_DATA, Version, released
 
 pytestmark = pytest.mark.upgrade
-WITH_TRAINING_BUILD = "c6f98618"
-"""The last release with which pip installed onnxruntime's training build. Its upgrade has the most steps."""
 CLASSES = ["t-shirt", "trouser", "pullover", "dress", "coat", "sandal", "shirt", "sneaker", "bag", "boot"]
 PAID = ("--labeller", "openai", "--label-model", "gpt-4o", "--users", "2", "--images", "2", "--rounds", "1")
 
@@ -64,7 +62,7 @@ def server() -> Iterator[LabelServer]:
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("commit", COMMITS)
-@pytest.mark.in_ci("9026a199")
+@pytest.mark.in_ci(WITH_STORED_DATA, "9026a199")
 async def test_the_current_version_continues_the_runs_of_a_released_one(
     commit: str, shell: Shell, server: LabelServer, built_once: BuiltOnce
 ) -> None:
@@ -76,7 +74,7 @@ async def test_the_current_version_continues_the_runs_of_a_released_one(
 
 @pytest.mark.timeout(1_800)
 @pytest.mark.parametrize("commit", COMMITS)
-@pytest.mark.in_ci(WITH_TRAINING_BUILD)
+@pytest.mark.full
 async def test_pip_upgrades_a_released_version(
     commit: str, shell: Shell, server: LabelServer, tmp_path_factory: pytest.TempPathFactory, built_once: BuiltOnce
 ) -> None:

@@ -106,6 +106,7 @@ def test_a_causal_mask_without_is_causal_is_rejected_with_a_hint(tmp_path: Path)
 
 
 @pytest.mark.large
+@pytest.mark.full
 def test_a_model_that_declares_its_mask_as_causal_can_be_built(tmp_path: Path) -> None:
     causal = Model(Causal(is_causal=True), Text(5), classes=7)
     build_artifacts(causal, BuildOptions("full", engines=(STEP,)), tmp_path, command="test")

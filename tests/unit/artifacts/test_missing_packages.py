@@ -85,6 +85,7 @@ def refusals(folder: Path, hidden: tuple[str, ...], *builds: str) -> list[str]:
     return [line for line in done.stdout.splitlines() if line.startswith("refused:")]
 
 
+@pytest.mark.full
 def test_only_models_of_the_hub_and_lora_need_its_packages(tmp_path: Path) -> None:
     random = np.random.default_rng(0)
     examples = {"rows": random.normal(size=(60, 4)), "images": random.integers(256, size=(60, 16, 16, 3), dtype="u1")}

@@ -164,6 +164,7 @@ def test_the_text_sample_has_the_docstrings_of_pythons_modules(tmp_path: Path) -
         python_text(tmp_path / "none")
 
 
+@pytest.mark.full
 def test_the_installed_python_has_text_for_many_users() -> None:
     assert len({entry.user for entry in python_text().users.entries}) >= 50
 

@@ -63,6 +63,7 @@ def test_gaps_keep_the_value_that_the_model_knows_when_a_fold_is_scaled_anew():
 
 
 @pytest.mark.large
+@pytest.mark.full
 def test_labels_that_only_the_person_explains_are_guessed(tmp_path):
     data = visits(tmp_path, user="patient")
     folds = plan_folds(run_in_python(data), 5, tmp_path)

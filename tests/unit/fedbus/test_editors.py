@@ -29,6 +29,7 @@ def test_go_to_definition_opens_the_real_file(editor):
 
 
 @pytest.mark.parametrize("start", [DEFINING, USING])
+@pytest.mark.full
 def test_a_rename_changes_each_use_once(editor, start):
     expected = {}
     for path in [*ROOT.glob("agents/**/*.py"), *ROOT.glob("fedbus/tools/**/*.py"), *ROOT.glob("tests/**/*.py")]:

@@ -75,6 +75,7 @@ def test_each_distinct_baseline_has_one_row():
 
 
 @pytest.mark.large
+@pytest.mark.full
 def test_the_baseline_takes_more_examples_than_a_user_may_have(tmp_path: Path):
     values = np.random.default_rng(0).normal(size=(70_000, 3))
     np.savez(tmp_path / "rows.npz", x=values.astype(np.float32), y=(values[:, 0] > 0).astype(np.int64))

@@ -73,6 +73,7 @@ def test_long_and_odd_names_stay_text_inside_the_figure():
 
 
 @pytest.mark.parametrize(("ending", "part"), [("pdf", b"/FontFile2"), ("svg", b"<svg"), ("png", b"PNG")])
+@pytest.mark.large
 def test_the_same_runs_give_the_same_bytes(tmp_path: Path, ending: str, part: bytes):
     draw(methods(1), tmp_path / f"figure.{ending}")
     content = (tmp_path / f"figure.{ending}").read_bytes()

@@ -146,6 +146,7 @@ def test_a_later_worker_repeats_the_work_of_a_killed_one(empty, tmp_path, kind, 
     assert "so its work is repeated" in caplog.text
 
 
+@pytest.mark.full
 def test_failing_runs_are_not_repeated_without_end(cluster, tmp_path):
     (tmp_path / "open").touch()
     grid = {"params.fault": ["kill", "raise", "none"]}
@@ -163,6 +164,7 @@ def test_failing_runs_are_not_repeated_without_end(cluster, tmp_path):
         ("open(__file__ + '.json').close()", "FileNotFoundError", "only Python files travel"),
     ],
 )
+@pytest.mark.full
 def test_what_a_worker_lacks_is_named(cluster, tmp_path, monkeypatch, line, error, hint):
     settings = loading(tmp_path)
     (tmp_path / "loading.py").write_text(line + LOADING)
@@ -176,6 +178,7 @@ def test_what_a_worker_lacks_is_named(cluster, tmp_path, monkeypatch, line, erro
     assert hint in raised.value.hint
 
 
+@pytest.mark.full
 def test_other_workers_take_the_runs_of_one_that_lacks_a_package(empty, tmp_path, monkeypatch, caplog):
     settings = loading(tmp_path)
     (tmp_path / "loading.py").write_text("import only_some" + LOADING)
@@ -195,8 +198,8 @@ def test_other_workers_take_the_runs_of_one_that_lacks_a_package(empty, tmp_path
         fedbus.simulate(**settings, cluster=empty.address)
 
 
-@pytest.mark.in_ci("SIGINT")
 @pytest.mark.parametrize("name", ["SIGINT", "SIGKILL"])
+@pytest.mark.full
 def test_a_stopped_sweep_leaves_no_work_and_continues(cluster, tmp_path, name):
     loading(tmp_path)
     (file := tmp_path / "paper.toml").write_text(
@@ -230,6 +233,7 @@ def test_a_gpu_has_one_place_and_other_software_is_named(empty, tmp_path, caplog
         fedbus.simulate(cluster=empty.address)
 
 
+@pytest.mark.full
 def test_a_lost_scheduler_ends_the_command(empty, tmp_path, caplog, monkeypatch):
     monkeypatch.setattr("fedbus.tools.simulation.cluster.connection.CONNECT_S", 2.0)
     with ThreadPoolExecutor(1) as thread, contextlib.closing(empty):

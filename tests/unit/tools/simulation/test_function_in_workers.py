@@ -53,6 +53,7 @@ def warnings_in(caplog: pytest.LogCaptureFixture) -> list[str]:
 
 
 @pytest.mark.large
+@pytest.mark.full
 def test_a_plain_script_trains_with_openmp_a_data_loader_and_its_own_changed_module(tmp_path: Path):
     (tmp_path / "settings.py").write_text("FACTOR = 1\ndef factor():\n    return FACTOR\n")
     (tmp_path / "script.py").write_text(SCRIPT)

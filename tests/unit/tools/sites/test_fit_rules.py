@@ -149,6 +149,7 @@ def test_a_small_site_sets_at_most_a_third_as_many_parameters_as_it_has_rows(sit
     )
 
 
+@pytest.mark.large
 def test_sites_that_differ_in_their_outcomes_do_not_teach_the_model_to_tell_them_apart(site):
     def with_noise(seed: int, count: int) -> Rows:
         random = np.random.default_rng(seed)

@@ -330,6 +330,7 @@ def test_arrays_and_running_texts_become_examples() -> None:
 
 
 @pytest.mark.large
+@pytest.mark.full
 def test_a_site_with_200000_rows_trains_an_own_model_on_all_that_it_does_not_hold_out() -> None:
     agree(lyon := site("lyon", patients(count=200_000)))
     Path("own.py").write_text(

@@ -58,6 +58,7 @@ def cohort(count: int = 300) -> pd.DataFrame:
         ("days", [9999], 300),
     ],
 )
+@pytest.mark.large
 def test_a_code_is_found_in_a_single_row_and_at_a_small_site(column: str, cells: list[float], count: int) -> None:
     agree(site("lyon", cohort(1_000)), label="days")
     rows = cohort(count)

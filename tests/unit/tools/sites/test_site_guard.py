@@ -115,6 +115,7 @@ SECRETS = patients().assign(
         ("patient", {"kind": "windows", "tokens": 8, "text": "patient", "classes": BYTES}),
     ],
 )
+@pytest.mark.large
 def test_ids_and_free_text_need_the_consent_of_the_site(name: str, schema: dict) -> None:
     SCHEMA.write_text(json.dumps(schema))
     with pytest.raises(SiteProblemError) as refused:
@@ -168,6 +169,7 @@ ATTACKS = {
 
 
 @pytest.mark.parametrize("attack", ATTACKS)
+@pytest.mark.large
 def test_no_input_singles_out_fewer_than_ten_rows(attack: str, monkeypatch: pytest.MonkeyPatch) -> None:
     def rarest(setup: SiteSetup) -> int:
         training, _ = read_examples(setup, code_run())

@@ -78,6 +78,7 @@ def test_too_many_users_are_refused_before_a_model_is_built(tmp_path: Path) -> N
 
 
 @pytest.mark.large
+@pytest.mark.full
 def test_an_experiment_on_a_raw_table_finds_its_earlier_runs(tmp_path: Path) -> None:
     (tmp_path / "heart.csv").write_bytes(heart())
     for _ in range(2):

@@ -62,6 +62,7 @@ def test_the_reported_model_predicts_what_the_sites_have_computed(model, label):
         np.testing.assert_allclose(result.predictors(rows), predictor.centre + predictor.reach * outputs, atol=1e-9)
 
 
+@pytest.mark.large
 def test_intervals_cover_the_truth_and_would_not_without_the_noise():
     figures = measure(Case("linear", "a quantity", 2000, 3.0), 20)
 

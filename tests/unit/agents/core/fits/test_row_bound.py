@@ -59,6 +59,7 @@ def any_request(random: np.random.Generator) -> tuple[NoisyState, Rows]:
 
 
 @pytest.mark.parametrize("kind", ["counts", "gradient", "hessian", "scores"])
+@pytest.mark.large
 def test_one_row_moves_any_answer_by_at_most_one(kind):
     def answer(state: NoisyState, rows: Rows) -> np.ndarray:
         return bounded_scores(state.predictor, rows) if kind == "scores" else bounded_sums(kind, state, rows)

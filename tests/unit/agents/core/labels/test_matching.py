@@ -134,6 +134,7 @@ def test_names_in_other_scripts_are_words_too():
 @given(st.text(max_size=60))
 @example("ANKLE:BOOT")
 @example("crane")
+@pytest.mark.large
 def test_surrounding_spaces_and_points_do_not_change_the_result(text: str):
     matcher = LabelMatcher(IMAGENET)
     verdict = matcher.match(normalise(text))

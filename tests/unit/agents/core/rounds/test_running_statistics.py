@@ -100,6 +100,7 @@ def test_the_manifest_shows_the_batch_norms(folder: Path) -> None:
     assert batch_norms_of(load_manifest(folder)) == CHANNELS
 
 
+@pytest.mark.full
 def test_the_curve_with_momentum_is_that_of_torch(folder: Path) -> None:
     size = {"users": 10, "examples_per_user": 60, "rounds": 5}
     runs = {

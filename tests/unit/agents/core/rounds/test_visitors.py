@@ -96,6 +96,7 @@ def test_the_run_file_starts_the_same_run():
     assert config_of(**tomllib.loads(as_toml(run_started(config)))) == config
 
 
+@pytest.mark.large
 async def test_the_model_learns_although_one_visitor_in_five_sends_the_largest_opposite_update():
     users, held_out = load_dataset(DEFAULT_USERS_DATA), load_dataset(DEFAULT_HELD_OUT_DATA)
     crowd = Crowd(DEFAULT_ARTIFACTS, (held_out.examples, held_out.labels))

@@ -107,6 +107,7 @@ def fedbus(*arguments: object) -> str:
 
 
 @pytest.mark.large
+@pytest.mark.full
 def test_a_model_with_two_classes_of_one_name_goes_all_the_way(tmp_path: Path) -> None:
     names = imagenet_like_names()
     ids = {name: index for index, name in enumerate(names)}
