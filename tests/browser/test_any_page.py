@@ -141,7 +141,7 @@ STRICT = {
 @pytest.mark.parametrize(
     "case", [pytest.param(case, marks=[] if case in ("wasm", "blob") else pytest.mark.large) for case in STRICT]
 )
-@pytest.mark.in_ci("wasm", "socket", "blob")
+@pytest.mark.in_ci('blob')
 async def test_a_too_strict_policy_is_named(school: School, chromium: Browser, case: str) -> None:
     package, policy, blocked = STRICT[case]
     for result, expected in zip(await use_both(school, chromium, case, package, policy), blocked, strict=True):
@@ -157,7 +157,7 @@ async def test_a_too_strict_policy_is_named(school: School, chromium: Browser, c
         pytest.param("client-run.js", marks=pytest.mark.large),
     ],
 )
-@pytest.mark.in_ci("client-worker.js", "ort-wasm-simd-threaded.wasm")
+@pytest.mark.in_ci('client-worker.js')
 async def test_a_missing_file_is_named(
     school: School, chromium: Browser, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
@@ -175,7 +175,7 @@ async def test_a_missing_file_is_named(
 @pytest.mark.parametrize(
     "policy", [FROM_GATEWAY, FROM_GATEWAY.replace(" 'wasm-unsafe-eval'", "")], ids=["ok", "strict"]
 )
-@pytest.mark.in_ci("ok")
+@pytest.mark.full
 async def test_firefox_trains_with_threads_or_names_the_policy(school: School, policy: str, tmp_path: Path) -> None:
     site, printing = school.site, f"dump(`{RESULT}${{JSON.stringify(await useBoth())}}\\n`);"
     site.texts["both.js"] = BOTH_PARTS.replace("PACKAGE", site.gateway) + printing
@@ -254,6 +254,7 @@ async def test_the_service_worker_isolates_a_page_and_keeps_it_for_offline_use(
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_a_copy_of_the_service_worker_keeps_the_latest_200_files(school: School, chromium: Browser) -> None:
     school.site.texts["installed/page.html"] = "<!doctype html><title>Page</title>"
     async with school.site.visit(chromium, "installed/page.html") as visitor:

@@ -187,6 +187,7 @@ async def test_three_masked_answers_count_in_a_sum_of_ten_visitors(run: Run) -> 
     assert (third.encoding, third.metrics.examples, third.metrics.judged) == ("masked", 1, 0)
 
 
+@pytest.mark.full
 async def test_answers_count_once_although_updates_and_acknowledgements_get_lost(run: Run) -> None:
     await run.start("faults")
     async with run.page() as page:
@@ -214,6 +215,7 @@ async def test_answers_count_once_although_updates_and_acknowledgements_get_lost
         assert await run.answers_in_model(3) == 5 + 3
 
 
+@pytest.mark.full
 async def test_the_answers_of_two_tabs_outlast_a_dropped_round_and_a_restart_of_the_gateway(run: Run) -> None:
     await run.start("restart")
     system, origins = run.school.system, [run.school.site.origin]
@@ -236,6 +238,7 @@ async def test_the_answers_of_two_tabs_outlast_a_dropped_round_and_a_restart_of_
             assert await run.answers_in_model(number - 1) == 3 + 1
 
 
+@pytest.mark.full
 async def test_a_full_browser_makes_room_and_a_full_round_passes_answers_on(run: Run) -> None:
     await run.start("faithful", examples_per_user=150)
     async with run.page() as page:
@@ -295,6 +298,7 @@ async def test_a_tab_and_a_native_client_send_the_same_sums_of_a_simulated_user(
     np.testing.assert_allclose(first, second, rtol=0.01, atol=0.05)
 
 
+@pytest.mark.full
 async def test_beside_the_shared_model_a_later_answer_starts_no_worker(run: Run) -> None:
     await run.start("quick")
     async with run.page() as page:

@@ -127,6 +127,7 @@ async def test_every_engine_does_what_torch_does(
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_with_webgpu_only_shape_computations_run_on_the_cpu(
     cases: dict[str, Case], chromium_with_gpu: Browser, harness_page: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -180,7 +181,7 @@ async def test_a_task_whose_graphics_card_is_lost_ends_on_the_cpu_with_the_same_
 
 @pytest.mark.large
 @pytest.mark.parametrize("steps", [100, 1_000])
-@pytest.mark.in_ci("100")
+@pytest.mark.full
 async def test_many_steps_leak_no_gpu_buffers(
     cases: dict[str, Case], chromium_with_gpu: Browser, harness_page: Path, steps: int
 ) -> None:

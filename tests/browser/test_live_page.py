@@ -106,6 +106,7 @@ async def test_a_run_is_started_configured_and_cancelled_in_the_dashboard(
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_the_dashboard_reports_an_unreachable_gateway_and_reconnects(
     system: System, context: BrowserContext
 ) -> None:

@@ -212,7 +212,7 @@ async def test_closing_ends_running_waiting_and_later_calls(page: Page) -> None:
 
 @pytest.mark.large
 @pytest.mark.parametrize("count", [100_000, 1_000_000])
-@pytest.mark.in_ci("100000")
+@pytest.mark.full
 async def test_many_vectors_are_accepted_and_copied_when_the_call_begins(
     server: Server, page: Page, count: int
 ) -> None:
@@ -255,7 +255,7 @@ LOSE_GPU = """(step, read) => {
 
 @pytest.mark.large
 @pytest.mark.parametrize(("step", "read"), [(5, 0), (6, 1)], ids=["in a step", "in a validation"])
-@pytest.mark.in_ci("in a step")
+@pytest.mark.full
 async def test_the_cpu_continues_a_training_whose_gpu_is_lost(
     server: Server, chromium_with_gpu: Browser, client_page: Path, step: int, read: int
 ) -> None:

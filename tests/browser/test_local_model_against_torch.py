@@ -167,6 +167,7 @@ async def test_frozen_layers_stay_and_a_whole_state_dict_is_restored(server: Ser
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_batch_norms_learn_their_statistics_as_in_torch(server: Server, chromium: Browser) -> None:
     torch.manual_seed(3)
     module = nn.Sequential(nn.Linear(5, 8), nn.BatchNorm1d(8), nn.ReLU(), nn.Linear(8, 3))
@@ -194,6 +195,7 @@ async def test_saved_lora_matrices_merge_into_the_base_model(server: Server, chr
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_a_quantity_is_learned_exactly_also_between_and_beyond_its_levels(
     server: Server, chromium: Browser
 ) -> None:

@@ -100,6 +100,7 @@ async def test_an_agent_ends_with_a_clear_word_when_a_broker_without_its_events_
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_clients_follow_a_gateway_that_comes_back_on_another_port(shell: Shell) -> None:
     await (await shell.start("broker", "--nats-port", "0")).says("NATS on")
     gateway = await shell.start("agent", "gateway", FEDBUS_GATEWAY_PORT="0")

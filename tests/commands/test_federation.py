@@ -233,6 +233,7 @@ async def test_a_token_opens_only_its_own_site_and_can_be_replaced_during_a_run(
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_an_absent_site_is_named_and_a_slow_one_is_never_dropped(shell: Shell) -> None:
     federation, folder = await Federation.of(shell, *SITES), shell.folder
     second = await shell.start("agent", "gateway", FEDBUS_GATEWAY_PORT="0")
@@ -291,6 +292,7 @@ async def test_an_error_stays_at_its_site_and_the_run_waits_for_the_repair(shell
 
 @pytest.mark.chaos
 @pytest.mark.timeout(400)
+@pytest.mark.full
 async def test_a_masked_run_has_the_bits_of_a_plain_one_although_every_process_is_killed(shell: Shell) -> None:
     federation, folder = await Federation.of(shell, *SITES[:3]), shell.folder
     token = (await shell.run("token", "create", "--role", "help", "--name", "lyon")).split()[0]

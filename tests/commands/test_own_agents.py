@@ -95,6 +95,7 @@ async def follow(shell: Shell, section: str) -> tuple[dict[str, Running], dict[s
 
 @pytest.mark.docs
 @pytest.mark.timeout(400)
+@pytest.mark.full
 async def test_the_guide_works_as_printed(shell: Shell) -> None:
     notifying, replacing = GUIDE.split("## Replace a built-in agent")
     programs, said = await follow(shell, notifying)
@@ -148,6 +149,7 @@ async def test_killed_agents_repeat_only_their_unfinished_call(shell: Shell) -> 
 
 
 @pytest.mark.timeout(400)
+@pytest.mark.full
 async def test_mistakes_are_named_and_a_corrected_labeller_continues_the_run(shell: Shell) -> None:
     assert "not 'labeler'" in await shell.run("up", "--without", "labeler", code=2, **FREE_PORTS)
     await up(shell, "--clients native:1 --without labeller")

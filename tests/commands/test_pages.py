@@ -33,7 +33,7 @@ NEEDED = ("fedbus up --clients native:2", "fedbus up")
 FINISHED = "a finished run, here `shop`"
 """Marks a page that needs a run from earlier."""
 FULL_SIZE = {
-    *(f"docs/use/{name}.md" for name in ("data", "models", "runs", "spam_filter", "text")),
+    *(f"docs/use/{name}.md" for name in ("data", "models", "own_code", "results", "runs", "spam_filter", "text")),
     *(f"docs/research/{name}.md" for name in ("compare", "protected_runs", "replay", "simulate", "strategies")),
     *(f"docs/research/{name}.md" for name in ("rare_class", "slow_devices")),
     *(f"docs/teaching/{name}.md" for name in ("lab", "lesson")),
@@ -41,8 +41,6 @@ FULL_SIZE = {
     "docs/reference/edge_site.md",
 }
 """Pages that take half a minute or more. Other tests run the same commands with less data."""
-AS_NEW_PROCESSES = "README.md"
-"""The one page in CI whose programs do their own imports. Those of the others are forked (``tests.warm_python``)."""
 NEEDS_TORCH = re.compile(r"import torch|artifacts build")
 
 
@@ -87,8 +85,7 @@ def reader(folder: Path) -> Any:
 def test_a_page_works_as_printed(name: str, tmp_path: Path, request: pytest.FixtureRequest) -> None:
     page = (ROOT / name).read_text().removesuffix(EXAMPLE)
     given(name, tmp_path)
-    if name != AS_NEW_PROCESSES:
-        request.getfixturevalue("programs_with_torch" if NEEDS_TORCH.search(page) else "programs_with_fedbus")
+    request.getfixturevalue("programs_with_torch" if NEEDS_TORCH.search(page) else "programs_with_fedbus")
     with reader(tmp_path) as page_reader:
         needed = next((command for command in NEEDED if f"`{command}`" in page), "")
         if needed and not any(STARTS.search(block.text) for block in BLOCKS[name] if not block.not_run):

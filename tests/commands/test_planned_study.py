@@ -47,6 +47,7 @@ async def test_a_masked_plan_needs_one_approval_and_equals_its_rehearsal(shell: 
     assert "accuracy" not in shown
 
 
+@pytest.mark.full
 async def test_a_researcher_repeats_a_plan_with_other_sites_and_another_file(shell: Shell, monkeypatch) -> None:
     federation = await Federation.of(shell, *SITES)
     write_trial(shell.folder, VARIABLES + RARE)

@@ -24,6 +24,7 @@ EXPORTS = (ROOT / "docs/use/results.md").read_text()
 
 @pytest.mark.docs
 @pytest.mark.usefixtures("programs_with_torch")
+@pytest.mark.full
 async def test_the_programs_of_the_page_run_in_order(shell: Shell, fedbus_system: InstanceInfo) -> None:
     write_own_modules(shell.folder)
     local, own_data, connected, recorded = PROGRAMS[:4]

@@ -37,6 +37,7 @@ def models_in(out: Path) -> list[str]:
 
 @pytest.mark.timeout(360)
 @pytest.mark.usefixtures("programs_with_torch")
+@pytest.mark.full
 async def test_a_demo_computes_while_the_api_labels_and_trains_the_same_model(shell: Shell) -> None:
     write_photos(shell.folder / "photos")
     write_classifier(shell.folder / "vit", BELIEVED)

@@ -81,6 +81,7 @@ def test_a_list_of_classes_is_checked_before_the_setup(words: list[str], reason:
     assert reason in said.splitlines()[0]
 
 
+@pytest.mark.full
 def test_classes_reach_the_demo_as_typed_and_choose_siglip(tmp_path: Path) -> None:
     write_photos(tmp_path / "photos")
     classes = '-leek,Anna\'s "$5" `pie` #1,$(x) *'

@@ -45,6 +45,7 @@ async def test_a_simulation_and_a_live_run_end_with_the_same_model():
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_hostile_users_do_the_same_in_a_simulation_and_a_live_run():
     async with fedbus.local("native:1") as bus:
         for attack in ("label-flip,users=0.5", "backdoor,users=0.5,target=3", "sign-flip,users=0.5", "noise,users=0.5"):
@@ -59,7 +60,7 @@ async def test_hostile_users_do_the_same_in_a_simulation_and_a_live_run():
 
 @pytest.mark.large
 @pytest.mark.parametrize("kind", ["classes", "quantity", "text"])
-@pytest.mark.in_ci("text")
+@pytest.mark.full
 async def test_other_types_of_data_end_with_the_same_model_too(kind: str, tmp_path: Path):
     draw = np.random.default_rng(0)
     frame = pd.DataFrame({"size": draw.integers(20, 200, 120), "town": draw.choice(["Bonn", "Ulm"], 120)})

@@ -66,6 +66,7 @@ class InvitedSite:
         return command.said
 
 
+@pytest.mark.full
 async def test_an_invited_site_installs_little_and_trains_with_own_code_and_with_a_table(shell: Shell) -> None:
     federation = await Federation.of(shell, "bern", "lyon")
     invitation = await shell.run("site", "invite", "bern")

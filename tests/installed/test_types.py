@@ -57,6 +57,7 @@ def add_programs_of_manual(project: Path) -> None:
     [(PYRIGHT.with_name("pyright"), "--pythonpath"), (sys.executable, "-m", "mypy", "--python-executable")],
     ids=["pyright", "mypy"],
 )
+@pytest.mark.in_ci('wheel-pyright')
 def test_each_mistake_is_an_error_and_the_manual_has_none(
     checker: tuple[str | Path, ...], programs: Path, project: Path
 ) -> None:

@@ -72,6 +72,7 @@ def test_sites_name_the_encoding_of_each_text_file(imports: dict[str, set[str]])
     assert not found, "\n".join(found)
 
 
+@pytest.mark.full
 def test_mypy_finds_nothing_that_windows_lacks(imports: dict[str, set[str]]) -> None:
     # Skipping other modules saves a minute, but causes errors of other kinds, which are left out below.
     options = ("--platform=win32", "--follow-imports=skip", "--no-warn-return-any", f"--cache-dir={os.devnull}")

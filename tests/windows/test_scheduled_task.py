@@ -7,6 +7,7 @@ from xml.etree import ElementTree
 
 import pytest
 
+from tests.commands.conftest import ROOT
 from tests.commands.federation import Federation
 from tests.conftest import wait_for
 from tests.windows.conftest import WITHIN_S, Windows, on_windows
@@ -14,7 +15,16 @@ from tests.windows.conftest import WITHIN_S, Windows, on_windows
 START = "import subprocess, sys; sys.exit(subprocess.call(['cmd', '/c', sys.argv[1]]))"
 
 
+def test_the_task_names_a_script_that_windows_can_read() -> None:
+    services = ROOT / "fedbus" / "services"
+    command = ElementTree.parse(services / "fedbus-site.xml").findtext(".//{*}Command")
+    text = (services / PureWindowsPath(command).name).read_bytes().decode("ascii")
+    assert "site join" in text
+    assert text.count("\n") == text.count("\r\n")
+
+
 @pytest.mark.timeout(600)
+@pytest.mark.full
 async def test_the_task_restarts_a_revoked_site_and_then_gives_up(windows: Windows) -> None:
     federation = await Federation.of(windows.shell, "bern")
     services = windows.venv / "Lib/site-packages/fedbus/services"
@@ -25,7 +35,6 @@ async def test_the_task_restarts_a_revoked_site_and_then_gives_up(windows: Windo
     (folder / "token.txt").write_text(federation.tokens["bern"] + "\r\n", "utf-16")
     script = folder / PureWindowsPath(command).name
     text = (services / script.name).read_bytes().decode("ascii")
-    assert text.count("\n") == text.count("\r\n")
     changes = {
         "https://fl.example": federation.url,
         '"patients.csv"': r'"..\bern.csv" --code ..\study.py',

@@ -52,6 +52,7 @@ async def run_program(windows: Windows, model: Path) -> str:
 
 
 @pytest.mark.usefixtures("programs_with_torch")
+@pytest.mark.full
 async def test_excel_and_parquet_on_windows_give_the_model_that_linux_gives(windows_with_extras: Windows) -> None:
     windows = windows_with_extras
     federation = await Federation.of(windows.shell, "bern", "lyon")
@@ -146,6 +147,7 @@ async def test_own_code_and_a_helper_give_the_plain_model_under_masks_after_a_ki
     assert "alone: accuracy" in bern.said
 
 
+@pytest.mark.full
 async def test_photos_in_an_archive_train_the_shipped_model(windows_with_extras: Windows) -> None:
     windows = windows_with_extras
     federation = await Federation.of(windows.shell, "bern", "lyon")
@@ -170,6 +172,7 @@ async def test_photos_in_an_archive_train_the_shipped_model(windows_with_extras:
     assert (await run_program(windows, model)).splitlines()[-1] in sample.classes
 
 
+@pytest.mark.full
 async def test_texts_give_a_classifier(windows_with_extras: Windows, built_once: BuiltOnce) -> None:
     windows = windows_with_extras
     artifacts = built_encoder(built_once) / "artifacts"

@@ -117,6 +117,7 @@ def test_an_encoder_gets_a_head_and_both_exported_programs_agree(
 
 
 @pytest.mark.large
+@pytest.mark.full
 def test_a_classifier_keeps_its_head_unless_there_are_other_classes(
     classifier: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
