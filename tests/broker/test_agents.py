@@ -88,7 +88,7 @@ async def test_a_run_goes_from_its_start_to_its_end(nats: EmbeddedServer, bus: B
         for name in strategies_for_any_model()
     ],
 )
-@pytest.mark.in_ci('anchored', 'fedadam', 'scaffold')
+@pytest.mark.in_ci("anchored", "fedadam", "scaffold")
 async def test_every_strategy_makes_the_models_that_its_ledger_and_its_replay_give(
     nats: EmbeddedServer, bus: Bus, unique_run: str, strategy: str
 ) -> None:

@@ -13,7 +13,7 @@ from typer.testing import CliRunner
 from fedbus.agents.core.schemas.events import ModelPublished, RoundFailed, RoundStarted, RunFinished
 from fedbus.agents.dispatcher import service as dispatcher
 from fedbus.agents.labeller import service as labeller
-from fedbus.bus.broker.server import EmbeddedServer, embedded_server
+from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.payload import Payload
@@ -45,17 +45,14 @@ PUBLISHED = ModelPublished(
 
 
 @pytest_asyncio.fixture
-async def bus(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Bus]:
-    """The bus of a broker of this test's own, which the commands use as well."""
-    server: EmbeddedServer
-    async with embedded_server(tmp_path_factory.mktemp("rounds")) as server:
-        assert server.settings.token is not None
-        monkeypatch.setenv("NATS_URL", server.settings.url)
-        # Nobody is at work here, and nobody need wait for that.
-        monkeypatch.setattr(stall_diagnosis, "QUIET_S", 0.1)
-        monkeypatch.setenv("NATS_TOKEN", server.settings.token.get_secret_value())
-        async with Bus.connect(server.settings, name="test", wait_s=10) as connected:
-            yield connected
+async def bus(empty_broker: EmbeddedServer, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Bus]:
+    """The bus of an empty broker, which the commands use as well."""
+    monkeypatch.setenv("NATS_URL", empty_broker.url)
+    monkeypatch.setenv("NATS_TOKEN", empty_broker.token)
+    # Nobody is at work here, and nobody need wait for that.
+    monkeypatch.setattr(stall_diagnosis, "QUIET_S", 0.1)
+    async with Bus.connect(empty_broker.settings, name="test", wait_s=10) as connected:
+        yield connected
 
 
 async def started(bus: Bus, *events: Payload) -> None:

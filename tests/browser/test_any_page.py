@@ -141,7 +141,7 @@ STRICT = {
 @pytest.mark.parametrize(
     "case", [pytest.param(case, marks=[] if case in ("wasm", "blob") else pytest.mark.large) for case in STRICT]
 )
-@pytest.mark.in_ci('blob')
+@pytest.mark.in_ci("blob")
 async def test_a_too_strict_policy_is_named(school: School, chromium: Browser, case: str) -> None:
     package, policy, blocked = STRICT[case]
     for result, expected in zip(await use_both(school, chromium, case, package, policy), blocked, strict=True):
@@ -157,7 +157,7 @@ async def test_a_too_strict_policy_is_named(school: School, chromium: Browser, c
         pytest.param("client-run.js", marks=pytest.mark.large),
     ],
 )
-@pytest.mark.in_ci('client-worker.js')
+@pytest.mark.in_ci("client-worker.js")
 async def test_a_missing_file_is_named(
     school: School, chromium: Browser, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:

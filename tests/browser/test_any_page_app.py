@@ -80,7 +80,7 @@ async def development_server(app: Path, headers: dict[str, str]) -> AsyncIterato
 
 @pytest.mark.parametrize("isolated", [False, True])
 @pytest.mark.parametrize("mode", ["development", "build"])
-@pytest.mark.in_ci("build-True")
+@pytest.mark.full
 async def test_the_app_learns_and_takes_part(
     school: School, chromium: Browser, app: Path, mode: str, isolated: bool
 ) -> None:

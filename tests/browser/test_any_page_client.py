@@ -182,6 +182,7 @@ async def test_a_client_pauses_stops_and_starts_until_the_run_is_over(school: Sc
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_a_client_returns_after_a_restart_of_the_gateway_and_after_pagehide(
     school: School, chromium: Browser
 ) -> None:
@@ -290,6 +291,7 @@ async def test_own_examples_train_once_a_round_after_consent_and_never_leave(sch
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_examples_that_are_declined_or_withdrawn_are_not_trained_on(school: School, chromium: Browser) -> None:
     async with tab(school, chromium, await school.start("withdrawn", go=False)) as page:
         await page.join()
@@ -320,6 +322,7 @@ async def test_own_examples_shape_no_state_that_the_next_visitor_downloads(schoo
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_a_protected_run_gets_own_examples_as_often_as_its_terms_allow_and_no_figures_about_them(
     school: School, chromium: Browser
 ) -> None:

@@ -102,7 +102,7 @@ async def ask_the_element(school: School, page: Page) -> None:
 
 @pytest.mark.parametrize("fault", ["stall", "html", "cut"])
 @pytest.mark.parametrize("file", ["client-worker.js", "ort.wasm.min.mjs", ENGINE, "weights"])
-@pytest.mark.in_ci("client-worker.js-stall", f"{ENGINE}-stall", "weights-html")
+@pytest.mark.in_ci("weights-html")
 async def test_the_element_reports_a_broken_download_and_tries_again(
     school: School, chromium: Browser, weights: str, file: str, fault: str
 ) -> None:

@@ -307,7 +307,7 @@ async def test_compared_runs_are_shown_with_their_differences(page: Page) -> Non
 
 @pytest.mark.parametrize("scheme", ["light", "dark"])
 @pytest.mark.parametrize("width", [360, 1280])
-@pytest.mark.in_ci("360-dark", "1280-light")
+@pytest.mark.in_ci("360-dark")
 async def test_no_view_has_a_serious_accessibility_problem(
     chromium: Browser, report: Path, scheme: Any, width: int
 ) -> None:
@@ -453,7 +453,7 @@ async def test_the_rounds_of_a_long_run_have_pages(chromium: Browser, viewer: Pa
 
 @pytest.mark.large
 @pytest.mark.parametrize("users", [1_000, 10_000])
-@pytest.mark.in_ci("1000")
+@pytest.mark.full
 async def test_thousands_of_users_are_shown_and_found(
     chromium: Browser, viewer: Path, tmp_path: Path, users: int
 ) -> None:

@@ -119,6 +119,7 @@ async def test_the_browser_keeps_only_the_latest_model_and_no_data_of_earlier_ve
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_two_tabs_continue_when_the_storage_quota_is_exceeded(system: System, context: BrowserContext) -> None:
     earlier = "1" * 64
     async with (

@@ -87,6 +87,7 @@ def tiny_encoder(folder: Path) -> str:
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_the_german_example_shows_no_english(school: School, chromium: Browser, tmp_path: Path) -> None:
     model = await asyncio.to_thread(tiny_encoder, tmp_path)
     classes = ["billing", "delivery", "returns", "account"]
@@ -134,6 +135,7 @@ async def test_mistakes_in_words_go_to_the_console(school: School, chromium: Bro
         await expect(part(page, "title")).to_have_text("Later")
 
 
+@pytest.mark.full
 async def test_a_page_says_that_the_server_is_down_and_recovers(school: School, chromium: Browser) -> None:
     token = (await start(school, "outage", model=PERCEPTRON)).token
     site = school.site

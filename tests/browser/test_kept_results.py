@@ -118,6 +118,7 @@ async def test_a_tab_whose_browser_blocks_storage_keeps_results_in_memory(contex
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_results_survive_a_restart_of_the_browser_that_a_command_starts(site: Site, tmp_path: Path) -> None:
     profile = tmp_path / "browser-1"
     found = []

@@ -132,6 +132,7 @@ async def test_the_dashboard_reports_an_unreachable_gateway_and_reconnects(
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_a_missing_run_is_reported_requested_once_and_shown_when_it_starts(
     system: System, context: BrowserContext
 ) -> None:

@@ -79,7 +79,7 @@ def config_of(method: str) -> RunConfig:
 
 @pytest.mark.large
 @pytest.mark.parametrize("method", METHODS)
-@pytest.mark.in_ci('scaffold')
+@pytest.mark.in_ci("scaffold")
 async def test_a_tab_and_a_native_client_get_the_model_of_the_simulation(
     system: System, chromium: Browser, tmp_path: Path, method: str
 ) -> None:

@@ -234,6 +234,7 @@ async def test_a_classifier_of_bytes_learns_as_in_torch(server: Server, chromium
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_a_hugging_face_text_classifier_saves_the_names_of_its_module(
     server: Server, chromium: Browser, tmp_path: Path
 ) -> None:

@@ -75,6 +75,7 @@ def a_grainy_photo(width: int, height: int) -> bytes:
     return file.getvalue()
 
 
+@pytest.mark.full
 async def test_chromium_and_firefox_smooth_a_grainy_photo_as_pillow_does(chromium: Browser, harness_page: Path) -> None:
     photo, side = a_grainy_photo(1600, 1200), 96
     prepared = read_image(io.BytesIO(photo), ImageFormat(size=side, channels=3), Resizing(shortest_edge=side))

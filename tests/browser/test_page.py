@@ -100,6 +100,7 @@ async def test_a_headless_tab_trains_without_drawing(system: System, context: Br
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_a_second_tab_downloads_nothing_that_the_first_one_has(system: System, context: BrowserContext) -> None:
     manifest = load_manifest(ARTIFACTS)
     artifacts = {file.sha256 for file in manifest.files_of("step").values()}
@@ -137,6 +138,7 @@ async def test_a_tab_goes_on_after_the_gateway_was_away(system: System, context:
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_a_tab_trains_although_each_of_its_files_was_lost_once(system: System, context: BrowserContext) -> None:
     """Drop the first request for each file that the page loads later. Browsers do not retry these themselves."""
     files = ["worker", "ort.wasm", "ort-wasm-simd-threaded.mjs", ".wasm"]
@@ -166,7 +168,7 @@ async def test_a_tab_trains_although_each_of_its_files_was_lost_once(system: Sys
         pytest.param(6, id="a minute", marks=[pytest.mark.large, pytest.mark.timeout(240)]),
     ],
 )
-@pytest.mark.in_ci("a few seconds")
+@pytest.mark.full
 async def test_a_tab_that_loses_the_gateway_in_an_upload_goes_on_at_its_offset(
     system: System, context: BrowserContext, tries: int
 ) -> None:
@@ -230,6 +232,7 @@ async def test_a_model_too_large_for_the_browser_is_rejected_before_the_download
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_tasks_of_a_closed_tab_are_reassigned_immediately(system: System, context: BrowserContext) -> None:
     async with system.gateway(lease_s=600.0) as url:
         await system.start("run-a", users=MANY)
@@ -241,6 +244,7 @@ async def test_tasks_of_a_closed_tab_are_reassigned_immediately(system: System, 
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_a_training_tab_continues_after_a_reload(system: System, context: BrowserContext) -> None:
     async with system.gateway() as url, tab(context, url, "client=tab-1") as page:
         await system.start("run-a", users=MANY)

@@ -189,6 +189,7 @@ USED_ROUNDS = """() => new Promise(resolve => {
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_two_tabs_use_own_examples_no_more_often_than_one_user_counts(
     setup: Setup, context: BrowserContext
 ) -> None:

@@ -82,6 +82,7 @@ async def test_a_tab_reloads_when_an_upgraded_gateway_refuses_it_and_goes_on_tra
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_a_tab_that_is_refused_after_its_reload_says_so_and_reloads_no_more(
     system: System, context: BrowserContext, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -110,6 +111,7 @@ async def test_a_tab_whose_files_an_upgrade_replaced_loads_the_new_page(
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_a_tab_that_ignores_the_method_of_a_run_reloads_before_it_trains(
     system: System, context: BrowserContext
 ) -> None:

@@ -169,6 +169,7 @@ async def test_a_visitor_returns_to_their_photos_and_a_newer_model(school: Schoo
         assert len(set(names_of(visitor))) == 1
 
 
+@pytest.mark.full
 async def test_two_tabs_are_one_visitor_whose_examples_count_three_times(school: School, chromium: Browser) -> None:
     other = await start(school, "tabs", model=PERCEPTRON, examples_per_user=2)
     async with school.site.visit(chromium) as first:
@@ -246,6 +247,7 @@ async def test_a_protected_run_gets_no_counts_and_ends_with_the_budget(school: S
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_a_visitor_corrects_a_text_among_many_classes(school: School, chromium: Browser, tmp_path: Path) -> None:
     from transformers import DistilBertConfig, DistilBertModel
 
@@ -269,6 +271,7 @@ async def test_a_visitor_corrects_a_text_among_many_classes(school: School, chro
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_a_visitor_corrects_the_estimate_for_a_row(school: School, chromium: Browser, tmp_path: Path) -> None:
     from fedbus.data.preparing.options import Preparation
     from fedbus.tools.run_control.data_preparation import prepare_data

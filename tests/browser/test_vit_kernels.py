@@ -70,6 +70,7 @@ async def answer(
             return json.loads(await tab.evaluate(call))
 
 
+@pytest.mark.in_ci("chromium with the flag")
 async def test_activations_are_rounded_within_their_limits(answer: dict[str, Any]) -> None:
     activations, rows = np.array(answer["activations"]), ROWS.astype(np.float64)
 

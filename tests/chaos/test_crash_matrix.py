@@ -35,7 +35,7 @@ def check(outcome: Outcome, reference: Outcome, points: list[str]) -> None:
 @pytest.mark.chaos
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize("points", BATCHES, ids=lambda points: points[-1].split(".", 1)[1])
-@pytest.mark.in_ci('object_put')
+@pytest.mark.in_ci("object_put")
 async def test_a_crash_at_any_point_changes_nothing(
     points: list[str], undisturbed: Outcome, survived: list[Survived], tmp_path: Path
 ) -> None:

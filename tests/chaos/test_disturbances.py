@@ -39,7 +39,7 @@ async def test_a_broker_that_is_killed_at_every_stage_changes_nothing(
 
 
 @pytest.mark.parametrize("name", [*AGENTS, "native-1"])
-@pytest.mark.in_ci('aggregator')
+@pytest.mark.in_ci("aggregator")
 async def test_a_process_that_stands_still_past_every_time_out_changes_nothing(
     name: str, undisturbed: Outcome, survived: list[Survived], tmp_path: Path
 ) -> None:
@@ -73,6 +73,7 @@ async def test_every_agent_twice_but_the_gateway_changes_nothing(
     survived.append(Survived("labeller, dispatcher, aggregator and evaluator twice", outcome))
 
 
+@pytest.mark.full
 async def test_a_browser_that_is_killed_in_its_task_is_replaced(survived: list[Survived], tmp_path: Path) -> None:
     async def kill(chaos: Chaos) -> None:
         await chaos.until(UpdateSubmitted)

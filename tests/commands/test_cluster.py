@@ -20,7 +20,7 @@ from tests.commands.conftest import Shell
     ],
     ids=["broker", "up"],
 )
-@pytest.mark.in_ci('up')
+@pytest.mark.in_ci("up")
 async def test_a_command_starts_three_brokers_that_keep_every_stream_on_each(
     shell: Shell, words: tuple[str, ...], ready: str
 ) -> None:

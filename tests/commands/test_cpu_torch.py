@@ -60,7 +60,7 @@ def test_the_cpu_build_is_installed_without_a_gpu(script: ModuleType, tmp_path: 
 
 
 @pytest.mark.parametrize("fault", ["silent", "broken download"])
-@pytest.mark.in_ci('silent')
+@pytest.mark.in_ci("silent")
 def test_a_failing_index_leaves_torch_to_pip(
     script: ModuleType, tmp_path: Path, capsys: pytest.CaptureFixture[str], fault: str
 ) -> None:

@@ -39,6 +39,7 @@ FULL_SIZE = {
     *(f"docs/teaching/{name}.md" for name in ("lab", "lesson")),
     "docs/browsers/vit.md",
     "docs/reference/edge_site.md",
+    "docs/start/tutorial.md",
 }
 """Pages that take half a minute or more. Other tests run the same commands with less data."""
 NEEDS_TORCH = re.compile(r"import torch|artifacts build")

@@ -80,6 +80,7 @@ class Proxy:
 
 
 @pytest.mark.chaos
+@pytest.mark.full
 async def test_a_site_ends_for_a_wrong_address_or_token_but_for_no_later_answer_of_a_proxy(shell: Shell) -> None:
     federation = await Federation.of(shell, "bern")
     async with Proxy(federation.url).serving() as proxy:
@@ -117,6 +118,7 @@ async def test_a_site_ends_for_a_wrong_address_or_token_but_for_no_later_answer_
 
 @pytest.mark.chaos
 @pytest.mark.timeout(300)
+@pytest.mark.full
 async def test_a_site_goes_back_with_a_coordinator_that_is_restored_from_a_backup(shell: Shell) -> None:
     federation, folder = await Federation.of(shell, "bern"), shell.folder
     store, backup = folder / ".fedbus", folder / "backup"
@@ -167,6 +169,7 @@ async def test_a_site_logs_each_rejected_update_with_the_reason(shell: Shell) ->
 
 @pytest.mark.chaos
 @pytest.mark.timeout(300)
+@pytest.mark.full
 async def test_a_run_names_a_full_disk_and_goes_on_when_it_has_space_again(shell: Shell) -> None:
     folder = shell.folder
     (folder / "disk").mkdir()

@@ -19,6 +19,7 @@ def train(parameters, task):
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_a_run_names_its_absent_site_and_the_way_on(shell: Shell) -> None:
     federation, code = await Federation.of(shell, "bern", "lyon", "oslo"), ("--code", "study.py")
     for name in ("lyon", "oslo"):

@@ -78,6 +78,7 @@ class SmallSite:
 @pytest.mark.large
 @pytest.mark.timeout(900)
 @pytest.mark.usefixtures("programs_with_torch")
+@pytest.mark.full
 async def test_each_extra_suffices_for_its_runs(shell: Shell, built_once: BuiltOnce) -> None:
     packed = pack_site_wheel()
     wheel = shell.folder / packed.name

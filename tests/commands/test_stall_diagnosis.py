@@ -14,6 +14,7 @@ NO_ROUND = "no round was started; start the first: fedbus round start shop"
 
 @pytest.mark.large
 @pytest.mark.timeout(180)
+@pytest.mark.full
 async def test_without_clients_each_command_prints_once_how_to_start_one(shell: Shell) -> None:
     up = await shell.start("up", "--port", "0", "--nats-port", "0")
     await up.says("Stop with Ctrl-C")

@@ -50,7 +50,7 @@ def nats_server_of(shell: Shell) -> int:
 
 @pytest.mark.large
 @pytest.mark.parametrize("broker_now", ["dead", "there", "frozen"])
-@pytest.mark.in_ci("dead", "frozen")
+@pytest.mark.in_ci("dead")
 async def test_every_agent_ends_within_two_seconds(broker_now: str, shell: Shell) -> None:
     broker = await shell.start("broker", "--nats-port", "0")
     await broker.says("NATS on")

@@ -59,6 +59,7 @@ async def test_a_gateway_for_the_network_asks_for_a_token(tmp_path: Path, caplog
 
 @pytest.mark.large
 @pytest.mark.timeout(300)
+@pytest.mark.full
 async def test_the_commands_of_kubernetes_start_all_agents_on_an_empty_cluster(shell: Shell) -> None:
     logins = shell.folder / "logins"
     here = {"NATS_URL": await start_brokers(shell, logins), "FEDBUS_METRICS_HOST": "127.0.0.1"}

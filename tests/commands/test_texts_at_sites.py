@@ -69,6 +69,7 @@ def test_an_encoder_of_texts_is_refused_for_photos(encoder: Path) -> None:
         rehearse(encoder, "bern")
 
 
+@pytest.mark.full
 def test_a_cached_model_with_the_head_of_an_earlier_version_is_built_again(encoder: Path) -> None:
     file = build_pretrained(str(encoder), CLASSES, takes_texts=True, report=pytest.fail) / MANIFEST_NAME
     manifest = json.loads(file.read_text())

@@ -46,6 +46,7 @@ def write_photos(folder: Path) -> None:
 
 @pytest.mark.timeout(400)
 @pytest.mark.usefixtures("programs_with_torch")
+@pytest.mark.full
 async def test_a_real_server_labels_only_the_photo_that_shows_a_class(shell: Shell) -> None:
     link_model(shell.folder / "smolvlm")
     write_photos(shell.folder / "photos")

@@ -43,6 +43,7 @@ def start_in_python(**arguments: object) -> RunStarted:
     return fedbus.simulate(rounds=1, workers=1, **arguments).view.started
 
 
+@pytest.mark.full
 async def test_few_photos(shell: Shell, bus: Bus, tmp_path: Path) -> None:
     async with (
         serving(bus, tmp_path, join_token=JOIN, data_dir=tmp_path / "uploads") as gateway,

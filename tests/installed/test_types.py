@@ -57,7 +57,7 @@ def add_programs_of_manual(project: Path) -> None:
     [(PYRIGHT.with_name("pyright"), "--pythonpath"), (sys.executable, "-m", "mypy", "--python-executable")],
     ids=["pyright", "mypy"],
 )
-@pytest.mark.in_ci('wheel-pyright')
+@pytest.mark.in_ci("wheel-pyright")
 def test_each_mistake_is_an_error_and_the_manual_has_none(
     checker: tuple[str | Path, ...], programs: Path, project: Path
 ) -> None:
@@ -70,6 +70,7 @@ def test_each_mistake_is_an_error_and_the_manual_has_none(
     assert found == wrong, done.stdout + done.stderr
 
 
+@pytest.mark.full
 def test_an_editor_completes_settings_and_tables(programs: Path, project: Path) -> None:
     with editor_in(project, environ(programs)) as editor:
         assert "simulate" in editor.completions(PROGRAM.name, "simulate(round=3")

@@ -115,6 +115,7 @@ def test_the_wheel_contains_the_client_package(environment: Path, tmp_path: Path
 
 
 @pytest.mark.large
+@pytest.mark.full
 def test_npm_installs_the_client_package(environment: Path, tmp_path: Path) -> None:
     tarball = fedbus(environment, tmp_path, "client-package").strip()
     (tmp_path / "package.json").write_text("{}")
@@ -176,6 +177,7 @@ except ImportError:
 
 
 @pytest.mark.large
+@pytest.mark.full
 def test_openai_agents_works_beside_fedbus_in_any_order(
     environment: Path, tmp_path: Path, built_once: BuiltOnce
 ) -> None:

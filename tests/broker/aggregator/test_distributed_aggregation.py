@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
@@ -11,7 +10,7 @@ import pytest_asyncio
 
 from fedbus.agents.core.schemas.events import ModelPublished, RoundStarted
 from fedbus.agents.runtime.crash_points import AGGREGATOR, SHARING_POINTS
-from fedbus.bus.broker.server import EmbeddedServer, embedded_server
+from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.recording.files import read_needed_objects
 from fedbus.tools.analysis.replay import replay_run
@@ -38,10 +37,9 @@ PARAMETERS, USERS = 5_000, 24
 
 
 @pytest_asyncio.fixture
-async def nats(tmp_path: Path) -> AsyncIterator[EmbeddedServer]:
-    """Start a broker for each test, because all runs here have the same name."""
-    async with embedded_server(tmp_path / "aggregators") as server:
-        yield server
+async def nats(empty_broker: EmbeddedServer) -> EmbeddedServer:
+    """Return an empty broker, because all runs here have the same name."""
+    return empty_broker
 
 
 async def fork(variables: dict[str, str], log: Path) -> Process:
@@ -70,7 +68,7 @@ async def check(bus: Bus, published: ModelPublished) -> None:
 
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize("count", [2, pytest.param(3, marks=pytest.mark.chaos)])
-@pytest.mark.in_ci('2')
+@pytest.mark.in_ci("2")
 async def test_several_aggregators_compute_the_same_model_as_one(
     nats: EmbeddedServer, bus: Bus, tmp_path: Path, count: int
 ) -> None:

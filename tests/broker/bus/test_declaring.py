@@ -50,9 +50,9 @@ def hung() -> Iterator[Hang]:
 
 
 @pytest.fixture
-async def bus(tmp_path: Path) -> AsyncIterator[Bus]:
-    """A bus on a separate broker, because the test deletes all objects that no event refers to."""
-    async with embedded_server(tmp_path / "nats") as server, Bus.connect(server.settings, name="t", wait_s=10) as bus:
+async def bus(empty_broker: EmbeddedServer) -> AsyncIterator[Bus]:
+    """A bus on an empty broker, because the test deletes all objects that no event refers to."""
+    async with Bus.connect(empty_broker.settings, name="t", wait_s=10) as bus:
         yield bus
 
 

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from fedbus.agents.core.schemas.events import RoundStarted
-from fedbus.bus.broker.server import embedded_server
+from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.broker.stream_contents import stream_state
 from fedbus.bus.broker.topology import MAX_DEAD_LETTER_BYTES, MAX_DEAD_LETTERS, NEWEST_DEAD_LETTERS
 from fedbus.bus.client import Bus, CaughtUp
@@ -27,11 +26,12 @@ async def read_all(bus: Bus) -> int:
         return len([item async for item in items if not isinstance(item, CaughtUp)])
 
 
-async def test_of_a_flood_the_first_and_the_newest_are_kept_and_the_others_counted(tmp_path: Path) -> None:
+async def test_of_a_flood_the_first_and_the_newest_are_kept_and_the_others_counted(
+    empty_broker: EmbeddedServer,
+) -> None:
     async with (
-        embedded_server(tmp_path / "nats") as server,
-        Bus.connect(server.settings, name="one") as one,
-        Bus.connect(server.settings, name="two") as two,
+        Bus.connect(empty_broker.settings, name="one") as one,
+        Bus.connect(empty_broker.settings, name="two") as two,
     ):
         js = one.connection.js
         await asyncio.gather(
@@ -44,7 +44,7 @@ async def test_of_a_flood_the_first_and_the_newest_are_kept_and_the_others_count
         await one.publish(RoundStarted(run="quiet", round=1))
         # Two agents read at the same time. Then one reads twice after a restart.
         assert await asyncio.gather(read_all(one), read_all(two)) == [1, 1]
-        async with Bus.connect(server.settings, name="again") as again:
+        async with Bus.connect(empty_broker.settings, name="again") as again:
             assert await read_all(again) == 1
             assert await read_all(again) == 1
         dead_letters = await one.dead_letters()
@@ -62,10 +62,10 @@ async def test_of_a_flood_the_first_and_the_newest_are_kept_and_the_others_count
 
 
 async def test_dead_letters_are_read_a_thousand_with_a_request_and_the_stream_takes_no_more_than_it_may(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    empty_broker: EmbeddedServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     full, more = 1_100, 5
-    async with embedded_server(tmp_path / "nats") as server, Bus.connect(server.settings, name="one") as bus:
+    async with Bus.connect(empty_broker.settings, name="one") as bus:
         js = bus.connection.js
         config = (await js.stream_info(DLQ_STREAM)).config
         assert (config.max_msgs, config.max_bytes) == (MAX_DEAD_LETTERS, MAX_DEAD_LETTER_BYTES)
@@ -90,9 +90,9 @@ async def test_dead_letters_are_read_a_thousand_with_a_request_and_the_stream_ta
         assert len(requests) <= 3, requests
 
 
-async def test_of_a_full_stream_of_letters_only_those_are_read_that_are_listed(tmp_path: Path) -> None:
+async def test_of_a_full_stream_of_letters_only_those_are_read_that_are_listed(empty_broker: EmbeddedServer) -> None:
     first, newest, full = 20, 80, 1_500
-    async with embedded_server(tmp_path / "nats") as server, Bus.connect(server.settings, name="one") as bus:
+    async with Bus.connect(empty_broker.settings, name="one") as bus:
         js = bus.connection.js
         for n in range(1, full + 1):
             await js.publish_async(f"dlq.given_up.labeller.{n}", b"x" * 1_000, headers={REASON: "no"})
@@ -121,8 +121,8 @@ async def test_of_a_full_stream_of_letters_only_those_are_read_that_are_listed(t
         assert dead_letters == [*everything[:first], *everything[-newest:]]
 
 
-async def test_a_letter_that_claims_a_sequence_to_come_silences_no_later_one(tmp_path: Path) -> None:
-    async with embedded_server(tmp_path / "nats") as server, Bus.connect(server.settings, name="one") as bus:
+async def test_a_letter_that_claims_a_sequence_to_come_silences_no_later_one(empty_broker: EmbeddedServer) -> None:
+    async with Bus.connect(empty_broker.settings, name="one") as bus:
         js = bus.connection.js
         false = {SEQUENCE: str(10**17), COUNT: str(10**17), SUBJECT: "ev.shop.round.started.1"}
         await js.publish(flood_subject("round-started"), b"false", headers=false)

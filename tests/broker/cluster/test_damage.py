@@ -64,6 +64,7 @@ def flip(block: Path, position: int) -> None:
 
 @pytest.mark.chaos
 @pytest.mark.timeout(180)
+@pytest.mark.full
 async def test_what_one_replica_has_lost_of_an_object_is_read_from_the_leader(tmp_path: Path) -> None:
     brokers = choose_members(3)
     async with (

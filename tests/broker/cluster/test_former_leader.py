@@ -49,6 +49,7 @@ async def has_leader(bus: Bus, stream: str) -> bool:
 
 @pytest.mark.chaos
 @pytest.mark.timeout(180)
+@pytest.mark.full
 async def test_what_a_former_leader_lacks_is_waited_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(permissions, "_OPERATOR_SUBJECTS", (*permissions._OPERATOR_SUBJECTS, f"{STEP_DOWN}.*"))
     data = b"fedbus" * 200_000

@@ -55,7 +55,7 @@ def damage(store: Path, subject: str) -> None:
 
 @pytest.mark.timeout(120)
 @pytest.mark.parametrize("lost", [RunStarted, RoundStarted, ImagesLabelled])
-@pytest.mark.in_ci("RoundStarted", "ImagesLabelled")
+@pytest.mark.in_ci("ImagesLabelled")
 async def test_a_run_that_needs_a_lost_event_fails_with_the_reason_and_another_goes_on(
     tmp_path: Path, lost: type[Payload], monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:

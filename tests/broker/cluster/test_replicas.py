@@ -167,6 +167,7 @@ async def test_a_consumer_that_moves_to_another_broker_brings_every_event(
 
 @pytest.mark.large
 @pytest.mark.timeout(120)
+@pytest.mark.full
 async def test_an_object_that_a_follower_lacks_is_waited_for(torn: Torn) -> None:
     async with apart(torn, OBJECT_STREAM) as (near, far, _):
         data = b"fedbus" * 200_000
@@ -209,6 +210,7 @@ async def test_a_token_whose_end_a_follower_has_not_heard_of_lets_nobody_in(torn
 
 @pytest.mark.chaos
 @pytest.mark.timeout(120)
+@pytest.mark.full
 async def test_a_bus_leaves_a_broker_that_is_cut_off_although_it_answers_other_requests(
     torn: Torn, unique_run: str
 ) -> None:
@@ -231,6 +233,7 @@ async def test_a_bus_leaves_a_broker_that_is_cut_off_although_it_answers_other_r
 
 @pytest.mark.chaos
 @pytest.mark.timeout(240)
+@pytest.mark.full
 async def test_a_follower_that_has_lost_its_leader_is_not_believed(
     torn: Torn, unique_run: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -72,7 +72,7 @@ def use_proxy(monkeypatch: pytest.MonkeyPatch, proxy: Proxy) -> Callable[[str, s
         ("all_proxy", "socks5h"),
     ],
 )
-@pytest.mark.in_ci('http_proxy-http', 'HTTPS_PROXY-http', 'all_proxy-socks5h')
+@pytest.mark.in_ci("http_proxy-http", "HTTPS_PROXY-http", "all_proxy-socks5h")
 async def test_no_request_to_this_machine_goes_through_a_proxy(
     gateway: Gateway, proxy: Proxy, use_proxy: Callable[[str, str], None], tmp_path: Path, name: str, scheme: str
 ) -> None:

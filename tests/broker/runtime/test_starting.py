@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
@@ -27,9 +26,8 @@ RUNS = 3 * SETTLE_EVERY + 7
 
 
 @pytest_asyncio.fixture
-async def nats(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[EmbeddedServer]:
-    async with embedded_server(tmp_path_factory.mktemp("starting")) as server:
-        yield server
+async def nats(empty_broker: EmbeddedServer) -> EmbeddedServer:
+    return empty_broker
 
 
 def begin_and_end(run: str) -> list[Payload]:

@@ -64,7 +64,7 @@ def test_a_model_with_a_million_values_trains_as_with_its_own_graphs(tmp_path: P
 
 
 @pytest.mark.parametrize("optimizer", ["sgd", "momentum"])
-@pytest.mark.in_ci('sgd')
+@pytest.mark.in_ci("sgd")
 def test_a_step_that_needs_the_whole_vector_stays_as_it_is(optimizer: OptimizerKind, tmp_path: Path) -> None:
     options = BuildOptions("full", optimizer=optimizer, engines=(STEP,))
     module = nn.Sequential(nn.Linear(100, 3), nn.BatchNorm1d(3))

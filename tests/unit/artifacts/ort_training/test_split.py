@@ -32,7 +32,7 @@ def whole_trainer(manifest: ArtifactManifest, directory: Path) -> NativeTrainer:
 
 
 @pytest.mark.parametrize("mode", SPLIT)
-@pytest.mark.in_ci('last-1')
+@pytest.mark.in_ci("last-1")
 def test_backbone_and_suffix_compute_the_same_as_the_whole_model(build: Build, mode: str) -> None:
     manifest, directory, trainer = build(mode)
     assert manifest.prefix is not None
@@ -50,7 +50,7 @@ def test_backbone_and_suffix_compute_the_same_as_the_whole_model(build: Build, m
 
 
 @pytest.mark.parametrize("mode", ["lora:2", "full"])
-@pytest.mark.in_ci('full')
+@pytest.mark.in_ci("full")
 def test_modes_that_train_the_first_layers_have_no_backbone(build: Build, mode: str) -> None:
     manifest, _, trainer = build(mode)
     assert manifest.prefix is None

@@ -25,7 +25,7 @@ def reports(code: str) -> bool:
 
 
 @pytest.mark.parametrize("library", ASKING)
-@pytest.mark.in_ci('huggingface_hub')
+@pytest.mark.in_ci("huggingface_hub")
 def test_importing_fedbus_turns_a_library_off(library: str) -> None:
     assert not reports(f"import fedbus; {ASKING[library]}")
 

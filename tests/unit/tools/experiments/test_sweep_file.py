@@ -113,6 +113,7 @@ def test_settings_that_the_model_excludes_are_refused_before_anything_runs(tmp_p
         planned(sources={"artifacts": str(adam)}, grid={"training.proximal": [0.0, 0.1]})
 
 
+@pytest.mark.full
 def test_data_without_a_model_get_one_that_fits_once(tmp_path: Path):
     rows = "".join(f"{number % 7},{number % 5},{'ab'[number % 2]}\n" for number in range(60))
     (tmp_path / "rows.csv").write_text(f"x,y,label\n{rows}")

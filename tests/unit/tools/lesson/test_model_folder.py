@@ -83,7 +83,7 @@ def assert_usable(stick: Path, things: int) -> None:
 @pytest.mark.large
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("prepared", [(3,), (2, 3, 4, 5)], ids=["three things", "all numbers of things"])
-@pytest.mark.in_ci("three things")
+@pytest.mark.full
 def test_a_prepared_folder_can_be_copied_and_repaired(
     built_once: BuiltOnce, tmp_path: Path, prepared: tuple[int, ...]
 ) -> None:

@@ -258,7 +258,7 @@ def test_updates_above_the_largest_norm_do_not_count():
 
 
 @pytest.mark.parametrize("together", [False, True])
-@pytest.mark.in_ci('False')
+@pytest.mark.in_ci("False")
 def test_systems_that_cannot_fork_get_copies_of_the_learner(monkeypatch: pytest.MonkeyPatch, together: bool):
     monkeypatch.setattr("fedbus.tools.simulation.workers.ALONE_S", 0.0)
     monkeypatch.setattr("fedbus.tools.simulation.workers.START_METHOD", "spawn")

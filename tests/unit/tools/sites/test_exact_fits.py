@@ -127,7 +127,7 @@ def sent(model: str, **settings) -> object:
     ("column", "rare", "others"),
     [("ward", 1, 0), ("grade", 1, 0), pytest.param("ward", 3, 30, marks=pytest.mark.full), ("ward", 1, 9)],
 )
-@pytest.mark.in_ci('ward-1-0-linear-own', 'grade-1-0-linear-shared', 'ward-1-9-additive-own')
+@pytest.mark.in_ci("ward-1-0-linear-own", "grade-1-0-linear-shared", "ward-1-9-additive-own")
 def test_nothing_tells_a_right_guess_from_a_wrong_one(column, rare, others, model, way):
     agreed(with_words(column, rare, others), "grade")
     outcomes = []

@@ -225,7 +225,7 @@ def test_each_version_of_a_file_is_parsed_once(monkeypatch: pytest.MonkeyPatch) 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux enforces a limit on the address space")
 @pytest.mark.parametrize("ending", [".csv", ".csv.gz"])
-@pytest.mark.in_ci('.csv.gz')
+@pytest.mark.in_ci(".csv.gz")
 def test_a_file_that_needs_more_than_a_real_memory_limit_gets_one_line(ending: str) -> None:
     """The site cannot tell beforehand how large a compressed file is."""
     content = b"age,ill\n" + b"50,1\n" * 20_000_000

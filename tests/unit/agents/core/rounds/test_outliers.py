@@ -96,7 +96,7 @@ def train(parameters: Vector, task: UserTask) -> Vector:
     [{}, {"users": 70}, {"asynchronous": {"buffer": 3}, "devices": "phones,dropout=0"}],
     ids=str,
 )
-@pytest.mark.in_ci('{}')
+@pytest.mark.in_ci("{}")
 def test_a_simulation_names_the_outlier_and_replays(settings: dict[str, Any]) -> None:
     usual = {"users": 4, "examples_per_user": 2, "rounds": 3}
     run = fedbus.simulate(train=train, workers=1, updates=True, **(usual | settings))

@@ -239,6 +239,7 @@ def test_a_processor_for_other_pictures_than_the_models_is_refused(tmp_path: Pat
 
 
 @pytest.mark.large
+@pytest.mark.full
 def test_a_layer_alone_is_one_layer(tmp_path: Path) -> None:
     (tmp_path / "mine.py").write_text(
         "import fedbus, torch\n"

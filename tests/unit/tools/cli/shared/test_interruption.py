@@ -38,7 +38,7 @@ def _python_handles_ctrl_c() -> Iterator[None]:
     [("sweep", ["a.toml"]), ("compare", ["a.toml", "a.toml", "--seeds", "500"])],
     ids=["sweep", "compare"],
 )
-@pytest.mark.in_ci('sweep')
+@pytest.mark.in_ci("sweep")
 def test_ctrl_c_during_a_fork_ends_the_command(command: str, arguments: list[str], tmp_path: Path):
     settings = f"users = 2\nimages_per_user = 3\nrounds = 1\nsources.held_out = '{few_held_out()}'\n"
     (tmp_path / "a.toml").write_text(f"{settings}seeds = 500\n" if command == "sweep" else settings)
