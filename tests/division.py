@@ -27,10 +27,10 @@ LARGE_PACKAGES = ("distributed", "mlflow", "onnxscript", "statsmodels", "tensorb
 COSTLY_NAMES = frozenset(
     {
         *LARGE_PACKAGES,
-        # Programs.
-        *("subprocess", "create_subprocess_exec", "embedded_server", "launcher", "supervisor"),
-        # Built models, and whole runs.
-        *("built_once", "simulate", "rehearse", "sweep", "cross_validate"),
+        # Programs and servers.
+        *("subprocess", "create_subprocess_exec", "embedded_server", "label_server", "launcher", "supervisor"),
+        # Built models, whole runs, and data that are read from files and prepared.
+        *("built_once", "simulate", "rehearse", "sweep", "cross_validate", "load_dataset", "SiteSetup", "SiteRun"),
     }
 )
 """Names of modules, functions, fixtures and commands."""
@@ -69,7 +69,11 @@ def _loads_slowly(path: Path) -> bool:
     modules = _IMPORT.findall(path.read_text())
     if any(module.partition(".")[0] in LARGE_PACKAGES for module in modules):
         return True
-    return any(_loads_slowly(TESTS.parent / f"{module.replace('.', '/')}.py") for module in modules)
+    return any(_loads_slowly(_file_of(module)) for module in modules)
+
+
+def _file_of(module: str) -> Path:
+    return TESTS.parent / f"{module.replace('.', '/')}.py"
 
 
 def _is_light_test(item: pytest.Item) -> bool:
@@ -89,17 +93,18 @@ def is_costly(function: Callable[..., object]) -> bool:
             continue
         seen.add(helper)
         names = set(_names_in(helper.__code__))
-        if names & COSTLY_NAMES:
+        imported_inside = [_file_of(name) for name in names if name.startswith("tests.")]
+        if names & COSTLY_NAMES or any(map(_loads_slowly, imported_inside)):
             return True
         waiting += filter(inspect.isfunction, map(helper.__globals__.get, names))
     return False
 
 
 def _names_in(code: CodeType) -> Iterator[str]:
-    """Yield the names in a function and in its inner ones, and their strings, which may be commands."""
+    """Yield the names in a function and in its inner ones, and the first word of each string: it may be a command."""
     yield from (*code.co_names, *code.co_varnames)
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
             yield from _names_in(constant)
         elif isinstance(constant, str):
-            yield constant
+            yield constant.partition(" ")[0]
