@@ -5,6 +5,7 @@ lacks, if uv cannot be installed, or if uv fails.
 """
 
 import ast
+import math
 import os
 import subprocess
 import sys
@@ -19,18 +20,17 @@ SYNONYMS = {"default-timeout": "timeout", "pypi-url": "index-url"}
 VARIABLES = {
     "cert": ("SSL_CERT_FILE",),
     "client-cert": ("SSL_CLIENT_CERT",),
-    "constraint": ("UV_CONSTRAINT",),
     "extra-index-url": ("UV_EXTRA_INDEX_URL",),
     "find-links": ("UV_FIND_LINKS",),
     "index-url": ("UV_INDEX_URL",),
     "no-cache-dir": ("UV_NO_CACHE",),
     "proxy": ("HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy"),
     "retries": ("UV_HTTP_RETRIES",),
-    "timeout": ("UV_HTTP_TIMEOUT",),
     "trusted-host": ("UV_INSECURE_HOST",),
 }
 """uv's variables for each setting of pip. A command line would show everybody the passwords in addresses."""
-LISTS = {"constraint": " ", "extra-index-url": " ", "find-links": ",", "trusted-host": " "}
+OTHERWISE_PASSED = frozenset({"constraint", "timeout"})
+LISTS = {"extra-index-url": " ", "find-links": ",", "trusted-host": " "}
 """The separator that uv expects in each setting with several values."""
 HARMLESS = frozenset(
     {
@@ -62,8 +62,10 @@ LIKE_PIP = (
 
 def pip_settings() -> dict[str, str]:
     """Return the settings of `pip install`, from pip's files and variables."""
-    listed = subprocess.check_output([*PIP, "config", "list"], text=True)
-    entries = dict(line.split("=", 1) for line in listed.splitlines())
+    listed = subprocess.run([*PIP, "config", "list"], stdout=subprocess.PIPE, text=True)
+    if listed.returncode:
+        sys.exit(listed.stdout + "pip cannot read its settings. Correct them, and try again.")
+    entries = dict(line.split("=", 1) for line in listed.stdout.splitlines())
     settings = {}
     for section in SECTIONS:
         for key, literal in entries.items():
@@ -79,6 +81,11 @@ def uv_environment(settings: dict[str, str]) -> dict[str, str]:
     for name in settings.keys() & VARIABLES.keys():
         value = LISTS[name].join(settings[name].split()) if name in LISTS else settings[name]
         environment |= dict.fromkeys(VARIABLES[name], value)
+    if "proxy" in settings:
+        # pip's own proxy has no exceptions.
+        environment |= {"NO_PROXY": "", "no_proxy": ""}
+    if "timeout" in settings:
+        environment["UV_HTTP_TIMEOUT"] = str(math.ceil(float(settings["timeout"])))
     return environment
 
 
@@ -91,11 +98,13 @@ def pip_install(arguments: list[str]) -> bool:
 def uv_install(arguments: list[str]) -> str:
     """Install with uv. Return an empty string, or why pip has to do it."""
     settings = pip_settings()
-    if unknown := settings.keys() - VARIABLES.keys() - HARMLESS:
+    if unknown := settings.keys() - VARIABLES.keys() - OTHERWISE_PASSED - HARMLESS:
         return f"uv does not know pip's setting {min(unknown)}"
     if not UV.exists() and not pip_install(["--only-binary=:all:", "uv"]):
         return "uv is not available"
-    command = [str(UV), "pip", "install", "--python", sys.executable, *LIKE_PIP, "-c", str(CONSTRAINTS), *arguments]
+    # uv ignores its variable for constraints if the command line has any.
+    constraints = [f"--constraint={file}" for file in (CONSTRAINTS, *settings.get("constraint", "").split())]
+    command = [str(UV), "pip", "install", "--python", sys.executable, *LIKE_PIP, *constraints, *arguments]
     if subprocess.run(command, env=uv_environment(settings)).returncode:
         return "uv has failed"
     return ""

@@ -99,8 +99,19 @@ def test_uv_prefers_a_local_build_among_pips_links(environment: Environment, ind
 
 
 def test_uv_takes_pips_proxy(environment: Environment, index: str) -> None:
-    environment.install(f"[global]\nproxy = {index}\n", PIP_INDEX_URL=UNREACHABLE)
+    environment.install(f"[global]\nproxy = {index}\n", PIP_INDEX_URL=UNREACHABLE, no_proxy="127.0.0.1")
     assert environment.installed == ("1.0", "uv")
+
+
+def test_uv_keeps_to_pips_constraints(environment: Environment, index: str, tmp_path: Path) -> None:
+    write_wheel(tmp_path / "index", "2.0")
+    (tmp_path / "own.txt").write_text("sample<2")
+    environment.install(PIP_INDEX_URL=index, PIP_CONSTRAINT=str(tmp_path / "own.txt"), PIP_TIMEOUT="60.5")
+    assert environment.installed == ("1.0", "uv")
+
+
+def test_broken_settings_of_pip_end_without_a_traceback(environment: Environment) -> None:
+    assert "Traceback" not in environment.install("[glob", code=1)
 
 
 def test_pip_installs_if_uv_lacks_one_of_its_settings(environment: Environment, index: str) -> None:
