@@ -13,5 +13,5 @@ jobs:
   full:
     uses: ./.github/workflows/ci.yml
     with:
-      targets: test-full
+      targets: test-versions test-full
       minutes: 300

@@ -150,6 +150,7 @@ async def test_before_consent_the_page_only_reads_the_offer(school: School, chro
         assert await visitor.page.context.cookies() == []
 
 
+@pytest.mark.full
 async def test_a_client_pauses_stops_and_starts_until_the_run_is_over(school: School, chromium: Browser) -> None:
     token = await school.start("pauses", users=3)
     async with (

@@ -88,7 +88,7 @@ async def test_a_task_in_chromium_agrees_with_the_native_engine(
 @needs_ort_training
 @pytest.mark.large
 @pytest.mark.parametrize("mode", ["head", "last-1"])
-@pytest.mark.in_ci("head")
+@pytest.mark.full
 async def test_a_split_model_in_chromium_agrees_with_the_native_engine(
     chromium: Browser, harness_page: Path, tmp_path: Path, mode: str
 ) -> None:

@@ -276,6 +276,7 @@ async def test_a_released_page_gets_no_place_and_is_told_why(run: Run) -> None:
     assert "too old for a run with --strategy class-sums" in reply.message
 
 
+@pytest.mark.full
 async def test_a_tab_and_a_native_client_send_the_same_sums_of_a_simulated_user(
     run: Run, request: pytest.FixtureRequest, tmp_path: Path
 ) -> None:

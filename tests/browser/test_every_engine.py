@@ -165,6 +165,7 @@ async def test_a_reduced_backbone_gives_the_same_update_on_every_engine(
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_a_task_whose_graphics_card_is_lost_ends_on_the_cpu_with_the_same_update(
     cases: dict[str, Case], chromium_with_gpu: Browser, harness_page: Path
 ) -> None:

@@ -207,8 +207,8 @@ async def test_an_export_loads_with_its_weights_and_classes(server: Server, chro
 @pytest.mark.large
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("name", ["default", "perceptron", "head", "last-1"])
-@pytest.mark.in_ci("default")
 @pytest.mark.usefixtures("programs_with_fedbus")
+@pytest.mark.full
 async def test_a_run_continues_an_export_and_its_result_returns_to_the_page(
     server: Server, chromium: Browser, tmp_path: Path, name: str
 ) -> None:

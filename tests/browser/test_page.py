@@ -81,6 +81,7 @@ async def test_a_tab_trains_a_whole_run(system: System, context: BrowserContext,
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_a_headless_tab_trains_without_drawing(system: System, context: BrowserContext) -> None:
     async with system.gateway() as url, tab(context, url, "client=tab-1&autostart=1&unseen=1") as page:
         drawn = await page.evaluate_handle(
@@ -266,6 +267,7 @@ async def test_a_wrong_token_is_reported_and_not_retried(system: System, context
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_a_newer_tab_with_the_same_name_takes_over(system: System, context: BrowserContext) -> None:
     async with system.gateway() as url, tab(context, url, "client=tab-1&autostart=1") as older:
         await state(older, "waiting")

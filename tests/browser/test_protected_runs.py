@@ -111,6 +111,7 @@ async def assert_accessible(page: Page) -> None:
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_a_protected_run_without_noise_has_the_models_of_the_plain_run(
     setup: Setup, context: BrowserContext
 ) -> None:

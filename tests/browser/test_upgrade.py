@@ -95,6 +95,7 @@ async def test_a_tab_that_is_refused_after_its_reload_says_so_and_reloads_no_mor
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_a_tab_whose_files_an_upgrade_replaced_loads_the_new_page(
     system: System, context: BrowserContext
 ) -> None:

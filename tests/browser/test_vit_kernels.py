@@ -83,6 +83,7 @@ async def test_activations_are_rounded_within_their_limits(answer: dict[str, Any
     assert 203.7 < lengths(activations).max() <= 204
 
 
+@pytest.mark.in_ci("chromium with the flag")
 async def test_every_variant_of_the_integer_product_is_exact(answer: dict[str, Any]) -> None:
     exact = np.array(answer["activations"], np.int64) @ WEIGHTS.T
     # Each of the two sums of 16 bits comes close to its limit.

@@ -136,9 +136,7 @@ async def plain(tmp_path_factory: pytest.TempPathFactory) -> Outcome:
 
 
 @pytest.mark.parametrize("points", [[], *CRASHES], ids=lambda points: "+".join(points) or "undisturbed")
-@pytest.mark.in_ci(
-    "helper.before_sync:2+helper.synced:2", "dispatcher.planning+aggregator.round.closed+gateway.submitted"
-)
+@pytest.mark.in_ci("helper.before_sync:2+helper.synced:2")
 async def test_a_crash_changes_no_model_without_noise(
     points: list[str], plain: Outcome, survived: list[Survived], tmp_path: Path
 ) -> None:

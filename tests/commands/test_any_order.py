@@ -81,6 +81,7 @@ async def test_agents_and_who_watches_follow_a_broker_that_comes_back_on_another
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_an_agent_ends_with_a_clear_word_when_a_broker_without_its_events_comes_back(shell: Shell) -> None:
     broker = await shell.start("broker", "--nats-port", "0")
     await broker.says("NATS on")

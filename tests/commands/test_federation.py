@@ -141,6 +141,7 @@ async def test_four_tables_give_each_site_a_model_and_nothing_of_their_rows_leav
 
 @pytest.mark.large
 @pytest.mark.usefixtures("programs_with_torch")
+@pytest.mark.full
 async def test_the_exported_program_reads_rows_as_its_site_writes_them(shell: Shell) -> None:
     federation, rows = await Federation.of(shell, *SITES[:3]), patients(0)
     rows["treated"] = rows.ill

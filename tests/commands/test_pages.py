@@ -35,13 +35,13 @@ FINISHED = "a finished run, here `shop`"
 FULL_SIZE = {
     *(f"docs/use/{name}.md" for name in ("data", "models", "own_code", "results", "runs", "spam_filter", "text")),
     *(f"docs/research/{name}.md" for name in ("compare", "protected_runs", "replay", "simulate", "strategies")),
-    *(f"docs/research/{name}.md" for name in ("rare_class", "slow_devices")),
+    *(f"docs/research/{name}.md" for name in ("attacks", "cluster", "rare_class", "slow_devices")),
     *(f"docs/teaching/{name}.md" for name in ("lab", "lesson")),
     "docs/browsers/vit.md",
     "docs/reference/edge_site.md",
     "docs/start/tutorial.md",
 }
-"""Pages that take half a minute or more. Other tests run the same commands with less data."""
+"""Pages that take 20 seconds or more. Other tests run the same commands with less data."""
 NEEDS_TORCH = re.compile(r"import torch|artifacts build")
 
 

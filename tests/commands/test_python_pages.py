@@ -62,6 +62,7 @@ def test_the_simulated_tests_of_the_page_pass() -> None:
 
 
 @pytest.mark.docs
+@pytest.mark.full
 async def test_the_program_with_typed_settings_runs(shell: Shell) -> None:
     running = await shell.start_program(sys.executable, "-c", PROGRAMS[6])
     assert await running.ended(within_s=60) == 0, running.said
@@ -89,6 +90,7 @@ async def test_the_exports_of_the_page_end_with_where_to_look(shell: Shell, fedb
 
 @pytest.mark.docs
 @pytest.mark.usefixtures("programs_with_fedbus")
+@pytest.mark.full
 def test_the_notebook_runs_from_its_first_cell_to_its_last(tmp_path: Path) -> None:
     nbformat = pytest.importorskip("nbformat")
     spec = importlib.util.spec_from_file_location("run_notebook", ROOT / "docs" / "run_notebook.py")

@@ -67,6 +67,7 @@ async def test_few_photos(shell: Shell, bus: Bus, tmp_path: Path) -> None:
     check("few photos", starts)
 
 
+@pytest.mark.full
 async def test_examples_with_owners(shell: Shell, tmp_path: Path) -> None:
     sample = load_dataset(DEFAULT_USERS_DATA)
     owned = [entry.model_copy(update={"user": f"p{at // 30}"}) for at, entry in enumerate(sample.manifest.entries)]

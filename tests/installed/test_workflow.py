@@ -28,4 +28,4 @@ def test_the_full_tests_have_a_schedule() -> None:
     # YAML's usual loader reads the key `on` as true.
     workflow = yaml.load((WORKFLOWS / "full.yml").read_text(), yaml.BaseLoader)
     assert workflow["on"]["schedule"]
-    assert workflow["jobs"]["full"]["with"]["targets"] == "test-full"
+    assert workflow["jobs"]["full"]["with"]["targets"].split() == ["test-versions", "test-full"]

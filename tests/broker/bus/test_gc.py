@@ -158,6 +158,7 @@ async def readable(bus: Bus, digests: set[str]) -> set[str]:
 
 
 @pytest.mark.parametrize("seed", range(6))
+@pytest.mark.in_ci("0", "1")
 async def test_what_an_event_leads_to_stays_and_everything_else_that_is_old_goes(bus: Bus, seed: int) -> None:
     shop = Shop(bus, random.Random(seed))
     for number in range(4):

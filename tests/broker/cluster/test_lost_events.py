@@ -98,6 +98,7 @@ async def test_watch_and_verify_name_a_lost_event_and_go_on(tmp_path: Path) -> N
 
 @pytest.mark.large
 @pytest.mark.timeout(120)
+@pytest.mark.full
 async def test_a_lost_start_is_named_by_watch_and_by_the_gateway(tmp_path: Path) -> None:
     store = tmp_path / "nats"
     async with embedded_server(store) as server, Bus.connect(server.settings, name="test", wait_s=10) as bus:

@@ -180,6 +180,7 @@ async def test_an_object_that_a_follower_lacks_is_waited_for(torn: Torn) -> None
 
 @pytest.mark.chaos
 @pytest.mark.timeout(120)
+@pytest.mark.full
 async def test_an_event_that_a_follower_lacks_is_waited_for(torn: Torn, unique_run: str) -> None:
     event = RoundStarted(run=unique_run, round=1)
     async with apart(torn, EVENT_STREAM) as (near, far, _):

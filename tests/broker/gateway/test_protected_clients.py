@@ -292,7 +292,7 @@ class Tab(Client):
     ("moment", "is_replaced"),
     [*product(("before training", "during training", "during upload"), (False, True)), ("after upload", False)],
 )
-@pytest.mark.in_ci("during training-True")
+@pytest.mark.full
 async def test_a_tenth_of_the_clients_leave_and_the_model_is_that_of_a_plain_run_with_the_same_users(
     system: System, moment: str, is_replaced: bool
 ) -> None:
