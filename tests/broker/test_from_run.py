@@ -11,6 +11,7 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.bus.client import Bus
 from fedbus.data.tables.schema import Scaling
+from fedbus.tools.cli.shared.from_options import successor_of_options
 from fedbus.tools.run_control.data_checks import DataMismatchError
 from fedbus.tools.run_control.from_run import successor_of
 from fedbus.tools.run_control.parsing import RunFileError
@@ -77,3 +78,10 @@ async def test_what_the_model_or_its_data_settle_cannot_be_changed(
 ) -> None:
     with pytest.raises(RunFileError, match=unique_run):
         await successor_of(bus, await started(bus, unique_run), None, changes)
+
+
+async def test_a_quorum_may_count_the_updates_of_the_earlier_runs_users(bus: Bus, unique_run: str) -> None:
+    before = await started(bus, unique_run)
+    of_four = before.model_copy(update={"config": before.config.model_copy(update={"users": 4})})
+    successor = await successor_of_options(bus, of_four, 1, {"quorum": 2})
+    assert successor.prepared.config.quorum.fraction == 0.5

@@ -16,6 +16,7 @@ from transformers import AutoImageProcessor, ViTForImageClassification
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.exported.image_prediction import InferenceModel
+from fedbus.artifacts.exported.image_processor import _size_settings
 from fedbus.artifacts.exported.inference import inference_model
 from fedbus.artifacts.exported.pretrained import find_config, write_pretrained
 from fedbus.artifacts.exported.usage import PICTURE, usage_section
@@ -24,7 +25,7 @@ from fedbus.artifacts.model_input import RESIZING_KEY, describe_resizing, input_
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.image_classifier import load_base, replace_head
 from fedbus.artifacts.weights import read_weights
-from fedbus.data.image_format import as_size
+from fedbus.data.image_format import Resizing, as_size
 from fedbus.data.image_processors import ImageSteps, steps_of
 from fedbus.data.images.decoding import read_image
 from tests.unit.artifacts.conftest import tiny_model
@@ -118,3 +119,9 @@ def test_exported_models_for_blue_green_and_red_predict_the_same(tmp_path: Path)
     pixels = AutoImageProcessor.from_pretrained(tmp_path / "out")(image, return_tensors="pt")
     np.testing.assert_allclose(pixels["pixel_values"][0, 0], image[..., 2] / 255, atol=1e-6)
     np.testing.assert_allclose(found, model(**pixels).logits.detach().numpy(), rtol=1e-4, atol=1e-6)
+
+
+def test_an_image_is_stretched_to_its_height_and_width_before_the_crop() -> None:
+    crop = {"height": 32, "width": 30}
+    settings = _size_settings(Resizing(whole=(40, 36)), crop)
+    assert (settings["size"], settings["crop_size"]) == ({"height": 40, "width": 36}, crop)

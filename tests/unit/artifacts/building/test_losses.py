@@ -8,7 +8,7 @@ import torch
 from torch import nn
 from torch.nn import functional
 
-from fedbus.artifacts.building.losses import prepare_loss
+from fedbus.artifacts.building.losses import cross_entropy, prepare_loss
 from fedbus.artifacts.errors import ExportError
 
 OUTPUTS = torch.tensor([[2.0, 0.5, 0.1], [0.3, 0.2, 1.0]])
@@ -52,3 +52,11 @@ def test_losses_that_cannot_work_are_named(loss: object, smoothing: float, messa
     with pytest.raises(ExportError, match=message) as caught:
         prepare_loss(loss, OUTPUTS, smoothing=smoothing)
     assert caught.value.hint or loss == "mse"
+
+
+def test_the_cross_entropy_is_the_mean_by_the_weights_of_the_rows() -> None:
+    logits, labels = torch.tensor([[1.0, 2.0], [0.5, -1.0], [3.0, 0.0]]), torch.tensor([1, 0, 1])
+    weights = torch.tensor([2.0, 0.5, 0.0])
+    each = torch.nn.functional.cross_entropy(logits, labels, reduction="none")
+    targets = torch.nn.functional.one_hot(labels) * weights[:, None]
+    torch.testing.assert_close(cross_entropy(logits, targets), each @ weights / weights.sum())

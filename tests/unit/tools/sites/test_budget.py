@@ -190,3 +190,12 @@ def test_typed_dates_and_truth_values_are_read_like_written_ones():
     table = table_of_frame(pd.DataFrame({"day": pd.to_datetime(["1970-01-03", None]), "flag": [True, False]}))
     np.testing.assert_array_equal(numbers_of("date", cells_of(table, "day"), Notation()), [2, np.nan])
     np.testing.assert_array_equal(numbers_of("yes-no", cells_of(table, "flag"), Notation()), [1, 0])
+
+
+def test_what_a_study_spends_comes_out_of_its_reservation():
+    site = site_with(cohort(0))
+    study = Asked(site, row_epsilon=2)
+    study.sums(study.state(0))
+    left = site.budget.available()
+    study.sums(study.state(1))
+    assert site.budget.available() == left > 0

@@ -18,6 +18,7 @@ from fedbus.agents.core.schemas.events import UserJoined
 from fedbus.agents.core.views.real_user import RealUserView, doubts_of_users
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.sites.reading import open_source
+from fedbus.data.sites.split import halves_by_content
 from fedbus.data.sites.split_rule import Split
 from fedbus.tools.run_control.data_preparation import prepare_data
 from fedbus.tools.sites.doubts import doubts_of
@@ -232,3 +233,9 @@ def test_the_coordinator_keeps_doubts_and_sees_changes_at_sites_of_earlier_versi
     changed, persons = doubts_of_users([view])
     assert changed.startswith("lyon: its data have changed during the run")
     assert persons.startswith("lyon: the same persons")
+
+
+@pytest.mark.parametrize(("first_key", "sizes"), [(0, [20, 10]), (1 << 63, [10, 20])])
+def test_each_half_gets_the_minimum_although_all_keys_lie_on_one_side(first_key, sizes):
+    keys = np.arange(30, dtype=np.uint64) + np.uint64(first_key)
+    assert [len(half) for half in halves_by_content(keys, 10)] == sizes

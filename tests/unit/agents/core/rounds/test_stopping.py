@@ -9,6 +9,7 @@ from fedbus.agents.core.learning.scores import halves_of
 from fedbus.agents.core.rounds.intents import PlanRound
 from fedbus.agents.core.rounds.plan import RunState
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_criterion, check_settings
+from fedbus.agents.core.rounds.stopping import StopRule
 from fedbus.agents.core.schemas.events import (
     EvaluationFailed,
     ModelEvaluated,
@@ -218,3 +219,13 @@ def test_a_criterion_that_cannot_be_measured_is_refused(settings, labels, messag
 def test_a_run_with_an_unknown_class_does_not_start():
     with pytest.raises(SettingsConflictError, match=r"no class 'fraud'.*sneaker"):
         simulated(small(best_by="recall:fraud"))
+
+
+@pytest.mark.parametrize(("sites", "stops"), [(("bern", "lyon"), True), (("bern",), False)])
+def test_a_target_does_not_count_while_a_site_that_has_scored_is_away(sites, stops):
+    rule = StopRule(config().model_copy(update={"stop_at": 0.8}))
+    for number, users, accuracy in ((1, ("bern", "lyon"), 0.5), (2, sites, 0.9)):
+        scores = {"base": Score(accuracy=0.1, loss=1), "updated": Score(accuracy=accuracy, loss=0.5)}
+        about = {"run": RUN, "round": number, "model": ANY_REF.sha256, "images": 20, "details": ANY_REF}
+        rule.fold(ModelEvaluated(**about, **scores, users=users, best_by="accuracy"))
+    assert bool(rule.reason) == stops

@@ -8,6 +8,7 @@ import pytest
 from fedbus.agents.core.rounds.attacks.backdoor_patch import patched_examples, with_patch
 from fedbus.agents.core.rounds.task_labels import with_task_labels
 from fedbus.agents.core.schemas.attacks import AttackSpec
+from fedbus.agents.evaluator.scoring import HeldOutScorer
 from tests.support.builders import config, labelled, run_started
 
 
@@ -32,3 +33,9 @@ def test_only_images_with_the_patch_are_trained_as_the_target_class() -> None:
     labels = with_task_labels(started, labelled("u0", [1] * 8)).labels
     assert {index for index, label in enumerate(labels) if label == 3} == patched
     assert with_task_labels(started, labelled("u1", [1] * 8)).labels == (1,) * 8
+
+
+def test_a_backdoor_is_scored_on_the_images_of_the_other_classes():
+    images = np.zeros((4, 28, 28, 1), np.uint8)
+    scorer = HeldOutScorer(None, None, images, np.array([0, 1, 2, 0]), classes=("a", "b", "c"), backdoor=1)
+    assert scorer._patched.labels.tolist() == [1, 1, 1]
