@@ -28,8 +28,9 @@ VARIABLES = {
     "retries": ("UV_HTTP_RETRIES",),
     "trusted-host": ("UV_INSECURE_HOST",),
 }
-"""uv's variables for each setting of pip. A command line would show everybody the passwords in addresses."""
+"""uv's variables for each setting of pip. They are not options, because `ps` would show the passwords in URLs."""
 OTHERWISE_PASSED = frozenset({"constraint", "timeout"})
+"""Settings that uv gets too, but that need more than a copy into a variable."""
 LISTS = {"extra-index-url": " ", "find-links": ",", "trusted-host": " "}
 """The separator that uv expects in each setting with several values."""
 HARMLESS = frozenset(

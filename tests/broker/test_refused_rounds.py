@@ -49,7 +49,7 @@ async def bus(empty_broker: EmbeddedServer, monkeypatch: pytest.MonkeyPatch) -> 
     """The bus of an empty broker, which the commands use as well."""
     monkeypatch.setenv("NATS_URL", empty_broker.url)
     monkeypatch.setenv("NATS_TOKEN", empty_broker.token)
-    # Nobody is at work here, and nobody need wait for that.
+    # No agent runs here, so commands need not wait for heartbeats.
     monkeypatch.setattr(stall_diagnosis, "QUIET_S", 0.1)
     async with Bus.connect(empty_broker.settings, name="test", wait_s=10) as connected:
         yield connected

@@ -65,7 +65,7 @@ class Version:
         return shell.start_fork(self.forks(), COMMAND, *words, **self.environment, **environment)
 
     async def run(self, shell: Shell, line: str, **environment: str) -> str:
-        """Return what this version's ``fedbus LINE`` says. It has to succeed."""
+        """Run this version's ``fedbus LINE``, check that it succeeds, and return its output."""
         running = await self.start(shell, *line.split(), **environment)
         assert await running.ended(within_s=RUN_S) == 0, running.said
         return running.said
