@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 import pytest_asyncio
-from playwright.async_api import Browser, expect
+from playwright.async_api import Browser, Page, expect
 
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
@@ -43,6 +43,16 @@ def patients() -> str:
     return "\n".join(("age,outcome,ward,smoker,pressure", *lines))
 
 
+async def reload_during_an_outage(page: Page) -> None:
+    """Check that the page reports a lost connection to its upload, and only for as long as it lasts."""
+    await page.route("**/data/*", lambda route: route.abort())
+    await page.reload()
+    problem = page.get_by_role("alert").filter(has_text="gateway")
+    await expect(problem).to_be_visible()
+    await page.unroute_all()
+    await expect(problem).to_have_count(0)
+
+
 # The gateway builds a model several times, which takes a minute if other tests use all cores.
 @pytest.mark.timeout(480)
 @pytest.mark.large
@@ -73,7 +83,7 @@ async def test_a_dropped_table_becomes_a_run(system: System, chromium: Browser) 
         smoker = page.get_by_label("smoker")
         await smoker.uncheck()
         await expect(page.locator("#columns tr", has_text="smoker")).to_contain_text("left out")
-        await page.reload()
+        await reload_during_an_outage(page)
         await expect(smoker).not_to_be_checked()
         chosen = page.locator("#what-from select")
         await expect(chosen.locator("option:checked")).to_contain_text("patients.csv")

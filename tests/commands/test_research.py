@@ -81,7 +81,9 @@ async def test_a_researcher_does_a_study_that_nobody_else_owns_and_the_audit_has
     async with federation.http(trainer) as http:
         for path in (*[path_of(update)] * 3, "/runs/heart/rounds.csv"):
             (await http.get(path)).raise_for_status()
+        assert (await http.get("/runs/heart/rounds/99/model.zip")).is_client_error
     audit = await shell.run("site", "audit")
+    assert "model.zip" not in audit
     expected = (
         f"{local_user()} invited the site bern",
         f"{local_user()} revoked the token {id_of(federation.tokens['oslo'])} of the site oslo",

@@ -204,3 +204,14 @@ def test_a_large_table_of_embeddings_takes_a_byte_for_each_value(
     ids = np.array([[0, 7, 100, 255]], np.float32)
     exact = engine_of(manifest, tmp_path, "exact_prefix").features(ids)
     assert relative_error(engine_of(manifest, tmp_path).features(ids), exact) < 0.01
+
+
+def test_a_reduced_model_keeps_the_weights_that_no_prediction_uses(tmp_path: Path) -> None:
+    model = perceptron(torch.nn.Linear(6, 80), torch.nn.Tanh(), torch.nn.Linear(80, 8))
+    model.module.mask_token = torch.nn.Parameter(torch.arange(4.0))
+    options = BuildOptions("3.*", engines=(STEP,), backbone_dtype="int8")
+    manifest = build_artifacts(model, options, tmp_path, command="test")
+    paths = artifact_paths(manifest, tmp_path)
+    files = {role: paths[role] for role in whole_model_roles(manifest)}
+    weights = read_weights(manifest, files, np.fromfile(paths["trainable"], "<f4"))
+    assert weights["mask_token"].tolist() == [0, 1, 2, 3]

@@ -5,8 +5,13 @@ from typing import Literal
 import numpy as np
 import pytest
 
+from fedbus.agents.core.schemas.run_config import LabellingSpec
+from fedbus.agents.labeller.cache_keys import open_raw_labels
 from fedbus.agents.labeller.costs import NO_COST, UNKNOWN_MODEL, dollars, estimate, image_tokens, read_models
+from fedbus.agents.labeller.openai_provider import estimate_new
 from fedbus.agents.labeller.prompt import Prompt
+from fedbus.agents.labeller.settings import LabellerSettings
+from tests.unit.agents.labeller.conftest import CLASSES, images
 
 GPT_4O = read_models().facts("gpt-4o")
 LUNA = read_models().facts("gpt-6-luna")
@@ -99,3 +104,13 @@ def test_a_long_prompt_costs_more_unless_it_comes_from_the_cache():
 def test_an_estimate_has_the_price_of_cache_writes_only_for_long_requests(side: int, price: float):
     found = estimate(400, np.zeros((side, side, 3), np.uint8), Prompt(("a", "b"), "low"), LUNA, 4)
     assert found.cost == pytest.approx(found.prompt_tokens * price + found.completion_tokens * 0.5e-6)
+
+
+def test_an_image_that_two_users_have_is_estimated_once(tmp_path):
+    prompt, spec = Prompt(CLASSES), LabellingSpec(provider="openai")
+    settings = LabellerSettings(cache=tmp_path / "labels.sqlite")
+    seen = set()
+    with open_raw_labels(prompt, spec.model, settings) as cache:
+        first = estimate_new(images(1, 2), seen, cache, prompt, spec, settings)
+        second = estimate_new(images(2, 3), seen, cache, prompt, spec, settings)
+    assert (first.images, second.images) == (2, 1)

@@ -140,3 +140,13 @@ async def test_a_model_that_never_names_a_class_is_stopped(labelling: Labelling,
 def test_a_long_list_keeps_only_the_synonyms_that_tell_classes_apart():
     system = Prompt(("Cardigan, Welsh corgi", "cardigan, jacket", *MANY_CLASSES)).system
     assert "\nCardigan, Welsh corgi; cardigan, jacket; tabby; beagle;" in system
+
+
+def test_the_token_limit_never_grows_back_to_one_that_did_not_fit_the_context():
+    form, prompt = RequestForm(own={}, reasoning_effort=None, is_openai=False), Prompt(CLASSES)
+    reply_tokens = prompt.most_reply_tokens(1)
+    assert form.allow_more_tokens(form.parameters(prompt, 1), reply_tokens)
+    refused = form.parameters(prompt, 1)
+    assert form.allow_fewer_tokens(refused, reply_tokens)
+    assert not form.allow_more_tokens(form.parameters(prompt, 1), reply_tokens)
+    assert form.parameters(prompt, 1)["max_tokens"] < refused["max_tokens"]

@@ -110,3 +110,12 @@ def test_a_mode_with_only_frozen_parameters_is_refused(mode: str) -> None:
     model = nn.Sequential(nn.Linear(4, 4), nn.ReLU(), nn.Linear(4, 3)).requires_grad_(False)
     with pytest.raises(TrainModeError, match=rf"^{mode} trains only parameters that the model freezes \(.*2\.bias"):
         trained(model, mode)
+
+
+def test_only_the_seed_determines_the_first_lora_matrices() -> None:
+    def first_matrix(seed: int) -> Tensor:
+        wrapped = TrainableModel(Blocks(), parse_mode("lora:2"), seed=seed, tokens=False, example=torch.ones(2, 4))
+        return dict(wrapped.plain_parameters())["blocks.0.0.lora_A.weight"]
+
+    assert torch.equal(first_matrix(1), first_matrix(1))
+    assert not torch.equal(first_matrix(1), first_matrix(2))

@@ -115,6 +115,12 @@ def test_the_test_arrays_of_an_npz_file_are_held_out() -> None:
     assert_images(prepared("med.npz"), range(6), range(8, 12))
 
 
+@pytest.mark.usefixtures("_one_child")
+def test_each_part_of_an_npz_file_gets_its_class_names() -> None:
+    np.savez("named.npz", **PARTS, classes=["cat", "dog"])
+    assert [list(part.classes) for part in prepared("named.npz")] == [["cat", "dog"]] * 2
+
+
 def test_labels_may_be_one_hot_but_an_image_has_only_one() -> None:
     np.savez("hot.npz", x=np.moveaxis(X, -1, 1), y=np.eye(2)[Y])
     assert_images(prepared("hot.npz"), range(12))

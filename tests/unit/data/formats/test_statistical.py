@@ -151,6 +151,13 @@ def test_each_code_is_a_category_of_its_own(tmp_path: Path) -> None:
     assert words == ["None", "10 mg", "N/A (2)", "Other (3)", "other (4)", "Unknown", 5]
 
 
+def test_the_notes_of_a_measurement_name_only_codes_that_occur(tmp_path: Path) -> None:
+    labels = {"X": {90: "90 or older", 998: "not asked", 999: "refused"}}
+    (note,) = read_table(written(tmp_path / "a.sav", [20, 30.5, 40, 999], variable_value_labels=labels)).notes
+    assert "999" in note
+    assert "998" not in note
+
+
 def test_a_measurement_stays_numbers_and_its_doubtful_codes_are_misfits(tmp_path: Path) -> None:
     table = labelled(tmp_path, {0: "None", 90: "90 or older", 88: "nil", 999: "refused", -1: "odmowa"}, 20, 30.5, 40)
     contents = Contents(table, Notation())

@@ -54,6 +54,7 @@ def test_only_strategies_of_the_mean_are_allowed(strategy):
         ({"asynchronous": {"buffer": 9, "staleness_exponent": 0}}, "a round has 9 updates"),
         ({"fraction": 0.09}, "a round has 9 updates"),
         ({"training.stragglers": {"fraction": 0.95, "drop": True}}, "a round has 5 updates"),
+        ({"training.stragglers": {"fraction": 0.906, "drop": True}}, "a round has 9 updates"),
         ({"protection": {"epsilon": 1, "noise": 0.5}}, "one round spends more"),
         ({"protection": {"epsilon": 1, "noise": 0}}, "one round spends more"),
         ({"protection.epsilon": 0.01, "rounds": 10_000}, "needs a noise above"),

@@ -235,6 +235,7 @@ def test_running_again_keeps_what_the_user_settled(dataset: Path, server: LabelS
     settled = out.read_text()
     assert "kept 2 reviewed labels" in run("run", dataset, "-o", out).output
     assert json.loads(out.read_text())["matched"] == json.loads(settled)["matched"]
+    assert "pic-3" not in json.loads(out.read_text())["rejected"]
     assert "kept 2 reviewed labels" in run("run", dataset, "-o", out, "--model", "gpt-4o").output
 
 
