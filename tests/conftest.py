@@ -22,6 +22,7 @@ import pytest_asyncio
 
 import fedbus.agents.core.schemas.events  # noqa: F401 - declares the events that all tests use
 from fedbus.artifacts.engines import why_no_training_build
+from fedbus.artifacts.sources import user_program
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.process import logs
@@ -33,6 +34,7 @@ from tests.division import mark_quick_tests, may_contain_quick_tests
 from tests.support import shared_sessions
 from tests.support.file_times import print_file_times
 from tests.support.matrix import mark_further_cases
+from tests.support.start_order import start_positions
 
 # Several test processes share the CPUs. OpenMP threads that wait by spinning would slow down all of them.
 os.environ["OMP_NUM_THREADS"] = "1"
@@ -67,19 +69,6 @@ T = TypeVar("T")
 BuiltOnce = Callable[[str, Callable[[Path], object]], Path]
 HERE = Path(__file__).parent
 SMALL_RUN = HERE / "replay" / "small_run.jsonl.gz"
-LONGEST = (
-    "upgrade",
-    "chaos",
-    "commands",
-    "browser",
-    "broker/cluster",
-    "installed",
-    "broker/gateway",
-    "broker",
-    "property",
-)
-"""Folders whose tests take longest. With several processes they start first, because the last test to start determines
-the total time."""
 SURVIVED = "survived"
 """Property of a chaos test's report that becomes a row in the table at the end."""
 
@@ -120,7 +109,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     mark_further_cases(items, has_all_cases=not any("[" in argument for argument in config.args))
     mark_quick_tests(items)
     if hasattr(config, "workerinput"):
-        items.sort(key=_start_order)
+        positions = start_positions(item.path for item in items)
+        items.sort(key=lambda item: positions[item.path])
 
 
 def pytest_collection() -> None:
@@ -135,11 +125,6 @@ def pytest_collection_finish() -> None:
     gc.enable()
     if "torch" in sys.modules:
         import tests.support.quiet_torch  # noqa: F401
-
-
-def _start_order(item: pytest.Item) -> int:
-    folder = item.path.relative_to(HERE).parent.as_posix() + "/"
-    return next((index for index, long in enumerate(LONGEST) if folder.startswith(f"{long}/")), len(LONGEST))
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
@@ -177,6 +162,13 @@ def _restore_logging() -> Iterator[None]:
     for handler in list(logging.root.handlers):
         if isinstance(handler, logs._Stderr):
             logging.root.removeHandler(handler)
+
+
+@pytest.fixture(autouse=True, scope="module")
+def _forget_model_files() -> Iterator[None]:
+    """Take the last model file that a test has run off the import path, where later tests would find it."""
+    yield
+    user_program._forget_latest()
 
 
 @pytest.fixture
