@@ -43,6 +43,8 @@ run)
     shift
     # onnxruntime would start the desktop, which outlives it and keeps its output open.
     WINEDLLOVERRIDES="$WINEDLLOVERRIDES;explorer.exe="
+    # Each stat() would ask the mount manager for its volume, which doubles the time of Python's imports.
+    WINEDLLOVERRIDES="$WINEDLLOVERRIDES;mountmgr.sys="
     exec wine "$@"
     ;;
 *)

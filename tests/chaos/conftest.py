@@ -8,7 +8,9 @@ from dataclasses import dataclass
 import pytest
 import pytest_asyncio
 
+from fedbus.tools.system import local_system
 from tests.chaos.system import Outcome, complete, small
+from tests.commands import launcher
 from tests.commands.conftest import warm_launcher as warm_launcher
 from tests.conftest import SURVIVED
 
@@ -44,7 +46,10 @@ def undisturbed_with(tmp_path_factory: pytest.TempPathFactory) -> Undisturbed:
     async def run(strategy: str) -> Outcome:
         if strategy not in outcomes:
             folder = tmp_path_factory.mktemp("undisturbed") / "system"
-            outcomes[strategy] = _sound(await complete(folder, config=small(strategy=strategy)))
+            # Fixtures of the session run before ``warm_launcher``.
+            with pytest.MonkeyPatch.context() as patch:
+                patch.setattr(local_system, "launcher", launcher.warm_launcher)
+                outcomes[strategy] = _sound(await complete(folder, config=small(strategy=strategy)))
         return outcomes[strategy]
 
     return run

@@ -7,6 +7,8 @@ so it imports modules by their old names.
 import sys
 from importlib import import_module
 
+from PIL import Image
+
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.tools.system.fork_server import PRELOADED
 from tests.support import shared_sessions
@@ -31,5 +33,6 @@ def import_what_commands_need() -> None:
 import_what_commands_need()
 for module in (*PRELOADED, *IMPORTED_LATE):
     import_module(module)
+Image.init()
 shared_sessions.share()
 shared_sessions.open_ahead(DEFAULT_ARTIFACTS)

@@ -1,5 +1,6 @@
 """Import all of ``with_fedbus``, and what programs need to build artifacts and to label photos."""
 
+import torch.export._trace  # noqa: F401
 from torch.onnx._internal.exporter._registration import ONNXRegistry
 from transformers import ViTForImageClassification  # noqa: F401
 
