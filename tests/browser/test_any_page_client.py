@@ -292,7 +292,6 @@ async def test_own_examples_train_once_a_round_after_consent_and_never_leave(sch
 
 
 @pytest.mark.large
-@pytest.mark.full
 async def test_examples_that_are_declined_or_withdrawn_are_not_trained_on(school: School, chromium: Browser) -> None:
     async with tab(school, chromium, await school.start("withdrawn", go=False)) as page:
         await page.join()

@@ -86,7 +86,6 @@ async def test_the_file_answers_like_the_native_engine_without_a_network(chromiu
         assert await problems_of(page) == []
 
 
-@pytest.mark.full
 async def test_a_laptops_camera_is_on_only_until_the_photo_is_taken(chromium: Browser, kept: Path) -> None:
     async with launched("--use-fake-device-for-media-stream", "--use-fake-ui-for-media-stream") as with_camera:
         page = await with_camera.new_page()

@@ -209,7 +209,7 @@ async def is_ready(client: httpx.AsyncClient, phones: int) -> bool:
 @pytest.mark.timeout(1_500)
 @pytest.mark.parametrize(("things", "phones", "good"), [(2, 30, 0.95), (5, 5, 0.8), (3, 5, 0.8), (3, 3, 0.8)])
 @pytest.mark.usefixtures("programs_with_fedbus")
-@pytest.mark.full
+@pytest.mark.in_ci("3-3-0.8")
 async def test_a_class_goes_through_all_six_steps(
     browser: Browser, client_page: Path, built_once: BuiltOnce, things: int, phones: int, good: float
 ) -> None:

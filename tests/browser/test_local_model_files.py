@@ -84,7 +84,6 @@ async def test_a_second_load_needs_only_the_manifest_unless_the_cache_is_off(ser
 
 
 @pytest.mark.large
-@pytest.mark.full
 async def test_archives_and_chosen_folders_load(server: Server, chromium: Browser) -> None:
     archives = [
         archive(""),

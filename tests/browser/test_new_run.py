@@ -103,7 +103,6 @@ async def test_the_form_for_visitors_ends_with_code_that_works_on_the_owners_pag
         await expect(page.locator("td.run-score")).to_be_in_viewport(ratio=1)
 
 
-@pytest.mark.full
 async def test_the_commands_for_sites_start_a_run_at_those_that_are_connected(chromium: Browser, shell: Shell) -> None:
     federation = await Federation.of(shell, "bern", "lyon")
     async with await chromium.new_context(viewport={"width": 390, "height": 800}, bypass_csp=True) as context:

@@ -271,7 +271,6 @@ async def test_a_visitor_corrects_a_text_among_many_classes(school: School, chro
 
 
 @pytest.mark.large
-@pytest.mark.full
 async def test_a_visitor_corrects_the_estimate_for_a_row(school: School, chromium: Browser, tmp_path: Path) -> None:
     from fedbus.data.preparing.options import Preparation
     from fedbus.tools.run_control.data_preparation import prepare_data

@@ -118,7 +118,6 @@ def test_the_result_of_a_recipe_trains(section: str) -> None:
     assert report.final.loss < 0.7 * report.base.loss
 
 
-@pytest.mark.full
 def test_datasets_of_hugging_face_are_prepared(tmp_path: Path) -> None:
     # pyarrow changes how pandas stores texts, so other tests must not see it. dill needs this name of the folder.
     packages = ["datasets==5.2.0", "dill==0.4.1", "multiprocess==0.70.19", "pyarrow==27.0.0"]

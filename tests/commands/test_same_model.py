@@ -41,7 +41,6 @@ def write_downloaded(hub: Path, name: str, classes: dict[str, int]) -> None:
 @pytest.mark.large
 @pytest.mark.timeout(600)
 @pytest.mark.usefixtures("programs_with_torch")
-@pytest.mark.full
 async def test_demo_dashboard_python_and_files_train_the_same_model(
     shell: Shell, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -100,7 +100,6 @@ def test_systemd_accepts_the_unit(name: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.chaos
-@pytest.mark.full
 async def test_services_finish_a_study_across_restarts_and_show_no_secret(shell: Shell) -> None:
     server, site, helper = (Service(shell, name) for name in ("server", "site", "helper"))
     port = free_port()

@@ -118,7 +118,6 @@ async def test_a_site_ends_for_a_wrong_address_or_token_but_for_no_later_answer_
 
 @pytest.mark.chaos
 @pytest.mark.timeout(300)
-@pytest.mark.full
 async def test_a_site_goes_back_with_a_coordinator_that_is_restored_from_a_backup(shell: Shell) -> None:
     federation, folder = await Federation.of(shell, "bern"), shell.folder
     store, backup = folder / ".fedbus", folder / "backup"
@@ -205,7 +204,6 @@ async def test_a_run_names_a_full_disk_and_goes_on_when_it_has_space_again(shell
 
 @pytest.mark.chaos
 @pytest.mark.timeout(300)
-@pytest.mark.full
 async def test_a_site_waits_while_its_disk_is_full_and_finishes_the_study_that_it_pays_for(shell: Shell) -> None:
     federation = await Federation.of(shell, "bern", "lyon")
     (shell.folder / "disk").mkdir()

@@ -26,7 +26,6 @@ def updates(federation: Federation, site: str) -> int:
 
 
 @pytest.mark.large
-@pytest.mark.full
 async def test_small_cells_stop_a_fit_until_they_are_approved_or_the_minimum_is_shared(shell: Shell) -> None:
     federation = await Federation.of(shell, *SITES)
     tables = [

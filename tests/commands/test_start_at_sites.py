@@ -29,7 +29,6 @@ async def rehearsed(**settings):
 
 
 @pytest.mark.large
-@pytest.mark.full
 async def test_all_ways_to_start_give_the_results_of_the_rehearsal(shell, monkeypatch):
     monkeypatch.chdir(shell.folder)
     federation = await Federation.of(shell, "oslo", "lyon", "bern")

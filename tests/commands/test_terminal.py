@@ -74,7 +74,6 @@ def pictures(said: str) -> list[list[str]]:
 
 @pytest.mark.large
 @pytest.mark.timeout(240)
-@pytest.mark.full
 async def test_a_run_and_its_bus_are_seen_in_a_small_terminal_and_without_one(shell: Shell) -> None:
     await (await shell.start("up", "--port", "0", "--nats-port", "0")).says("Stop with Ctrl-C")
     await shell.run(*RUN)

@@ -54,7 +54,6 @@ def zipped_text(archive: Path, ending: str) -> str:
 @pytest.mark.large
 @pytest.mark.skipif(sys.version_info < OLDEST_PYTHON, reason="the manual's site needs a later Python")
 @pytest.mark.timeout(900)
-@pytest.mark.full
 def test_a_release_passes_its_checks_and_has_the_address_everywhere(tmp_path: Path) -> None:
     """This test downloads the dependencies from PyPI."""
     owners_checkout(tmp_path)

@@ -61,6 +61,7 @@ def test_a_program_uses_the_installed_package(environment: Path, folder: Path) -
 
 
 @pytest.mark.large
+@pytest.mark.full
 def test_an_installed_demo_trains_reports_and_replays(environment: Path, folder: Path) -> None:
     fedbus(environment, folder, "demo", "--clients", "native:2", *SMALL, "--out", "out")
     report = json.loads((folder / "out" / "report.json").read_text())

@@ -62,7 +62,7 @@ def server() -> Iterator[LabelServer]:
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("commit", COMMITS)
-@pytest.mark.in_ci(WITH_STORED_DATA, "9026a199")
+@pytest.mark.in_ci(COMMITS[0], WITH_STORED_DATA, "9026a199")
 async def test_the_current_version_continues_the_runs_of_a_released_one(
     commit: str, shell: Shell, server: LabelServer, built_once: BuiltOnce
 ) -> None:

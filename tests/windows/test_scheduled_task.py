@@ -24,7 +24,6 @@ def test_the_task_names_a_script_that_windows_can_read() -> None:
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.full
 async def test_the_task_restarts_a_revoked_site_and_then_gives_up(windows: Windows) -> None:
     federation = await Federation.of(windows.shell, "bern")
     services = windows.venv / "Lib/site-packages/fedbus/services"

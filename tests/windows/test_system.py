@@ -25,13 +25,6 @@ async def run_check(windows: Windows, name: str, *, before: str = "") -> None:
 
 
 @pytest.mark.parametrize("name", [name for name in vars(checks) if name.startswith("check_")])
-@pytest.mark.in_ci(
-    "check_a_file_is_replaced_with_exact_bytes_once_its_reader_closes_it",
-    "check_no_child_inherits_a_private_file",
-    "check_a_job_kills_only_its_own_processes",
-    "check_a_locked_log_takes_the_lines_of_two_writers",
-    "check_only_the_secret_admits_a_child",
-)
 async def test_on_windows(name: str, windows: Windows) -> None:
     await run_check(windows, name)
 

@@ -145,7 +145,6 @@ def table(tmp_path_factory):
 
 
 @pytest.mark.large
-@pytest.mark.full
 def test_agents_get_the_rows_of_a_table_in_its_units(table):
     run = simulate(data=fedbus.prepare(table, label="class"), users=2, examples_per_user=80, rounds=1)
 

@@ -84,7 +84,6 @@ def test_a_photo_gets_its_class_also_in_grey_and_an_empty_picture_gets_none(offi
     assert empty.failure == "unknown"
 
 
-@pytest.mark.full
 def test_another_process_labels_the_pixels_that_the_dataset_will_have(tmp_path, monkeypatch, officer):
     monkeypatch.setenv("HF_HUB_CACHE", HF_HUB_CACHE)
     classes = ("zebra", "military uniform")

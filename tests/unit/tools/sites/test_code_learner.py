@@ -266,7 +266,6 @@ def test_a_state_dict_crosses_both_ways_and_torch_is_seeded_also_on_a_late_impor
 
 
 @pytest.mark.large
-@pytest.mark.full
 def test_torch_gets_more_than_32_secret_bits_and_saves_no_shared_file_alone(study, tmp_path):
     setup = study(
         "def train(p, t):",
