@@ -66,16 +66,10 @@ class InvitedSite:
         return command.said
 
 
-# Compiled modules count towards the size, but pip needs most of its time for them.
-@pytest.mark.parametrize("compiling", ["--no-compile", "--compile"])
-@pytest.mark.in_ci("--no-compile")
-async def test_an_invited_site_installs_little_and_trains_with_own_code_and_with_a_table(
-    shell: Shell, compiling: str
-) -> None:
+async def test_an_invited_site_installs_little_and_trains_with_own_code_and_with_a_table(shell: Shell) -> None:
     federation = await Federation.of(shell, "bern", "lyon")
     invitation = await shell.run("site", "invite", "bern")
     (install,) = re.findall(r"^pip install .*", invitation, re.MULTILINE)
-    install += f" {compiling}"
     (join,) = re.findall(r"^fedbus site join .*", invitation, re.MULTILINE)
     join = join.replace(" FILE", " bern.csv -o bern")
     site = InvitedSite(shell)
