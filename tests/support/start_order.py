@@ -14,6 +14,8 @@ from tests.division import TESTS, UNIT_FOLDERS
 
 LATEST_LONG_START = 0.7
 """Files outside the ``UNIT_FOLDERS`` can take a minute. They start within this share of the run, so none ends alone."""
+LONGEST_STEP = 0.02
+"""The largest share of the run between two files of a folder. So the few long files of ``make test`` start at once."""
 
 
 def start_positions(files: Iterable[Path]) -> dict[Path, float]:
@@ -25,6 +27,7 @@ def start_positions(files: Iterable[Path]) -> dict[Path, float]:
     positions = {}
     for folder, its_files in by_folder.items():
         latest = 1.0 if folder in UNIT_FOLDERS else LATEST_LONG_START
+        step = min(latest / len(its_files), LONGEST_STEP)
         for index, file in enumerate(its_files):
-            positions[file] = latest * index / len(its_files)
+            positions[file] = index * step
     return positions
