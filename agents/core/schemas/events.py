@@ -182,6 +182,13 @@ class ImagesLabelled(Payload):
     prompt_tokens: int = Field(default=0, ge=0, description="tokens sent to the model for this user")
     completion_tokens: int = Field(default=0, ge=0, description="tokens that the model generated for this user")
     notice: ShortText = optional("", "for the operator, if the image classifier knows only some of the classes")
+    by_person: Count = optional(0, "number of the labels that a person has given, in place of the labeller's")
+    opinions: Annotated[Ref | None, BULK] = optional(
+        None, "only for photos: JSON object (Opinions) with the labeller's guess, its probability and its doubt"
+    )
+    weights: Annotated[Ref | None, BULK] = optional(
+        None, "only with class sums: how much each example counts in each class; null: once, in that of its label"
+    )
 
 
 MAX_JOINS = 1_000
@@ -340,6 +347,7 @@ class TaskAssigned(UserPayload):
         None,
         "ID of the token whose client has the user's examples, or site-NAME; only it gets the task; null: any client",
     )
+    weights: Annotated[Ref | None, BULK] = optional(None, "those of the user's labels, if images.labelled has any")
 
 
 class TaskDropped(UserPayload):

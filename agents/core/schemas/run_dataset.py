@@ -51,6 +51,9 @@ class UserShard(Frozen):
     state: Annotated[Ref | RefWithin | None, BULK] = optional(
         None, "only in forked runs: the user's state in the original run, with which the first task begins"
     )
+    photos: Annotated[Ref | None, BULK] = optional(
+        None, "only for photos with a labeller: JSON object (UserPhotos) with their files, and a person's labels"
+    )
     # Only a client with this token gets the user's tasks.
     holder: Name | None = optional(None, "only if the examples stay on a device: ID of its token, or site-NAME")
 
@@ -80,6 +83,7 @@ class RunDataset(Frozen):
     truth: Ref | None = Field(
         default=None, description="JSON object: true class indices by user, for the labelling provider truth"
     )
+    name: Annotated[str, Field(max_length=200)] = optional("", "only for photos with a labeller: name of their folder")
     partition: PartitionName | None = optional(None, "how the examples were partitioned across users")
     scaling: Scaling | None = optional(
         None,

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from fedbus.agents.core.rounds.model_requirements import check_methods
@@ -44,6 +44,8 @@ class ReadData:
         unseen: the indices of the held-out photos of things that no user has.
         true_classes: whether the run has a labeller, but the held-out photos have the classes of their folders.
         keeps_predictions: whether evaluations store each held-out photo's prediction, for the photos of the report.
+        has_labelled_photos: whether the examples are photos, and a labeller labels them.
+        true_labels: the classes that a person has given some of these photos, by their indices in ``users``.
     """
 
     users: Dataset
@@ -54,6 +56,8 @@ class ReadData:
     unseen: tuple[int, ...] = ()
     true_classes: bool = False
     keeps_predictions: bool = False
+    has_labelled_photos: bool = False
+    true_labels: Mapping[int, int] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -163,6 +167,7 @@ def read_data(
         unseen,
         true_classes=is_own_labeller or (has_labeller and has_true_classes(held_out.manifest)),
         keeps_predictions=has_labeller,
+        has_labelled_photos=has_labeller and users.manifest.image is not None,
     )
 
 

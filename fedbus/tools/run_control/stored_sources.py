@@ -15,6 +15,7 @@ from pydantic import ValidationError
 from fedbus.agents.core.rounds.model_requirements import check_methods, depends_on_model
 from fedbus.agents.core.rounds.protection_notices import check_protected_start
 from fedbus.agents.core.schemas.fits import FitName
+from fedbus.agents.core.schemas.photo_labels import UserPhotos
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.artifacts.code_manifest import AnyManifest
@@ -246,12 +247,16 @@ async def _put_dataset(bus: EventBus, read: ReadData, partition: str) -> Ref:
 
     groups = [owned[start : start + _GROUP_SIZE] for start in range(0, len(owned), _GROUP_SIZE)]
     shards = [ref for refs in await in_parallel(put, groups) for ref in refs]
+    photos = await _put_photos(bus, read)
     labels = shared_data.labels
     truth = {name: labels[np.asarray(indices)].tolist() for name, indices in zip(names, owned, strict=True)}
     dataset = RunDataset(
         classes=tuple(shared_data.classes),
         users=(
-            *(UserShard(user=name, shard=shard) for name, shard in zip(names, shards, strict=True)),
+            *(
+                UserShard(user=name, shard=shard, photos=of_user)
+                for name, shard, of_user in zip(names, shards, photos, strict=True)
+            ),
             # The shards of these users stay at their edge sites.
             *read.at_edges,
         ),
@@ -261,12 +266,26 @@ async def _put_dataset(bus: EventBus, read: ReadData, partition: str) -> Ref:
         labeller_score=held_out.manifest.labeller_score,
         keeps_predictions=read.keeps_predictions,
         truth=await bus.objects.put(json.dumps(truth).encode(), media_type=JSON_TYPE),
+        name=shared_data.manifest.name if read.has_labelled_photos else "",
         partition=partition,
         scaling=shared_data.manifest.scaling,
         table=shared_data.manifest.table,
         findings=read.findings,
     )
     return await put_document(bus.objects, dataset)
+
+
+async def _put_photos(bus: EventBus, read: ReadData) -> Sequence[Ref | None]:
+    """Store the files and the true labels of each user's photos, if the run has a labeller."""
+    if not read.has_labelled_photos:
+        return [None] * len(read.owned)
+    entries = read.users.manifest.entries
+    documents = []
+    for indices in read.owned:
+        files = tuple(entries[index].source for index in indices)
+        true_labels = tuple(map(read.true_labels.get, indices))
+        documents.append(UserPhotos(files=files, true_labels=true_labels).model_dump_json().encode())
+    return [await bus.objects.put(document, media_type=JSON_TYPE) for document in documents]
 
 
 async def put_with_states(

@@ -1,0 +1,1 @@
+"""Measure how well a model learns own classes from a labeller, and from a person's labels."""
