@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -20,6 +21,7 @@ from fedbus.artifacts.model_input import pixels_warning
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL, BuildOptions
 from fedbus.bus.process.files import write_atomically
 from fedbus.data.class_descriptions import DescribedClasses
+from fedbus.data.image_format import Resizing
 
 DEFAULT_MODEL = "google/vit-base-patch16-224"
 """Image classifier that commands and the dashboard suggest. It knows the 1,000 classes of ImageNet."""
@@ -40,6 +42,7 @@ def build_pretrained(
     report: Callable[[str], None] = lambda line: None,
     stage: Callable[[str], None] = lambda text: None,
     takes_texts: bool = False,
+    whole_photos: bool = False,
 ) -> Path:
     """Return the folder with the artifacts of a model. Build them if this account has none yet.
 
@@ -49,6 +52,7 @@ def build_pretrained(
         report: called with a line for the operator if the model has to be built.
         stage: called with a line of progress every few seconds.
         takes_texts: whether the model may be a text encoder.
+        whole_photos: whether photos are resized as a whole, also if the model's image processor crops them.
 
     Raises:
         ExportError: torch is not installed, or the model cannot be loaded or exported.
@@ -57,7 +61,7 @@ def build_pretrained(
     if isinstance(classes, DescribedClasses):
         descriptions = classes.descriptions
         classes = classes.names
-    folder = cache_folder() / "models" / _name(model, classes, descriptions)
+    folder = cache_folder() / "models" / _name(model, classes, descriptions, whole_photos=whole_photos)
     if _is_built(folder):
         _record_descriptions(folder, descriptions)
         return folder
@@ -87,6 +91,8 @@ def build_pretrained(
             base = load_text_classifier(source, classes=classes, descriptions=descriptions, remedy=remedy)
         else:
             base = load_base(source, classes=classes, stage=stage)
+            if whole_photos:
+                base = replace(base, resizing=Resizing())
     manifest = build_artifacts(base, options, folder, command=command, stage=stage)
     if warning := pixels_warning(manifest):
         report(warning)
@@ -120,12 +126,14 @@ def _is_built(folder: Path) -> bool:
     return not is_text_encoder or FROM_NAMES_KEY in about
 
 
-def _name(model: str, classes: Sequence[str] | None, descriptions: Mapping[str, str]) -> str:
+def _name(model: str, classes: Sequence[str] | None, descriptions: Mapping[str, str], *, whole_photos: bool) -> str:
     """Return a readable folder name, which differs for other models, classes and changed local files."""
     path = Path(model)
     files = [path.resolve(), *sorted(path.iterdir())] if path.is_dir() else []
     changed = [(str(file), file.stat().st_mtime_ns) for file in files]
-    identity = (_BUILD, model, classes and list(classes), changed, *descriptions.items())
+    identity: tuple[object, ...] = (_BUILD, model, classes and list(classes), changed, *descriptions.items())
+    if whole_photos:
+        identity = (*identity, "whole photos")
     key = hashlib.sha256(repr(identity).encode()).hexdigest()
     readable = re.sub(r"[^A-Za-z0-9.-]+", "-", model).strip("-.")
     return f"{readable[-60:]}-{key[:12]}"
