@@ -8,5 +8,6 @@ The tools build on the agents. Open ``cli/main.py`` first, which leads from each
 - ``simulation`` carries out a run without a broker, and ``experiments`` compares many such runs.
 - ``own_code`` runs training files and Flower apps.
 - ``analysis`` and ``exports`` turn runs into reports, model files and metrics.
+- ``review`` lets a person correct the labels of photos.
 - ``scenario`` gets photos and runs the demo on them.
 """

@@ -2,21 +2,16 @@
 
 from __future__ import annotations
 
-import csv
 import importlib.util
-import io
 from collections.abc import Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from fedbus.bus.process.installation import PackageMissingError, import_package, install_command
-from fedbus.bus.process.logs import escaped
+from fedbus.data.csv_text import csv_text
 
 if TYPE_CHECKING:
     from pandas import DataFrame
-
-_FORMULA_STARTS = ("=", "+", "-", "@")
-"""First characters of texts that a spreadsheet would read as a formula."""
 
 
 class ResultTable(NamedTuple):
@@ -63,22 +58,4 @@ def as_csv(table: ResultTable) -> str:
 
     An apostrophe precedes texts that a spreadsheet would read as a formula. Control characters become escapes.
     """
-    text = io.StringIO(newline="")
-    writer = csv.writer(text, lineterminator="\n")
-    writer.writerows(map(_csv_cell, row) for row in (table.columns, *table.rows))
-    return text.getvalue()
-
-
-def _csv_cell(cell: Any) -> Any:
-    if isinstance(cell, datetime):
-        return cell.isoformat()
-    if not isinstance(cell, str):
-        return cell
-    cell = escaped(cell)
-    if cell.startswith(_FORMULA_STARTS):
-        # A number such as "-1.5" also starts like a formula, but is harmless.
-        try:
-            float(cell)
-        except ValueError:
-            return f"'{cell}"
-    return cell
+    return csv_text((table.columns, *table.rows))

@@ -1,0 +1,117 @@
+"""Write the CSV file of a label list, and read its rows after a spreadsheet has saved it.
+
+Two columns let fedbus tell a person's edit from a stale copy, and from a spreadsheet's own changes:
+
+- ``label_before`` repeats the label. A spreadsheet that turns ``001`` into ``1`` does so in both cells.
+- ``id`` names the photo, its newest correction, and a checksum of the label, which "replace all" cannot reach.
+"""
+
+from __future__ import annotations
+
+import csv
+import re
+import zlib
+from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path
+from typing import NamedTuple
+
+from fedbus.data.csv_text import csv_text
+from fedbus.data.encodings import decode
+from fedbus.data.formats.dialects import Dialect, rows_in
+from fedbus.tools.review.errors import LabelListError
+from fedbus.tools.review.photos import ID_DIGITS
+from fedbus.tools.review.store import NO_CORRECTION, Correction, Entry
+
+PERSON = "person"
+COLUMNS = ("file", "label", "probability", "given_by", "label_before", "id")
+ROW_ID = re.compile(rf"p([0-9a-f]{{{ID_DIGITS}}})-([0-9]{{1,12}})-([0-9a-f]{{8}})")
+"""It begins with a letter, so that no spreadsheet takes it for a number."""
+_SEPARATORS = ",;\t|"
+_AGAIN = "save it as CSV with its first row, or delete it: fedbus writes it again, with your earlier corrections"
+
+
+class Row(NamedTuple):
+    """The cells of a row, without blanks around them. Those of a deleted column are None."""
+
+    number: int
+    file: str
+    label: str
+    given_by: str | None
+    label_before: str | None
+    id: str | None
+
+
+def checksum(label: str | None) -> str:
+    """Return the last part of a row's id."""
+    return f"{zlib.crc32((label or '').encode()):08x}"
+
+
+def file_content(entries: Iterable[Entry], corrections: Mapping[str, Correction]) -> bytes:
+    """Return the CSV file for these photos."""
+    rows = (_cells(entry, corrections.get(entry.photo, NO_CORRECTION)) for entry in entries)
+    text = csv_text([COLUMNS, *rows])
+    # Without a byte order mark, Excel reads the file in the code page of Windows.
+    return text.encode("ascii" if text.isascii() else "utf-8-sig")
+
+
+def _cells(entry: Entry, correction: Correction) -> tuple[str | None, ...]:
+    label = correction.label or entry.label
+    given_by = PERSON if correction.label else entry.given_by
+    probability = None
+    if entry.probability is not None and label in (entry.guess, None):
+        probability = f"{entry.probability:.2f}"
+    row_id = f"p{entry.photo}-{correction.number}-{checksum(label)}"
+    return entry.file, label, probability, given_by if label else None, label, row_id
+
+
+def read_rows(path: Path, content: bytes) -> list[Row]:
+    """Return the rows that are not empty. Raise LabelListError if the content is no table with file and label."""
+    try:
+        text = decode(content).text
+    except UnicodeError as error:
+        raise LabelListError(f"{path} is not a text file", hint=_AGAIN) from error
+    if not text.strip():
+        return []
+    dialect, names = _header(path, text)
+    rows = []
+    for number, cells in _numbered_rows(path, text, dialect):
+        is_header = _as_names(cells)[: len(names)] == names
+        by_name = dict(zip(names, map(str.strip, cells), strict=False))
+        has_id = any(ROW_ID.fullmatch(cell.strip().lower()) for cell in cells)
+        if has_id and not ROW_ID.fullmatch(by_name.get("id", "").lower()):
+            hint = f"put a label that contains {dialect.separator!r} in double quotes, and keep the other cells"
+            raise LabelListError(f"{path}, row {number}: the cells do not match the header", hint=hint)
+        # Titles and sums have no label and no id.
+        if not is_header and (has_id or by_name.get("label")):
+            optional = map(by_name.get, ("given_by", "label_before", "id"))
+            rows.append(Row(number, by_name.get("file", ""), by_name.get("label", ""), *optional))
+    return rows
+
+
+def _header(path: Path, text: str) -> tuple[Dialect, list[str]]:
+    """Return the dialect in which a line names the columns, and these names."""
+    for line in text.split("\n"):
+        if "label" not in line.lower():
+            continue
+        for dialect in map(Dialect, _SEPARATORS):
+            names = _as_names(next(rows_in(line, dialect)))
+            if "label" in names and ("file" in names or "id" in names):
+                return dialect, names
+    raise LabelListError(f"{path} has no row that names the columns file and label", hint=_AGAIN)
+
+
+def _as_names(cells: Iterable[str]) -> list[str]:
+    return [cell.strip().lower().replace(" ", "_") for cell in cells]
+
+
+def _numbered_rows(path: Path, text: str, dialect: Dialect) -> Iterator[tuple[int, list[str]]]:
+    number = 0
+    try:
+        for number, cells in enumerate(rows_in(text, dialect), 1):
+            # A quote that is not closed would swallow the following rows, with their edits.
+            if any("\n" in cell and ROW_ID.search(cell) for cell in cells):
+                hint = 'delete the quote ("), or add one at the end of the cell'
+                raise LabelListError(f"{path}, row {number}: a quote is not closed", hint=hint)
+            yield number, cells
+    except csv.Error as error:
+        raise LabelListError(f"{path}, row {number + 1}: {error}", hint=_AGAIN) from error

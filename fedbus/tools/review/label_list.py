@@ -1,0 +1,110 @@
+"""Find the label list of a folder of photos, and keep its two files in step."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+import shlex
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from fedbus.bus.process.files import write_atomically
+from fedbus.data.encodings import MAX_DESCRIPTION_BYTES, read_short_text
+from fedbus.data.wording import Note
+from fedbus.tools.review.csv_file import ROW_ID, file_content, read_rows
+from fedbus.tools.review.edits import take_in
+from fedbus.tools.review.errors import LabelListError
+from fedbus.tools.review.settings import ReviewSettings
+from fedbus.tools.review.store import Store, opened_store
+
+_NAME_LENGTH = 50
+"""Characters of a folder's name that its list keeps. With four bytes each, they still fit into a file name."""
+
+
+@dataclass(frozen=True)
+class LabelList:
+    """A label list, which may not exist yet. ``path`` is its CSV file."""
+
+    path: Path
+
+    @classmethod
+    def of_folder(cls, name: str) -> LabelList:
+        """Return the list of the photos in the folder with this name, which may be any text."""
+        stem = re.sub(r"[^\w-]+", "-", name)[:_NAME_LENGTH].strip("-") or "photos"
+        folder = ReviewSettings().review_folder
+        usual = cls(folder / f"{stem}.csv")
+        beside = cls(folder / f"{stem}.fedbus.csv")
+        # People keep tables of their own in a folder named labels, too.
+        is_taken = usual.path.exists() and not usual.exists()
+        return beside if is_taken or beside.exists() else usual
+
+    @property
+    def store_path(self) -> Path:
+        """The SQLite file."""
+        return self.path.with_suffix(".sqlite")
+
+    @property
+    def review_command(self) -> str:
+        """The command that serves the review page."""
+        return shlex.join(["fedbus", "data", "labels", "review", str(self.path)])
+
+    def exists(self) -> bool:
+        """Return whether fedbus has written this list. One of its two files is enough."""
+        return self.store_path.is_file() or bool(ROW_ID.search(read_short_text(self.path, MAX_DESCRIPTION_BYTES)))
+
+    @contextmanager
+    def opened(self) -> Iterator[Store]:
+        """Open the SQLite file, or create it. Raise LabelListError if it cannot be used."""
+        with opened_store(self.store_path) as store:
+            yield store
+
+    def take_in_edits(self, store: Store, note: Note, further_classes: Sequence[str] = ()) -> bytes:
+        """Store the edits of the CSV file as corrections, and return the content that was read.
+
+        Raises LabelListError for a mistake in the file. None of its edits is stored then.
+        """
+        with store.locked():
+            content = self._content()
+            if _digest(content) != store.written_digest():
+                classes = list(dict.fromkeys([*further_classes, *store.run().classes]))
+                take_in(self.path, read_rows(self.path, content), store, classes, note)
+        return content
+
+    def update_file(self, store: Store, note: Note, further_classes: Sequence[str] = ()) -> None:
+        """Take in the edits of the CSV file, and write it again. Raise as ``take_in_edits`` does, and keep it then."""
+        read = self.take_in_edits(store, note, further_classes)
+        with store.locked():
+            entries = store.entries()
+            content = file_content(entries, store.corrections())
+            # If somebody has saved the file just now, the next call takes that in.
+            if not entries or content == read or self._content() != read:
+                return
+            if read and _digest(read) != store.written_digest():
+                # The person may have added columns or notes, which the new file lacks.
+                with suppress(OSError):
+                    write_atomically(self.path.with_suffix(".csv.bak"), read)
+            try:
+                write_atomically(self.path, content)
+            except OSError as error:
+                # On Windows, a spreadsheet locks the file that it shows.
+                note(f"{self.path} is not up to date ({error.strerror}); the corrections are safe in {self.store_path}")
+            else:
+                store.set_written_digest(_digest(content))
+
+    def _content(self) -> bytes:
+        if not self.path.is_file():
+            return b""
+        if self.path.stat().st_size > MAX_DESCRIPTION_BYTES:
+            message = f"{self.path} has more than {MAX_DESCRIPTION_BYTES >> 20} MiB, the maximum for a label list"
+            raise LabelListError(message, hint="delete the rows that you have not edited")
+        try:
+            return self.path.read_bytes()
+        except OSError as error:
+            hint = "close it in other programs, and check its permissions"
+            raise LabelListError(f"cannot read {self.path}: {error.strerror}", hint=hint) from error
+
+
+def _digest(content: bytes) -> str:
+    return hashlib.sha256(content).hexdigest()

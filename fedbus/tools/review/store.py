@@ -1,0 +1,160 @@
+"""Keep a label list in SQLite. Corrections are only ever added, so that nothing can overwrite one."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import Literal, NamedTuple
+
+from pydantic import BaseModel
+
+from fedbus.tools.review.errors import LabelListError
+
+_WAIT_S = 20.0
+"""Longest wait for another process that is changing the list."""
+_TABLES = """
+CREATE TABLE IF NOT EXISTS facts (name TEXT PRIMARY KEY, value TEXT NOT NULL);
+CREATE TABLE IF NOT EXISTS photos (id TEXT PRIMARY KEY, file TEXT NOT NULL);
+CREATE TABLE IF NOT EXISTS thumbnails (photo TEXT PRIMARY KEY, jpeg BLOB NOT NULL);
+CREATE TABLE IF NOT EXISTS entries (
+    file TEXT NOT NULL, photo TEXT NOT NULL, label TEXT, given_by TEXT NOT NULL, guess TEXT, probability REAL, doubt REAL
+);
+CREATE TABLE IF NOT EXISTS corrections (
+    number INTEGER PRIMARY KEY, photo TEXT NOT NULL, label TEXT, made_at TEXT NOT NULL DEFAULT CURRENT_TIMESTAMP
+);
+CREATE TABLE IF NOT EXISTS edits (row_id TEXT PRIMARY KEY, label TEXT);
+"""
+
+
+class Entry(NamedTuple):
+    """A photo of the listed run, without its correction. Two files with the same pixels have the same ``photo``."""
+
+    file: str
+    photo: str
+    label: str | None
+    given_by: Literal["labeller", "folder"]
+    guess: str | None
+    probability: float | None
+    doubt: float | None
+
+
+class Correction(NamedTuple):
+    """A photo's class, or None if the person took the correction back. Later ones have a higher number."""
+
+    number: int
+    label: str | None
+
+
+NO_CORRECTION = Correction(0, None)
+
+
+class ListedRun(BaseModel):
+    """The run whose photos the list has. ``started_at`` is in seconds since the epoch."""
+
+    name: str = ""
+    started_at: float = 0
+    classes: tuple[str, ...] = ()
+
+
+class Store:
+    """An opened SQLite file."""
+
+    def __init__(self, database: sqlite3.Connection) -> None:
+        self._database = database
+
+    @contextmanager
+    def locked(self) -> Iterator[None]:
+        """Make all changes of the block or none, while other processes wait with theirs."""
+        self._database.execute("BEGIN IMMEDIATE")
+        with self._database:
+            yield
+
+    def run(self) -> ListedRun:
+        """Return the listed run. It has no name if there is none yet."""
+        return ListedRun.model_validate_json(self._fact("run") or "{}")
+
+    def entries(self) -> list[Entry]:
+        """Return the photos of the listed run, in the order of their files."""
+        return [Entry(*row) for row in self._database.execute("SELECT * FROM entries ORDER BY file")]
+
+    def list_run(self, run: ListedRun, entries: Iterable[Entry]) -> None:
+        """Replace the listed run. Earlier photos keep their thumbnails and corrections."""
+        self._set_fact("run", run.model_dump_json())
+        self._database.execute("DELETE FROM entries")
+        self._database.executemany("INSERT INTO entries VALUES (?, ?, ?, ?, ?, ?, ?)", entries)
+        self._database.execute("INSERT OR REPLACE INTO photos SELECT photo, file FROM entries")
+
+    def files(self) -> dict[str, str]:
+        """Return the last known file of each photo that was ever listed."""
+        return dict(self._database.execute("SELECT id, file FROM photos"))
+
+    def set_file(self, photo: str, file: str) -> None:
+        """Remember where a photo is now."""
+        self._database.execute("INSERT OR REPLACE INTO photos VALUES (?, ?)", (photo, file))
+
+    def thumbnail(self, photo: str) -> bytes | None:
+        """Return a photo as JPEG, or None if it was never listed."""
+        row = self._database.execute("SELECT jpeg FROM thumbnails WHERE photo = ?", (photo,)).fetchone()
+        return bytes(row[0]) if row else None
+
+    def with_thumbnails(self) -> set[str]:
+        """Return the photos that have a thumbnail."""
+        return {photo for (photo,) in self._database.execute("SELECT photo FROM thumbnails")}
+
+    def add_thumbnails(self, jpegs: Mapping[str, bytes]) -> None:
+        """Store thumbnails by photo."""
+        self._database.executemany("INSERT OR IGNORE INTO thumbnails VALUES (?, ?)", jpegs.items())
+
+    def corrections(self) -> dict[str, Correction]:
+        """Return the newest correction of each photo that has ever had one."""
+        rows = self._database.execute("SELECT photo, number, label FROM corrections ORDER BY number")
+        return {photo: Correction(number, label) for photo, number, label in rows}
+
+    def all_corrected_labels(self) -> set[tuple[str, str | None]]:
+        """Return each photo with each class that a correction has ever given it."""
+        return set(self._database.execute("SELECT photo, label FROM corrections"))
+
+    def correct(self, photo: str, label: str | None) -> None:
+        """Add a correction. None takes the photo's correction back."""
+        self._database.execute("INSERT INTO corrections (photo, label) VALUES (?, ?)", (photo, label))
+
+    def edits(self) -> dict[str, str | None]:
+        """Return the label that was last taken in from each edited row of the CSV file, by the row's id."""
+        return dict(self._database.execute("SELECT row_id, label FROM edits"))
+
+    def add_edit(self, row_id: str, label: str | None) -> None:
+        """Remember that an edit has been taken in."""
+        self._database.execute("INSERT OR REPLACE INTO edits VALUES (?, ?)", (row_id, label))
+
+    def written_digest(self) -> str:
+        """Return the SHA-256 of the CSV file as fedbus last wrote it."""
+        return self._fact("written")
+
+    def set_written_digest(self, digest: str) -> None:
+        """Remember the SHA-256 of the CSV file that was just written."""
+        self._set_fact("written", digest)
+
+    def _fact(self, name: str) -> str:
+        row = self._database.execute("SELECT value FROM facts WHERE name = ?", (name,)).fetchone()
+        return str(row[0]) if row else ""
+
+    def _set_fact(self, name: str, value: str) -> None:
+        self._database.execute("INSERT OR REPLACE INTO facts VALUES (?, ?)", (name, value))
+
+
+@contextmanager
+def opened_store(path: Path) -> Iterator[Store]:
+    """Open a store, or create it. Raise LabelListError if that or a use within the block fails."""
+    try:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        with closing(sqlite3.connect(path, timeout=_WAIT_S, isolation_level=None)) as database:
+            database.executescript(_TABLES)
+            yield Store(database)
+    except (OSError, sqlite3.OperationalError) as error:
+        hint = "check the folder's permissions and free space"
+        raise LabelListError(f"cannot use {path}: {error}", hint=hint) from error
+    except sqlite3.DatabaseError as error:
+        hint = "move it away; the corrections are then read from the CSV file beside it"
+        raise LabelListError(f"{path} is damaged: {error}", hint=hint) from error
