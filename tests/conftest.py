@@ -64,6 +64,8 @@ os.environ["SSL_CERT_FILE"] = str(Path(__file__).parent / "one_certificate.pem")
 _STATE = tempfile.TemporaryDirectory(prefix="state-of-tests-")
 atexit.register(_STATE.cleanup)
 os.environ["XDG_STATE_HOME"] = _STATE.name
+# Runs with a labeller write a label list into the working folder, which is the repository for many tests.
+os.environ["FEDBUS_REVIEW_FOLDER"] = str(Path(_STATE.name, "labels"))
 
 T = TypeVar("T")
 BuiltOnce = Callable[[str, Callable[[Path], object]], Path]
@@ -162,6 +164,12 @@ def _restore_logging() -> Iterator[None]:
     for handler in list(logging.root.handlers):
         if isinstance(handler, logs._Stderr):
             logging.root.removeHandler(handler)
+
+
+@pytest.fixture(autouse=True)
+def _own_label_lists(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Keep the corrections of one test from the runs of the next."""
+    monkeypatch.setenv("FEDBUS_REVIEW_FOLDER", str(Path(_STATE.name, f"labels-{os.urandom(8).hex()}")))
 
 
 @pytest.fixture(autouse=True, scope="module")

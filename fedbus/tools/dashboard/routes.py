@@ -25,6 +25,7 @@ from fedbus.tools.dashboard.invitations import Invitations
 from fedbus.tools.dashboard.privacy_audits import PrivacyAudits
 from fedbus.tools.dashboard.research import Research
 from fedbus.tools.dashboard.run_control import RunControl
+from fedbus.tools.dashboard.run_labels import RunLabels
 from fedbus.tools.dashboard.run_photos import RunPhotos
 from fedbus.tools.dashboard.status import StatusPaths
 from fedbus.tools.dashboard.undo import Undo
@@ -45,6 +46,7 @@ async def with_dashboard(driver: CoreDriver, gateway_routes: list[BaseRoute]) ->
     undo = Undo(runs)
     visitor_runs = VisitorRuns(driver, runs, data.jobs)
     embedding = Embedding(driver, runs)
+    labels = RunLabels(driver.bus)
 
     def route(method: str, path: str, handler: Handler, role: Required = "admin", *, one_run: bool = False) -> Route:
         """Return a route that needs this role. Its errors name settings by their labels in the dashboard's form.
@@ -101,6 +103,9 @@ async def with_dashboard(driver: CoreDriver, gateway_routes: list[BaseRoute]) ->
             route("POST", "/data/{id}/delete", data.delete),
             route("GET", "/runs/{run}/rounds/{round:int}/users/{user}/audit", PrivacyAudits(driver.bus), "train"),
             route("GET", "/runs/{run}/photos", RunPhotos(driver.bus), "train", one_run=True),
+            route("GET", "/runs/{run}/labels", labels.review),
+            route("POST", "/runs/{run}/labels", labels.correct),
+            route("GET", "/runs/{run}/labels/{photo}", labels.thumbnail),
             download("train", "model.zip", "/runs/{run}/rounds/{round:int}"),
             download("watch", "rounds.csv"),
             download("watch", "report.html"),

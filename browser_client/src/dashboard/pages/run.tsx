@@ -3,7 +3,7 @@ import type { JSX } from 'preact';
 import { areComparable, keptRounds, scoredRounds } from '../../runs/best';
 import type { ClassResults } from '../../runs/details';
 import { currentRound, roundsDone } from '../../runs/run_view';
-import { useRunName } from '../context';
+import { useModel, useRunName } from '../context';
 import type { Loadable } from '../loading';
 import type { OpenRun } from '../model';
 import { Classes } from '../parts/classes';
@@ -50,6 +50,7 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
       <RunStatus run={run} />
       <Doubts run={run} details={details.value} />
       {isSettled ? <Quality run={run} details={details.value} /> : <div class="card quality" aria-busy="true" />}
+      <ReviewLink run={run} />
       {drawnSections > 1 && servesWebPages && <YourPages run={run} />}
       {drawnSections > 1 && isLive && hasPhotos(run) && <RunPhotos key={name} run={run} />}
       {drawnSections > 2 && (
@@ -72,6 +73,22 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
       {drawnSections > 4 && hasDataOnServer && <Clients view={view} />}
       {drawnSections > 4 && hasDownloads && <Downloads run={run} />}
     </FoldsCards.Provider>
+  );
+}
+
+/** The way to the review page, for an administrator of the gateway that has the run's photos. */
+function ReviewLink({ run }: { run: OpenRun }): JSX.Element | null {
+  const dashboard = useModel();
+  const { has } = run.playback.view;
+  if (!has.labeller || !has.images || run.feed === null || !dashboard.hasRole('admin')) return null;
+  const address = new URLSearchParams({ run: run.playback.run });
+  const gateway = new URLSearchParams(location.search).get('gateway');
+  if (gateway !== null) address.set('gateway', gateway);
+  // In this tab, the page would end the tab's training.
+  return (
+    <a class="card card-link" id="review-labels" href={`review.html?${address}`} target="_blank">
+      Review and correct the labels
+    </a>
   );
 }
 

@@ -6,6 +6,8 @@ The commands are used in this order:
    raw labels from a file. Both write a label file, in which ambiguous and unknown ones are *set aside*.
 2. ``review`` lets a person *settle* these raw labels by choosing their classes.
 3. ``apply`` writes the labels into the dataset.
+
+``review`` also serves the review page, for the label list that a run has written.
 """
 
 from __future__ import annotations
@@ -39,6 +41,7 @@ from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.bus.process.logs import escaped
 from fedbus.data.class_descriptions import DescribedClasses, read_classes
 from fedbus.data.dataset import Dataset, load_dataset, write_labels
+from fedbus.data.encodings import MAX_DESCRIPTION_BYTES, read_short_text
 from fedbus.tools.cli.shared.console import console
 from fedbus.tools.cli.shared.data_messages import print_names
 from fedbus.tools.cli.shared.progress_bar import progress_bar
@@ -106,13 +109,24 @@ def match(
 
 @app.command()
 def review(
-    file: Annotated[Path, typer.Argument(help="File written by data labels match or data labels run.")],
+    file: Annotated[
+        Path,
+        typer.Argument(help="A run's list, labels/NAME.csv, or a file of data labels match or data labels run."),
+    ],
     settled: Annotated[
         list[str] | None,
         typer.Option("--set", metavar="ID=CLASS", help="Set the class of one image. Repeat it for several."),
     ] = None,
 ) -> None:
-    """Review unmatched answers. Enter a candidate's number or a class, or press Enter to skip an answer."""
+    """Correct a run's labels on a page, or review the unmatched answers of a label file.
+
+    For an answer, enter a candidate's number or a class, or press Enter to skip it.
+    """
+    if _is_label_list(file):
+        if settled:
+            raise typer.BadParameter(f"--set is for JSON label files; edit the column label in {file}")
+        _serve_page(file.with_suffix(".csv") if file.suffix == ".sqlite" else file)
+        return
     labels = read_label_file(file)
     if settled:
         for setting in settled:
@@ -129,6 +143,28 @@ def review(
             near = ", ".join(aside.candidates) or "no class"
             typer.echo(f"{escaped(id_)}\t{aside.reason}\t{aside.answer!r}\tnear: {escaped(near)}")
     _print_summary(labels, file)
+
+
+def _is_label_list(file: Path) -> bool:
+    """Return whether a file is meant to be a run's list. A JSON label file may have any ending."""
+    if file.suffix.lower() not in (".csv", ".sqlite"):
+        return False
+    return not read_short_text(file, MAX_DESCRIPTION_BYTES).lstrip().startswith("{")
+
+
+def _serve_page(file: Path) -> None:
+    from fedbus.tools.cli.shared.interruption import until_interrupted
+    from fedbus.tools.review.label_list import LabelList
+    from fedbus.tools.review.server import review_page
+
+    async def serve() -> None:
+        async with review_page(LabelList(file)) as address:
+            console.print(f"Review the labels at {address}", soft_wrap=True)
+            console.print("Each correction is saved at once. Press Ctrl-C when you are done.", soft_wrap=True)
+            await asyncio.Event().wait()
+
+    asyncio.run(until_interrupted(serve()))
+    console.print(f"\nTo train with the corrections in {file}, run the same command again.", soft_wrap=True)
 
 
 def _settle(labels: LabelFile, id_: str, path: Path) -> None:

@@ -45,6 +45,7 @@ from fedbus.tools.cli.server.clients_option import given_clients
 from fedbus.tools.cli.server.started_clients import StartedClients
 from fedbus.tools.cli.shared.console import console, errors, print_notice, print_warnings
 from fedbus.tools.cli.shared.interruption import INTERRUPTED, until_interrupted
+from fedbus.tools.cli.shared.listed_labels import listed_labels
 from fedbus.tools.cli.shared.options import with_settings
 from fedbus.tools.cli.shared.progress_bar import busy_with
 from fedbus.tools.cli.shared.run_options import check_labeller, print_defaults, print_notices, request_of
@@ -239,9 +240,12 @@ async def _demo(
             models = written_models(saved.view, with_newest=not is_main_job)
             for folder, number in models.items():
                 await export_round(bus, started, number, out, folder)
+            about_labels = await listed_labels(bus, started)
     console.print()
     print_warnings(saved.report.warnings)
     console.print(*closing_lines(saved, out, models), sep="\n", soft_wrap=True)
+    for line in about_labels:
+        _print(f"  {line}")
     return finished.status
 
 

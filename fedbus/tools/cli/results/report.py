@@ -40,6 +40,7 @@ from fedbus.tools.analysis.saved_report import SavedReport, save_report
 from fedbus.tools.analysis.terminal_tables import ruled_table
 from fedbus.tools.cli.shared.async_commands import asynchronous
 from fedbus.tools.cli.shared.console import console, print_warnings
+from fedbus.tools.cli.shared.listed_labels import listed_labels
 from fedbus.tools.cli.shared.run_source import RunOrRecording, opened_run
 from fedbus.tools.cli.shared.token_options import for_researchers
 from fedbus.tools.run_control.run_lookup import RunSource
@@ -87,6 +88,7 @@ async def make_report(
 ) -> None:
     """Call ``save_report``, and print the run's summary and the paths of the files."""
     saved = await save_report(bus, run, out, others=others, users=users, photos=photos)
+    about_labels = await listed_labels(bus, saved.view.started) if saved.view.started else []
     if saved.view.has.coefficients:
         _print_fit(saved)
     else:
@@ -94,7 +96,7 @@ async def make_report(
         for line in agreement_in_words(saved.report):
             console.print(line, soft_wrap=True)
         _print_training(saved)
-    for line in saved.lines:
+    for line in (*saved.lines, *about_labels):
         console.print(line, soft_wrap=True)
 
 

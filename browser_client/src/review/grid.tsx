@@ -1,0 +1,147 @@
+/** The grid of photos. It is one stop for the keyboard, in which arrows move the choice. */
+import type { JSX, RefObject } from 'preact';
+import { useLayoutEffect, useMemo, useState } from 'preact/hooks';
+import { counted, percent } from '../dashboard/format';
+import { layoutOf, linesAway, type Row, rowOf } from './layout';
+import type { Session } from './session';
+import { Thumbnail } from './thumbnail';
+import { labelOf, NO_LABEL } from './views';
+import { baseName, originOf, stateOf, titleOf } from './wording';
+
+/** Pixels above and below the screen that have tiles, so that their photos load before they are seen. */
+const OVERSCAN = 300;
+/** Pixels around the tiles, for the ring of the chosen one. */
+const PADDING = 4;
+const PAGE_LINES = 3;
+const MARKS = { changed: '✎', confirmed: '✓', folder: '✓', unlabelled: '', labeller: '' };
+
+interface GridProps {
+  session: Session;
+  element: RefObject<HTMLDivElement | null>;
+  onEnlarge: () => void;
+}
+
+export function Grid({ session, element, onEnlarge }: GridProps): JSX.Element {
+  const { sections, position } = session;
+  const { width, height } = useSize(element);
+  const [scrolled, setScrolled] = useState(0);
+  const layout = useMemo(() => layoutOf(sections, Math.max(1, width - 2 * PADDING), remPixels()), [sections, width]);
+  const chosenRow = rowOf(layout, position);
+
+  useLayoutEffect(() => {
+    const grid = element.current!;
+    if (chosenRow === undefined) return;
+    const top = position === 0 ? 0 : chosenRow.top;
+    const bottom = chosenRow.top + chosenRow.height + 2 * PADDING;
+    grid.scrollTop = Math.min(top, Math.max(grid.scrollTop, bottom - grid.clientHeight));
+    setScrolled(grid.scrollTop);
+  }, [position, layout, session.said]);
+
+  const move = (event: KeyboardEvent): void => {
+    const targets: Readonly<Record<string, () => number>> = {
+      ArrowLeft: () => session.position - 1,
+      ArrowRight: () => session.position + 1,
+      ArrowUp: () => linesAway(layout, session.position, -1),
+      ArrowDown: () => linesAway(layout, session.position, 1),
+      PageUp: () => linesAway(layout, session.position, -PAGE_LINES),
+      PageDown: () => linesAway(layout, session.position, PAGE_LINES),
+      Home: () => 0,
+      End: () => session.shown.length - 1,
+    };
+    const target = targets[event.key];
+    if (target === undefined || event.altKey) return;
+    event.preventDefault();
+    session.choose(target());
+  };
+
+  const isNear = (row: Row): boolean =>
+    row.top + row.height > scrolled - OVERSCAN && row.top < scrolled + height + OVERSCAN;
+  // Screen readers need the chosen tile even if it has been scrolled away.
+  const rows = width === 0 ? [] : layout.rows.filter((row) => isNear(row) || row === chosenRow);
+  const tilesOf = (row: Row): JSX.Element[] =>
+    Array.from({ length: row.count }, (_, column) => {
+      const place = { top: row.top, left: column * layout.pitch, width: layout.tileWidth, height: row.height };
+      const own = row.first + column;
+      return <Tile key={session.shown[own]!.file} session={session} position={own} {...{ place, onEnlarge }} />;
+    });
+  return (
+    <div
+      class="grid"
+      ref={element}
+      role="listbox"
+      tabIndex={0}
+      aria-label={`Photos: ${titleOf(session.view)}`}
+      aria-activedescendant={chosenRow && width > 0 ? tileId(position) : undefined}
+      style={inPixels({ padding: PADDING })}
+      onScroll={(event) => setScrolled(event.currentTarget.scrollTop)}
+      onKeyDown={move}
+    >
+      <div class="tiles" style={inPixels({ height: layout.height })}>
+        {rows.flatMap((row) => (row.heading ? <Heading key={row.top} row={row} /> : tilesOf(row)))}
+      </div>
+    </div>
+  );
+}
+
+/** Screen readers skip it, because each tile names its class. */
+const Heading = ({ row: { top, height, heading } }: { row: Row }): JSX.Element => (
+  <div class="section" aria-hidden="true" style={inPixels({ top, height })}>
+    <bdi>{heading!.title}</bdi>
+    <small>{counted(heading!.photos.length)}</small>
+  </div>
+);
+
+interface TileProps {
+  session: Session;
+  position: number;
+  place: Readonly<Record<string, number>>;
+  onEnlarge: () => void;
+}
+
+function Tile({ session, position, place, onEnlarge }: TileProps): JSX.Element {
+  const { corrections, shown } = session;
+  const photo = shown[position]!;
+  const label = labelOf(photo, corrections);
+  const state = stateOf(photo, corrections);
+  const isOpen = MARKS[state] === '';
+  return (
+    <div
+      class="tile"
+      id={tileId(position)}
+      role="option"
+      aria-selected={position === session.position}
+      aria-posinset={position + 1}
+      aria-setsize={shown.length}
+      aria-label={`${label ?? NO_LABEL}. ${originOf(photo, corrections)}. ${photo.file}`}
+      title={photo.file}
+      data-state={state}
+      style={inPixels(place)}
+      onClick={() => session.choose(position)}
+      onDblClick={onEnlarge}
+    >
+      <Thumbnail photo={photo.id} />
+      {!isOpen && <span class="mark">{MARKS[state]}</span>}
+      <span class="caption">
+        <bdi class="label">{label ?? (photo.guess === null ? NO_LABEL : `${photo.guess}?`)}</bdi>
+        {isOpen && photo.probability !== null && <small>{percent(photo.probability)}</small>}
+      </span>
+      <bdi class="file">{baseName(photo.file)}</bdi>
+    </div>
+  );
+}
+
+const tileId = (position: number): string => `photo-${position}`;
+const remPixels = (): number => parseFloat(getComputedStyle(document.documentElement).fontSize);
+const inPixels = (lengths: Readonly<Record<string, number>>): Record<string, string> =>
+  Object.fromEntries(Object.entries(lengths).map(([name, length]) => [name, `${length}px`]));
+
+function useSize(element: RefObject<HTMLElement | null>): { width: number; height: number } {
+  const [size, setSize] = useState({ width: 0, height: 0 });
+  useLayoutEffect(() => {
+    const observed = element.current!;
+    const observer = new ResizeObserver(() => setSize({ width: observed.clientWidth, height: observed.clientHeight }));
+    observer.observe(observed);
+    return () => observer.disconnect();
+  }, []);
+  return size;
+}

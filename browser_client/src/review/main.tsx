@@ -1,0 +1,72 @@
+/** Entry point of the review page. With `?run=NAME`, its server is a gateway, and otherwise that of one list. */
+import { render } from 'preact';
+import { GatewayApi, GatewayError } from '../gateway/api';
+import { type NewCorrections, Review, Saved } from '../schemas/generated/review';
+import { readSettings } from '../tab/settings';
+import { App, Failure, Header } from './app';
+import { type Server, Session } from './session';
+import { Thumbnails } from './thumbnail';
+import { handedOver, Unsaved } from './unsaved';
+
+/** Milliseconds between attempts to reach a server that has failed. */
+const RETRY_MS = 3_000;
+
+const root = document.getElementById('app')!;
+const run = new URLSearchParams(location.search).get('run');
+const path = run === null ? 'labels' : `runs/${encodeURIComponent(run)}/labels`;
+const { gateway, token } = readSettings({
+  href: location.href,
+  session: sessionStorage,
+  shared: localStorage,
+  isolated: false,
+  processors: 1,
+  random: Math.random,
+});
+const api = new GatewayApi(gateway, token);
+
+/** The API's messages name the gateway, which a person who has only reviewed labels has never met. */
+function reworded(error: unknown): never {
+  const isUnreachable = error instanceof GatewayError && error.code === 'unreachable';
+  throw isUnreachable ? new Error('The server does not answer.') : error;
+}
+
+const server: Server = {
+  load: () => api.compute(path, Review).catch(reworded),
+  save: (corrections) => api.post(path, { corrections } satisfies NewCorrections, Saved).catch(reworded),
+};
+
+async function start(): Promise<void> {
+  const review = await server.load();
+  const photos = new Set(review.photos.map(({ id }) => id));
+  const unsaved = new Unsaved(localStorage, review.file, photos);
+  for (const correction of run === null ? handedOver(location.hash) : []) {
+    if (photos.has(correction.photo)) unsaved.add(correction);
+  }
+  // A copied link must not contain the token.
+  history.replaceState(null, '', location.pathname + location.search);
+
+  const thumbnails = new Thumbnails((photo) => api.file(`${path}/${photo}`));
+  const draw = (): void => render(<App session={session} thumbnails={thumbnails} />, root);
+  const session: Session = new Session(server, review, unsaved, draw);
+  draw();
+  void session.save();
+  addEventListener('focus', () => void session.refresh());
+  setInterval(() => {
+    if (session.failure !== null) void (unsaved.size > 0 ? session.save() : session.refresh());
+  }, RETRY_MS);
+}
+
+function showInstead(failure: string | null): void {
+  render(
+    <>
+      <Header />
+      <main>{failure === null ? <p role="status">Loading the photos…</p> : <Failure message={failure} />}</main>
+    </>,
+    root,
+  );
+}
+
+showInstead(null);
+start().catch((error: Error) => showInstead(error.message));
+// Pasting an address with another token changes only the fragment.
+addEventListener('hashchange', () => location.reload());

@@ -1,0 +1,72 @@
+/** The list of views with their numbers of photos: links beside the grid, or a menu above it on a narrow screen. */
+import type { JSX } from 'preact';
+import { useMemo } from 'preact/hooks';
+import { counted } from '../dashboard/format';
+import type { Session } from './session';
+import type { View } from './views';
+import { titleOf } from './wording';
+
+interface Offer {
+  readonly view: View;
+  readonly count: number;
+}
+
+const keyOf = (view: View): string => (view.kind === 'class' ? `class ${view.name}` : view.kind);
+
+/** Most classes that are listed without a photo. Of ImageNet's thousand, a folder has only a few. */
+const MOST_EMPTY_CLASSES = 50;
+
+function offersOf({ counts, review, view }: Session): { general: Offer[]; classes: Offer[] } {
+  const general: Offer[] = [
+    { view: { kind: 'doubtful' }, count: counts.open },
+    { view: { kind: 'all' }, count: review.photos.length },
+    { view: { kind: 'unlabelled' }, count: counts.byLabel.get(null) ?? 0 },
+    { view: { kind: 'checked' }, count: counts.checked },
+  ];
+  const all = review.classes.map((name): Offer => ({
+    view: { kind: 'class', name },
+    count: counts.byLabel.get(name) ?? 0,
+  }));
+  const filled = all.filter((offer) => offer.count > 0 || keyOf(offer.view) === keyOf(view));
+  return { general, classes: all.length - filled.length > MOST_EMPTY_CLASSES ? filled : all };
+}
+
+/** `onDone` is called when the keyboard should go to the grid. */
+export function Navigation({ session, onDone }: { session: Session; onDone: () => void }): JSX.Element {
+  // Moving through the grid changes nothing here, and there may be a thousand classes.
+  return useMemo(() => {
+    const { general, classes } = offersOf(session);
+    const button = ({ view, count }: Offer): JSX.Element => (
+      <button
+        type="button"
+        key={keyOf(view)}
+        aria-current={keyOf(view) === keyOf(session.view)}
+        title={titleOf(view)}
+        onClick={() => {
+          session.open(view);
+          onDone();
+        }}
+      >
+        <bdi>{titleOf(view)}</bdi> <small>{counted(count)}</small>
+      </button>
+    );
+    const option = ({ view, count }: Offer): JSX.Element => (
+      <option key={keyOf(view)} value={keyOf(view)}>{`${titleOf(view)} (${counted(count)})`}</option>
+    );
+    const open = (key: string): void =>
+      session.open([...general, ...classes].find(({ view }) => keyOf(view) === key)!.view);
+    return (
+      <nav class="views" aria-label="Views">
+        <div class="list">
+          {general.map(button)}
+          <h2>Classes</h2>
+          {classes.map(button)}
+        </div>
+        <select aria-label="View" value={keyOf(session.view)} onChange={(event) => open(event.currentTarget.value)}>
+          {general.map(option)}
+          <optgroup label="Classes">{classes.map(option)}</optgroup>
+        </select>
+      </nav>
+    );
+  }, [session.counts, session.view]);
+}

@@ -1,0 +1,43 @@
+/** The banner for a server that has ended, as that of `fedbus demo` does with its run. */
+import type { JSX } from 'preact';
+import { useState } from 'preact/hooks';
+import { asSentence, quantity } from '../dashboard/format';
+import type { Session } from './session';
+import { withCorrections } from './unsaved';
+
+export function ServerLost({ session, onLeave }: { session: Session; onLeave: () => void }): JSX.Element {
+  const { unsaved, review } = session;
+  const [address, setAddress] = useState('');
+  const target = withCorrections(address, unsaved.all);
+  const submit = (event: Event): void => {
+    event.preventDefault();
+    if (target === null) return;
+    onLeave();
+    location.assign(target);
+  };
+  const state =
+    unsaved.size === 0
+      ? 'All your corrections are saved.'
+      : `This browser keeps ${quantity(unsaved.size, 'unsaved corrections')}, and tries again.`;
+  return (
+    <form class="banner" data-kind="problem" id="lost" onSubmit={submit}>
+      <p role="alert">
+        <b>{asSentence(session.failure ?? '')}</b> {state} If the server has ended, run <code>{review.command}</code>,
+        and paste its address here.
+      </p>
+      <span class="tools">
+        <input
+          aria-label="New address"
+          placeholder="http://127.0.0.1:…/review.html#token=…"
+          autocomplete="off"
+          aria-invalid={address !== '' && target === null}
+          value={address}
+          onInput={(event) => setAddress(event.currentTarget.value)}
+        />
+        <button type="submit" disabled={target === null}>
+          Continue there
+        </button>
+      </span>
+    </form>
+  );
+}

@@ -1,0 +1,87 @@
+/** Chooses and orders the photos of each view. */
+import type { ListedPhoto } from '../schemas/generated/review';
+
+/** The corrected class of each checked photo, by its id. */
+export type Corrections = ReadonlyMap<string, string>;
+
+export type View =
+  { readonly kind: 'doubtful' | 'all' | 'unlabelled' | 'checked' } | { readonly kind: 'class'; readonly name: string };
+
+export interface Section {
+  /** The heading. A view with one section needs none. */
+  readonly title: string | null;
+  readonly photos: readonly ListedPhoto[];
+}
+
+export const NO_LABEL = 'No label';
+
+export const labelOf = (photo: ListedPhoto, corrections: Corrections): string | null =>
+  corrections.get(photo.id) ?? photo.label;
+
+/** Return whether a person has given the photo's label, on this page or through its folder. */
+export const isByPerson = (photo: ListedPhoto, corrections: Corrections): boolean =>
+  corrections.has(photo.id) || photo.is_from_folder;
+
+/** Return the first view. Without probabilities, no order of all photos says more than their classes do. */
+export const firstView = (photos: readonly ListedPhoto[], corrections: Corrections): View => ({
+  kind: photos.some((photo) => photo.doubt !== null && !isByPerson(photo, corrections)) ? 'doubtful' : 'all',
+});
+
+export function sectionsOf(
+  view: View,
+  photos: readonly ListedPhoto[],
+  classes: readonly string[],
+  corrections: Corrections,
+): readonly Section[] {
+  const ordered = doubtfulFirst(photos, corrections);
+  const only = (isShown: (photo: ListedPhoto) => boolean): Section[] => [
+    { title: null, photos: ordered.filter(isShown) },
+  ];
+  switch (view.kind) {
+    case 'doubtful':
+      return only((photo) => !isByPerson(photo, corrections));
+    case 'checked':
+      return only((photo) => corrections.has(photo.id));
+    case 'unlabelled':
+      return only((photo) => labelOf(photo, corrections) === null);
+    case 'class':
+      return only((photo) => labelOf(photo, corrections) === view.name);
+    case 'all': {
+      const byLabel = new Map<string | null, ListedPhoto[]>([null, ...classes].map((name) => [name, []]));
+      for (const photo of ordered) byLabel.get(labelOf(photo, corrections))?.push(photo);
+      const filled = [...byLabel].filter(([, members]) => members.length > 0);
+      return filled.map(([name, members]) => ({ title: name ?? NO_LABEL, photos: members }));
+    }
+  }
+}
+
+function doubtfulFirst(photos: readonly ListedPhoto[], corrections: Corrections): ListedPhoto[] {
+  const doubtOf = (photo: ListedPhoto): number => {
+    if (isByPerson(photo, corrections)) return -1;
+    return photo.doubt ?? (photo.label === null ? 1 : 0);
+  };
+  const rated = photos.map((photo) => ({ photo, doubt: doubtOf(photo) }));
+  return rated.sort((first, second) => second.doubt - first.doubt).map(({ photo }) => photo);
+}
+
+export interface Counts {
+  /** Photos of each class. The key null has those without a label. */
+  readonly byLabel: ReadonlyMap<string | null, number>;
+  readonly checked: number;
+  readonly changed: number;
+  /** Photos that no person has labelled. */
+  readonly open: number;
+}
+
+export function countsOf(photos: readonly ListedPhoto[], corrections: Corrections): Counts {
+  const byLabel = new Map<string | null, number>();
+  const counts = { byLabel, checked: 0, changed: 0, open: 0 };
+  for (const photo of photos) {
+    const label = labelOf(photo, corrections);
+    byLabel.set(label, (byLabel.get(label) ?? 0) + 1);
+    if (corrections.has(photo.id)) counts.checked += 1;
+    if (label !== photo.label) counts.changed += 1;
+    if (!isByPerson(photo, corrections)) counts.open += 1;
+  }
+  return counts;
+}

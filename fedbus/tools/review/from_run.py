@@ -1,0 +1,129 @@
+"""Fill a label list with the photos of a run."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import AsyncIterable, Sequence
+from typing import NamedTuple
+
+from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.views.contents import contents_of
+from fedbus.bus.interface import EventBus
+from fedbus.bus.recording.documents import read_document
+from fedbus.data.wording import Note
+from fedbus.tools.review.errors import LabelListError
+from fedbus.tools.review.label_list import LabelList
+from fedbus.tools.review.photos import photo_id, thumbnail_of
+from fedbus.tools.review.store import Entry, ListedRun
+from fedbus.tools.run_control.run_labels import LabelledPhoto, labelled_photos
+from fedbus.tools.run_control.run_lookup import first_event
+
+_BATCH = 200
+"""Photos that are in memory at once."""
+
+
+class RunList(NamedTuple):
+    """The label list for the photos of a run, and the run's dataset."""
+
+    labels: LabelList
+    dataset: RunDataset
+
+
+async def list_of_run(bus: EventBus, started: RunStarted) -> RunList | None:
+    """Return where a run's labels are listed, or None if it has no labeller or does not know its photos' files."""
+    has = contents_of(started)
+    if not (has.labeller and has.images):
+        return None
+    dataset = await read_document(bus, started.dataset, RunDataset)
+    if not any(user.photos for user in dataset.users):
+        return None
+    return RunList(LabelList.of_folder(dataset.name), dataset)
+
+
+async def list_labels(bus: EventBus, started: RunStarted, note: Note) -> LabelList | None:
+    """Write the labels that a run has so far into its list, and return the list. Return None if there are none.
+
+    Raises:
+        ObjectMissingError: the photos were deleted, or are not in the recording.
+        LabelListError: the list cannot be written.
+    """
+    found = await list_of_run(bus, started)
+    first = await first_event(bus, started.run)
+    if found is None or first is None:
+        return None
+    labels, dataset = found
+    # A simulation may be set in the future, and would then keep all real runs out of the list.
+    started_at = min(first.event.time.timestamp(), time.time())
+    run = ListedRun(name=started.run, started_at=started_at, classes=dataset.classes)
+    has_photos = await fill_list(labels, run, labelled_photos(bus, started, dataset), note)
+    return labels if has_photos else None
+
+
+async def fill_list(labels: LabelList, run: ListedRun, photos: AsyncIterable[LabelledPhoto], note: Note) -> bool:
+    """Let a list show these photos, unless it shows a later run. Return False and create nothing if there are none."""
+    entries: list[Entry] = []
+    batch: list[LabelledPhoto] = []
+    async for photo in photos:
+        batch.append(photo)
+        if len(batch) == _BATCH:
+            entries += await asyncio.to_thread(_store_photos, labels, batch, run.classes)
+            batch = []
+    if batch:
+        entries += await asyncio.to_thread(_store_photos, labels, batch, run.classes)
+    if entries:
+        await asyncio.to_thread(_store_run, labels, run, entries, note)
+    return bool(entries)
+
+
+def _store_photos(labels: LabelList, photos: Sequence[LabelledPhoto], classes: Sequence[str]) -> list[Entry]:
+    """Store the missing thumbnails, and return the photos' entries. All labels of a person count as their folder's."""
+    by_id = [(photo_id(photo.pixels), photo) for photo in photos]
+    with labels.opened() as store:
+        stored = store.with_thumbnails()
+        thumbnails = {id_: thumbnail_of(photo.pixels) for id_, photo in by_id if id_ not in stored}
+        with store.locked():
+            store.add_thumbnails(thumbnails)
+
+    def named(index: int | None) -> str | None:
+        return None if index is None else classes[index]
+
+    return [
+        Entry(
+            file=photo.file,
+            photo=id_,
+            label=named(photo.label),
+            given_by="folder" if photo.is_by_person else "labeller",
+            guess=named(photo.opinion.guess),
+            probability=photo.opinion.probability,
+            doubt=photo.opinion.doubt,
+        )
+        for id_, photo in by_id
+    ]
+
+
+def _store_run(labels: LabelList, run: ListedRun, entries: Sequence[Entry], note: Note) -> None:
+    with labels.opened() as store:
+        earlier = store.run()
+        if earlier.started_at > run.started_at and earlier.name != run.name:
+            note(f"{labels.path} keeps the labels of the later run {earlier.name}")
+            return
+        with store.locked():
+            corrected = store.all_corrected_labels()
+            from_folders = {entry.file: entry.label for entry in store.entries() if entry.given_by == "folder"}
+            store.list_run(run, [_uncorrected(entry, corrected, from_folders) for entry in entries])
+        try:
+            # Edits that were made during the run may name classes of the earlier one.
+            labels.update_file(store, note, earlier.classes)
+        except LabelListError as error:
+            note(f"the CSV file keeps your edits, and lacks this run's labels: {error.with_hint}")
+
+
+def _uncorrected(entry: Entry, corrected: set[tuple[str, str | None]], from_folders: dict[str, str | None]) -> Entry:
+    """Return an entry with the label that its photo has if the person takes the correction back."""
+    if entry.given_by != "folder" or (entry.photo, entry.label) not in corrected:
+        return entry
+    if entry.file in from_folders:
+        return entry._replace(label=from_folders[entry.file])
+    return entry._replace(label=entry.guess, given_by="labeller")

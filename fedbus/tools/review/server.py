@@ -1,0 +1,85 @@
+"""Serve the review page for one label list, without a broker and only to this machine."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+
+from starlette.applications import Starlette
+from starlette.middleware import Middleware
+from starlette.middleware.trustedhost import TrustedHostMiddleware
+from starlette.requests import Request
+from starlette.responses import PlainTextResponse, RedirectResponse, Response
+from starlette.routing import Mount, Route
+from starlette.types import ASGIApp
+
+from fedbus.agents.gateway.transport.request_body import reporting_errors
+from fedbus.agents.gateway.transport.security_headers import SECURITY_HEADERS, WithHeaders
+from fedbus.agents.gateway.transport.static_files import DashboardFiles
+from fedbus.agents.runtime.bundled_files import PAGE, missing_page_hint
+from fedbus.agents.runtime.web import listening, serving
+from fedbus.data.wording import some_of
+from fedbus.tools.review.errors import LabelListError
+from fedbus.tools.review.label_list import LabelList
+from fedbus.tools.review.routes import get_review, get_thumbnail, post_corrections
+from fedbus.tools.review.settings import ReviewSettings
+
+HOST = "127.0.0.1"
+REVIEW_PAGE = "review.html"
+
+
+def application(labels: LabelList, token: str) -> ASGIApp:
+    """Return the application. All but the page's own files need the token, since other accounts reach loopback too."""
+
+    def route(method: str, path: str, handler: Callable[[LabelList, Request], Awaitable[Response]]) -> Route:
+        async def guarded(request: Request) -> Response:
+            return _refusal(request, token) or await handler(labels, request)
+
+        return Route(path, reporting_errors(guarded), methods=[method])
+
+    routes = [
+        route("GET", "/labels", get_review),
+        route("POST", "/labels", post_corrections),
+        route("GET", "/labels/{photo}", get_thumbnail),
+        Route("/", RedirectResponse(REVIEW_PAGE)),
+        Mount("/", DashboardFiles(directory=PAGE, check_dir=False)),
+    ]
+    hosts = Middleware(TrustedHostMiddleware, allowed_hosts=[HOST, "localhost"], www_redirect=False)
+    return WithHeaders(Starlette(routes=routes, middleware=[hosts]), SECURITY_HEADERS, lambda path: False)
+
+
+def _refusal(request: Request, token: str) -> Response | None:
+    own_origin = f"http://{request.headers['host']}"
+    if request.headers.get("origin", own_origin) != own_origin:
+        return PlainTextResponse("only the review page may send this request [origin_refused]\n", 403)
+    sent = request.headers.get("authorization", "")
+    if not secrets.compare_digest(sent.encode(), f"Bearer {token}".encode()):
+        return PlainTextResponse("open the whole address that the command has printed [token]\n", 401)
+    return None
+
+
+@asynccontextmanager
+async def review_page(labels: LabelList) -> AsyncIterator[str]:
+    """Serve the page within the block, and yield its address with a new token.
+
+    Raises LabelListError if the list has no photos, or the page is not built.
+    """
+    if not labels.exists():
+        lists = sorted(str(store.with_suffix(".csv")) for store in ReviewSettings().review_folder.glob("*.sqlite"))
+        hint = (
+            f"choose {some_of(lists)}"
+            if lists
+            else "a run with a labeller writes one; go to the folder in which it ran"
+        )
+        raise LabelListError(f"{labels.path} is not the list of a run's labels", hint=hint)
+    if not labels.store_path.is_file():
+        message = f"the photos of {labels.path} are in {labels.store_path}, which does not exist"
+        raise LabelListError(message, hint="run the command again that wrote the list; it keeps your corrections")
+    if not (PAGE / REVIEW_PAGE).is_file():
+        raise LabelListError("the review page is not built", hint=f"{missing_page_hint()}, or edit {labels.path}")
+    token = secrets.token_urlsafe(16)
+    with listening(HOST, 0, hint="close another program") as listener:
+        async with serving(application(labels, token), listener, stop=asyncio.Event()):
+            yield f"{listener.url}/{REVIEW_PAGE}#token={token}"
