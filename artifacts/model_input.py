@@ -63,7 +63,9 @@ def read_model_input(directory: Path) -> ModelInput:
     steps, size = image_steps(settings, config, channels)
     if size is None:
         raise PreparationError(f"the image size of {directory} is unknown", hint=SIZE_HINT)
-    return ModelInput(ImageFormat(size=as_size(*size), channels=channels), steps.resizing, _classes(config, directory))
+    return ModelInput(
+        ImageFormat(size=as_size(*size), channels=channels), steps.resizing, classes_in(config, directory)
+    )
 
 
 def image_steps(
@@ -144,7 +146,7 @@ def _resizing(manifest: ArtifactManifest, image: ImageFormat) -> Resizing:
     return Resizing()
 
 
-def _classes(config: Mapping[str, Any], directory: Path) -> tuple[str, ...]:
+def classes_in(config: Mapping[str, Any], directory: Path) -> tuple[str, ...]:
     """Return the class names in a model's configuration, in the order of the logits."""
     names = config.get("label_names")
     if isinstance(names, list):

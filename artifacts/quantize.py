@@ -61,9 +61,13 @@ def write_quantized(exact: Path, path: Path, stored: ReducedAs) -> None:
     scale at runtime, so an example does not depend on the others in its batch. Large tables of embeddings become bytes
     too, with a scale for each row.
     """
-    model = onnx.load(exact, load_external_data=False)
+    save_quantized(onnx.load(exact, load_external_data=False), path, stored, weights_folder=exact.parent)
+
+
+def save_quantized(model: onnx.ModelProto, path: Path, stored: ReducedAs, *, weights_folder: Path) -> None:
+    """Change a model in place as `write_quantized` describes, and write it. It may refer to `weights_folder`."""
     graph = model.graph
-    constants = {tensor.name: _values_of(tensor, exact.parent) for tensor in graph.initializer}
+    constants = {tensor.name: _values_of(tensor, weights_folder) for tensor in graph.initializer}
     nodes = list(graph.node)
     if stored == "int8":
         nodes = _convert_tables(_convert_to_int8(nodes, constants), constants)

@@ -14,27 +14,30 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from fedbus.artifacts.building.folder import FILES, describe_files, path_of, staging
+from fedbus.artifacts.building.folder import FILES, describe_files, path_of, staging, write_manifest
 from fedbus.artifacts.building.frozen_body import remembering_body
 from fedbus.artifacts.building.losses import Loss, cross_entropy, prepare_loss
 from fedbus.artifacts.building.model_checks import check_module, check_outputs
 from fedbus.artifacts.building.outputs import takes_logits
-from fedbus.artifacts.building.step.files import write_step
+from fedbus.artifacts.building.step.encoders import Encoder
+from fedbus.artifacts.building.step.files import frozen_encoder, write_step
 from fedbus.artifacts.building.step.float16 import write_float16
 from fedbus.artifacts.building.step.memory import estimate_memory
 from fedbus.artifacts.building.step.model_parts import SplitModel, describe_norms, split_model
 from fedbus.artifacts.building.step.parity_check import (
     MaskedGradientError,
 )
-from fedbus.artifacts.building.step.vit import write_vit
+from fedbus.artifacts.building.step.vit import describe_encoder, write_vit
 from fedbus.artifacts.building.trainable_model import TrainableModel, count_dropouts, count_fixed_norms
 from fedbus.artifacts.building.verification import Verification, check_against_torch, check_reduced_backbone
 from fedbus.artifacts.graph_names import LABELS, LEARNING_RATE_INITIALIZER, LOGITS, LOSS, PIXELS
 from fedbus.artifacts.manifest import (
-    MANIFEST_NAME,
+    ENCODER_KEY,
+    ENCODER_PREFIX,
     MAX_NAME_LENGTH,
     ORT_TRAINING,
     STEP,
+    STEP_ENCODER,
     STEP_HALF,
     STEP_VIT,
     TOKENIZER,
@@ -176,7 +179,8 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
             loss = prepare_loss(base.loss, parts.outputs, smoothing=options.label_smoothing, form=model.form)
         if note := _size_note(parts):
             stage(_PROGRESS + note)
-        step = _write_step_engines(folder, base, parts, loss, options)
+        encoder = frozen_encoder(parts, base.about.get("config") or {}) if options.reduced == "int8" else None
+        step = _write_step_engines(folder, encoder, parts, loss, options)
         initial = np.concatenate([values.reshape(-1) for values in trained.values()])
         path_of(folder, TRAINABLE).write_bytes(initial.astype("<f4").tobytes())
         if base.tokenizer is not None:
@@ -184,6 +188,9 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
 
         # 4. Describe the files.
         files = describe_files(folder)
+        origin = _origin(base, parts)
+        if encoder and ENCODER_PREFIX in files:
+            origin[ENCODER_KEY] = describe_encoder(encoder)
         draft = ArtifactManifest(
             version=1,
             name=f"{base.name} {options.mode}"[:MAX_NAME_LENGTH],
@@ -202,7 +209,7 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
             prefix=backbone,
             step=step,
             memory=estimate_memory(parts),
-            base=_origin(base, parts),
+            base=origin,
             build=_build_info(base, parts, options, command),
         )
 
@@ -218,17 +225,17 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
             difference = check_reduced_backbone(verification.exact, folder, options.reduced, initial, inputs)
             step = step.model_copy(update={"reduced": difference})
             manifest = manifest.model_copy(update={"step": step})
-        (folder / MANIFEST_NAME).write_text(manifest.model_dump_json(indent=1) + "\n", encoding="utf-8")
+        write_manifest(folder, manifest)
     return manifest
 
 
 def _write_step_engines(
-    folder: Path, base: Buildable, parts: SplitModel, loss: Loss, options: BuildOptions
+    folder: Path, encoder: Encoder | None, parts: SplitModel, loss: Loss, options: BuildOptions
 ) -> StepSpec | None:
     """Write the files of the engine `step`, if the options ask for it, and of its variants that suit the model."""
-    step = write_step(folder, parts, loss, options) if STEP in options.engines else None
-    if options.reduced == "int8":
-        write_vit(folder, base.about.get("config") or {}, parts.example, parts.features)
+    step = write_step(folder, parts, loss, options, encoder) if STEP in options.engines else None
+    if step and encoder:
+        write_vit(folder, encoder, parts.example, parts.features)
     # Float16 only pays on GPUs. onnxruntime-web runs the loops of recurrent layers on the CPU.
     if step and STEP_HALF in options.engines and not parts.has_loops:
         roles = ["predict", "step"]
@@ -319,8 +326,9 @@ def _engine_roles(files: Mapping[str, Any]) -> dict[str, tuple[str, ...]]:
         engines[STEP] = step
     if "half_step" in files:
         engines[STEP_HALF] = tuple(f"half_{role}" if f"half_{role}" in files else role for role in step)
-    if VIT_PREFIX in files:
-        engines[STEP_VIT] = (VIT_PREFIX, *(role for role in step if role != "prefix"))
+    for engine, prefix in {STEP_VIT: VIT_PREFIX, STEP_ENCODER: ENCODER_PREFIX}.items():
+        if prefix in files:
+            engines[engine] = (prefix, *(role for role in step if role != "prefix"))
     return engines
 
 

@@ -12,7 +12,16 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.manifest import MANIFEST_NAME, TOKENIZER, TRAINABLE, VIT_PREFIX, WEIGHTS_FILE, ArtifactFile
+from fedbus.artifacts.manifest import (
+    ENCODER_PREFIX,
+    MANIFEST_NAME,
+    TOKENIZER,
+    TRAINABLE,
+    VIT_PREFIX,
+    WEIGHTS_FILE,
+    ArtifactFile,
+    ArtifactManifest,
+)
 from fedbus.bus.process.digests import sha256_of
 from fedbus.bus.process.file_locks import try_lock
 from fedbus.bus.process.files import write_atomically
@@ -42,6 +51,7 @@ FILES = {
     "half_predict": ("half_predict.onnx", _ONNX),
     "half_step": ("half_step.onnx", _ONNX),
     VIT_PREFIX: ("vit_prefix.safetensors", _SAFETENSORS),
+    ENCODER_PREFIX: ("encoder_prefix.safetensors", _SAFETENSORS),
     "exact_prefix": ("exact_prefix.onnx", _ONNX),
     "exact_weights": ("exact_weights.safetensors", _SAFETENSORS),
     TOKENIZER: (TOKENIZER_NAME, "application/json"),
@@ -67,14 +77,19 @@ def path_of(directory: Path, role: str) -> Path:
 
 def describe_files(directory: Path) -> dict[str, ArtifactFile]:
     """Return manifest entries by role for the artifact files that exist in a folder."""
-    files = {}
-    for role, (name, media_type) in FILES.items():
-        path = directory / name
-        if path.exists():
-            files[role] = ArtifactFile(
-                path=name, size=path.stat().st_size, sha256=sha256_of(path), media_type=media_type
-            )
-    return files
+    return {role: describe_file(directory, role) for role in FILES if path_of(directory, role).exists()}
+
+
+def describe_file(directory: Path, role: str) -> ArtifactFile:
+    """Return the manifest entry for a role's file in a folder."""
+    name, media_type = FILES[role]
+    path = directory / name
+    return ArtifactFile(path=name, size=path.stat().st_size, sha256=sha256_of(path), media_type=media_type)
+
+
+def write_manifest(directory: Path, manifest: ArtifactManifest) -> None:
+    """Write the manifest into a folder of `staging`."""
+    (directory / MANIFEST_NAME).write_text(manifest.model_dump_json(indent=1) + "\n", encoding="utf-8")
 
 
 @contextmanager

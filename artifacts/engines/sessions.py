@@ -60,6 +60,14 @@ def open_derived(graph: bytes, threads: int) -> InferenceSession:
     return InferenceSession(graph, options)
 
 
+def float16_converter() -> Any:
+    """Return onnxruntime's function that converts a model to float16."""
+    # Imported here, because it needs onnx, which loads slowly.
+    from onnxruntime.transformers.float16 import convert_float_to_float16
+
+    return convert_float_to_float16
+
+
 @contextmanager
 def opening(what: str = "the artifacts") -> Iterator[None]:
     """Turn the errors of a block that looks up files by their role and opens them into an EngineError."""

@@ -8,7 +8,6 @@ each batch, and `parameters` at the end.
 from __future__ import annotations
 
 import os
-import shutil
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -29,6 +28,7 @@ from fedbus.artifacts.engines.sessions import (
 from fedbus.artifacts.errors import EngineError
 from fedbus.artifacts.graph_names import ANCHOR, FEATURES, INPUTS, PARAMETERS, RATE, STATE, STEP, TARGETS
 from fedbus.artifacts.manifest import VIT_PREFIX, WEIGHTS_FILE, ArtifactManifest, StepSpec
+from fedbus.bus.process.files import link_or_copy
 from fedbus.bus.process.temporary_folders import temporary_folder
 
 
@@ -172,13 +172,5 @@ def beside_weights(files: Mapping[str, Path]) -> Iterator[dict[str, str]]:
         return
     with temporary_folder("step") as folder:
         for role, path in files.items():
-            _link(path, folder / (WEIGHTS_FILE if role == "weights" else f"{role}.onnx"))
+            link_or_copy(path, folder / (WEIGHTS_FILE if role == "weights" else f"{role}.onnx"))
         yield {role: os.fspath(folder / f"{role}.onnx") for role in files if role != "weights"}
-
-
-def _link(source: Path, target: Path) -> None:
-    try:
-        target.hardlink_to(source)
-    except OSError:
-        # Hard links do not work across file systems.
-        shutil.copyfile(source, target)

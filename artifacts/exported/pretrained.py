@@ -26,7 +26,7 @@ from fedbus.artifacts.class_settings import class_settings
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.exported.image_processor import processor_settings
 from fedbus.artifacts.lora_weights import OTHER_FORMATS_HINT, complete_weights, is_model_parameter, merge_lora
-from fedbus.artifacts.manifest import POOLING_KEY, TOKENIZER, ArtifactManifest
+from fedbus.artifacts.manifest import POOLING_KEY, SIGLIP_CLASSIFIER, TOKENIZER, ArtifactManifest
 from fedbus.artifacts.model_specs import TextClassifierSpec
 from fedbus.artifacts.options import LORA_SCALE
 from fedbus.artifacts.train_mode import parse_mode
@@ -42,6 +42,7 @@ CARD = "README.md"
 ADAPTER_CONFIG = "adapter_config.json"
 ADAPTER_WEIGHTS = "adapter_model.safetensors"
 _ARTIFACTS_HINT = "name the artifacts that this model was trained with: --artifacts FOLDER"
+_ONNX_HINT = "export the ONNX model: --format onnx --format raw"
 _PEFT_PREFIX = "base_model.model."
 # Parameter names of Vision Transformers in transformers 5, and their names in saved files, which all versions share.
 _HUB_NAMES = (
@@ -116,18 +117,27 @@ def whole_tensors(manifest: ArtifactManifest, weights: Weights) -> Weights:
     that the build added, such as masks, are left out.
 
     Raises:
-        ModelExportError: LoRA cannot be merged, or weights or names that ``from_pretrained`` needs are missing.
+        ModelExportError: LoRA cannot be merged, or weights or names that ``from_pretrained`` needs are missing, or
+            transformers has no class for the model.
     """
+    _check_has_class(manifest)
     tensors = merge_lora(weights)
     if is_own(manifest):
         return tensors
     names = _saved_names(manifest, weights)
     missing = [saved_name for saved_name, name in names.items() if name not in tensors]
     if missing:
-        raise ModelExportError(
-            f"from_pretrained would miss {some_of(missing)}", hint="export the ONNX model: --format onnx --format raw"
-        )
+        raise ModelExportError(f"from_pretrained would miss {some_of(missing)}", hint=_ONNX_HINT)
     return {saved_name: tensors[name] for saved_name, name in names.items()}
+
+
+def _check_has_class(manifest: ArtifactManifest) -> None:
+    """Raise ModelExportError if transformers would load the model's weights, but compute other logits."""
+    if manifest.model.architecture == SIGLIP_CLASSIFIER:
+        raise ModelExportError(
+            "this head takes SigLIP's image embedding, but transformers' classifier takes the mean of the patches",
+            hint=_ONNX_HINT,
+        )
 
 
 def is_own(manifest: ArtifactManifest) -> bool:
@@ -151,8 +161,9 @@ def write_adapter(folder: Path, manifest: ArtifactManifest, weights: Weights) ->
     """Write the trained tensors as a ``peft`` adapter for the base model. Return the paths.
 
     Raises:
-        ModelExportError: the artifacts do not train with LoRA.
+        ModelExportError: the artifacts do not train with LoRA, or transformers has no class for the model.
     """
+    _check_has_class(manifest)
     mode = parse_mode(manifest.mode)
     if mode.kind != "lora":
         raise ModelExportError(

@@ -12,12 +12,12 @@ from pathlib import Path
 from typing import Any
 
 import torch
-from transformers import AutoConfig, AutoModelForImageClassification, PreTrainedModel
+from transformers import AutoConfig, AutoModelForImageClassification, PreTrainedConfig, PreTrainedModel
 from transformers.core_model_loading import revert_weight_conversion
 from transformers.models.auto.modeling_auto import MODEL_FOR_IMAGE_CLASSIFICATION_MAPPING
 
 from fedbus.artifacts.building.trained_parameters import head_parameters
-from fedbus.artifacts.class_settings import class_settings
+from fedbus.artifacts.class_settings import class_settings, head_classes
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.model_input import RESIZING_KEY, SIZE_HINT, describe_resizing, image_steps
 from fedbus.artifacts.model_specs import ImageSpec
@@ -26,7 +26,7 @@ from fedbus.artifacts.sources.class_order import classes_of, has_classes, sort_h
 from fedbus.artifacts.sources.hub import fetch_json, fetch_licence, loading
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.artifacts.transformers_internals import revision_of, use_plain_attention
-from fedbus.data.class_names import check_name_lengths, make_unique
+from fedbus.data.class_names import check_name_lengths
 from fedbus.data.errors import PreparationError
 from fedbus.data.image_format import Resizing, as_size, sides
 from fedbus.data.image_processors import FILE_NAME
@@ -141,7 +141,7 @@ def load_base(
         config = AutoConfig.from_pretrained(source)
         if type(config) not in MODEL_FOR_IMAGE_CLASSIFICATION_MAPPING:
             raise ExportError(f"{source!r} has the type {config.model_type!r}, which is not an image classifier")
-        model, loaded = AutoModelForImageClassification.from_pretrained(
+        model, loaded = _classifier_for(config).from_pretrained(
             source, attn_implementation="eager", dtype=torch.float32, output_loading_info=True
         )
     prefix = f"{model.base_model_prefix}."
@@ -179,6 +179,16 @@ def load_base(
         return replace_head(base, classes, seed=seed)
     sort_head(model, classes)
     return base
+
+
+def _classifier_for(config: PreTrainedConfig) -> Any:
+    """Return the class that loads a model as an image classifier."""
+    if config.model_type != "siglip":
+        return AutoModelForImageClassification
+    # Imported here, because other models need not wait for SigLIP's code.
+    from fedbus.artifacts.sources.siglip import SiglipEmbeddingClassifier, has_image_embedding
+
+    return SiglipEmbeddingClassifier if has_image_embedding(config) else AutoModelForImageClassification
 
 
 def _swap_channels(model: PreTrainedModel) -> None:
@@ -224,11 +234,7 @@ def replace_head(base: ImageModel, classes: Sequence[str], *, seed: int) -> Imag
     The class id is added to names that occur more than once. Raises ExportError for fewer than two classes or an empty
     name.
     """
-    if len(classes) < 2 or not all(name.strip() for name in classes):
-        raise ExportError(
-            f"a head needs two or more class names, none of them empty, but got {some_of(classes) or 'none'}"
-        )
-    classes = make_unique(classes)
+    classes = head_classes(classes)
     config = type(base.model.config).from_dict(base.model.config.to_dict())
     config.update(class_settings(classes))
     use_plain_attention(config)

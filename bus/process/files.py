@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import re
+import shutil
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -77,3 +78,12 @@ def _may_be_writing(pid: int, path: Path) -> bool:
     import psutil
 
     return bool(psutil.pid_exists(pid))
+
+
+def link_or_copy(source: Path, target: Path) -> None:
+    """Give a file that nobody changes a second name, or copy it if the file system cannot."""
+    try:
+        target.hardlink_to(source)
+    except OSError:
+        # Hard links do not work across file systems.
+        shutil.copyfile(source, target)

@@ -19,6 +19,7 @@ from fedbus.agents.core.learning.features import FrozenLayers, RememberedFeature
 from fedbus.agents.core.learning.interfaces import Engine
 from fedbus.agents.runtime.feature_store import shared_features
 from fedbus.artifacts.manifest import ORT_TRAINING, ArtifactFile, ArtifactManifest
+from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.bus.errors import FedbusError
 
 
@@ -193,7 +194,9 @@ def _frozen_layers(manifest: ArtifactManifest, choice: EngineChoice) -> FrozenLa
         if "prefix" in role or role == "weights":
             parts.append(file.sha256)
     digest = hashlib.sha256(" ".join(parts).encode()).digest()
-    conversion = hashlib.sha256(f"{manifest.kind} {manifest.model.model_dump_json()}".encode()).digest()
+    # The inputs of an image model do not depend on its head, so its results also serve other classes.
+    of_head = {"classes", "parameters_total"} if isinstance(manifest.model, ImageSpec) else None
+    conversion = hashlib.sha256(f"{manifest.kind} {manifest.model.model_dump_json(exclude=of_head)}".encode()).digest()
     return FrozenLayers(digest, shape, shared_features(), conversion)
 
 

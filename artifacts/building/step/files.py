@@ -38,6 +38,8 @@ from torch.fx import GraphModule
 from fedbus.artifacts.building.export_errors import explain_export_errors
 from fedbus.artifacts.building.folder import path_of
 from fedbus.artifacts.building.losses import Loss
+from fedbus.artifacts.building.step.encoder_graph import encoder_graph
+from fedbus.artifacts.building.step.encoders import Encoder, read_encoder
 from fedbus.artifacts.building.step.loops import LOOP, write_scan
 from fedbus.artifacts.building.step.model_parts import SplitModel
 from fedbus.artifacts.building.step.trace import (
@@ -53,7 +55,7 @@ from fedbus.artifacts.graph_names import exported_name
 from fedbus.artifacts.graphs import IR_VERSION
 from fedbus.artifacts.manifest import StepSpec
 from fedbus.artifacts.options import STATE_ROWS, BuildOptions
-from fedbus.artifacts.quantize import write_quantized
+from fedbus.artifacts.quantize import save_quantized, write_quantized
 
 OPSET = 20
 # The model's frozen tensors are stored in the ONNX file up to this size, and larger ones in the weights file.
@@ -77,11 +79,14 @@ for _logger in ("torch.onnx", "onnx_ir", "onnxscript"):
 
 
 @explain_export_errors()
-def write_step(folder: Path, parts: SplitModel, loss: Loss, options: BuildOptions) -> StepSpec:
+def write_step(
+    folder: Path, parts: SplitModel, loss: Loss, options: BuildOptions, encoder: Encoder | None = None
+) -> StepSpec:
     """Write the graphs of backbone, prediction and training step, and the frozen weights. Return their description.
 
     If `options.reduced` asks to store the backbone as float16 or int8, its float32 version is written too, as
     `exact_prefix` and `exact_weights`. The build's checks and exports of the trained model use that version.
+    `encoder` has the layers of an int8 backbone if it is a Vision Transformer.
 
     Raises:
         ExportError: an operator of the model, its gradient or its loss cannot be exported.
@@ -99,7 +104,12 @@ def write_step(folder: Path, parts: SplitModel, loss: Loss, options: BuildOption
         _write_weights(folder, "weights", _frozen_weights(parts, parts.trained))
         _write_weights(folder, "exact_weights", _frozen_weights(parts, parts.prefix) | unused)
         _write_onnx(folder, "exact_prefix", trace_prefix(parts.prefix, parts.example), weights="exact_weights")
-        write_quantized(path_of(folder, "exact_prefix"), path_of(folder, "prefix"), reduced)
+        # A plain ViT keeps its traced graph, in which `engines/thinned.py` finds the patches.
+        if encoder is None or encoder.pooling == "class":
+            write_quantized(path_of(folder, "exact_prefix"), path_of(folder, "prefix"), reduced)
+        else:
+            graph = encoder_graph(encoder, parts.example.shape[1:], OPSET)
+            save_quantized(graph, path_of(folder, "prefix"), reduced, weights_folder=folder)
     else:
         _write_weights(folder, "weights", _frozen_weights(parts, parts.whole) | unused)
         if parts.prefix is not None:
@@ -114,6 +124,13 @@ def write_step(folder: Path, parts: SplitModel, loss: Loss, options: BuildOption
         state=STATE_ROWS[options.optimizer],
         anchored=options.proximal > 0,
     )
+
+
+def frozen_encoder(parts: SplitModel, config: Mapping[str, Any]) -> Encoder | None:
+    """Return the layers of the backbone if it is a Vision Transformer with this configuration of transformers."""
+    if parts.prefix is None:
+        return None
+    return read_encoder(_frozen_weights(parts, parts.prefix), config, parts.example, parts.features)
 
 
 def _frozen_weights(parts: SplitModel, graph: GraphModule) -> dict[str, torch.Tensor]:

@@ -14,9 +14,14 @@ from onnx import GraphProto, NodeProto, TensorProto, numpy_helper
 from onnx.helper import make_attribute, make_tensor, make_tensor_value_info
 
 from fedbus.artifacts import graph_names as names
-from fedbus.artifacts.building.step.trace import GRADIENT_SCALE
+from fedbus.artifacts.engines.sessions import float16_converter
 from fedbus.artifacts.graphs import attributes_of, needed_nodes, replace_all
 
+GRADIENT_SCALE = 1024.0
+"""The loss is multiplied by this factor before backpropagation, and the gradient divided by it afterwards.
+
+Otherwise small gradients would become zero in float16. Multiplying by a power of two is exact in float32.
+"""
 _FLOAT32_OPERATORS = ("LayerNormalization", "ScatterND")
 """Operators that stay in float32. LayerNormalization saves float32 statistics for its gradient. ScatterND does not
 support float16 on all backends."""
@@ -31,8 +36,7 @@ def write_float16(exact: Path, path: Path) -> None:
     The loss, and the update of parameters and optimizer state, are also computed in float32 (Micikevicius et al. 2018,
     "Mixed Precision Training"). Both models share the constants in the weights file, which stay float32.
     """
-    from onnxruntime.transformers.float16 import convert_float_to_float16
-
+    convert_float_to_float16 = float16_converter()
     model = onnx.load(exact, load_external_data=False)
     graph = model.graph
     for number, node in enumerate(graph.node):

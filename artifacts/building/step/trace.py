@@ -27,6 +27,7 @@ from fedbus.artifacts import graph_names as names
 from fedbus.artifacts.building.losses import Loss
 from fedbus.artifacts.building.step.batch_norms import with_batch_statistics
 from fedbus.artifacts.building.step.decompositions import decompositions
+from fedbus.artifacts.building.step.float16 import GRADIENT_SCALE
 from fedbus.artifacts.building.step.loops import RecurrentLayersAsLoops
 from fedbus.artifacts.building.step.optimizers import UpdateInputs, apply_update
 from fedbus.artifacts.building.step.reshapes import simplify_shapes
@@ -39,12 +40,6 @@ from fedbus.artifacts.building.torch_internals import (
 )
 from fedbus.artifacts.options import STATE_ROWS, BuildOptions
 
-GRADIENT_SCALE = 1024.0
-"""The loss is multiplied by this factor before backpropagation, and the gradient divided by it afterwards.
-
-Otherwise small gradients would become zero in float16 (`float16.py`). Multiplying by a power of two is exact
-in float32.
-"""
 _EXACT_MASKS = get_decompositions([torch.ops.aten.threshold_backward, torch.ops.aten.hardtanh_backward])
 """Decompositions of the gradients of ReLU and hardtanh that select values, for `BuildOptions.exact_masks`."""
 

@@ -13,18 +13,18 @@ blocks, because its outputs are the inputs of the matrix ``down``.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
 import torch
-from safetensors.torch import load_file, save_file
+from safetensors.torch import save_file
 from torch import Tensor
 from torch.nn import functional
 
 from fedbus.artifacts.building.folder import path_of
+from fedbus.artifacts.building.step.encoders import Affine, Encoder
 from fedbus.artifacts.building.step.reduced_check import REDUCED_TOLERANCE
-from fedbus.artifacts.manifest import VIT_PREFIX
+from fedbus.artifacts.manifest import ENCODER_PREFIX, VIT_PREFIX
 
 PANEL = 16
 BLOCK = 128
@@ -37,78 +37,56 @@ _ACTIVATION_LENGTH = 200
 
 The kernels add 64 products in 16 bits. Rounding adds at most 4 to each length, so by the Cauchy-Schwarz inequality, a
 sum is at most 160 * 204 = 32,640 and fits."""
-_MATRICES = {
-    "qkv": ("attention.q_proj", "attention.k_proj", "attention.v_proj"),
-    "out": ("attention.o_proj",),
-    "up": ("mlp.fc1",),
-    "down": ("mlp.fc2",),
-}
-"""The linear layers of transformers that make up each matrix of an encoder layer."""
 
 
-def write_vit(folder: Path, config: Mapping[str, Any], inputs: Tensor, features: Tensor) -> None:
-    """Write the file from the float32 weights in the folder, unless the kernels cannot compute the frozen layers.
+def write_vit(folder: Path, encoder: Encoder, inputs: Tensor, features: Tensor) -> None:
+    """Write the file, unless the kernels cannot compute the encoder, or rounding changes the features too much.
 
-    The file is also left out if rounding changes the features too much. Browsers then use ``prefix.onnx`` instead.
+    Browsers then use ``prefix.onnx`` instead.
 
     Args:
-        config: the model's configuration in transformers.
-        inputs: examples on which the file is checked.
+        inputs: examples on which the rounding is checked.
         features: what the frozen layers compute for them in float32.
     """
-    if not _is_supported(config, features):
-        return
-    try:
-        tensors = _converted(load_file(path_of(folder, "exact_weights")), config["num_hidden_layers"])
-    except KeyError:
-        # A part of the encoder is trained, or it has other layers than the usual ViT.
-        return
-    error = (features_of(tensors, config, inputs) - features).norm()
-    if error <= REDUCED_TOLERANCE * features.norm():
-        save_file({name: value.contiguous() for name, value in tensors.items()}, path_of(folder, VIT_PREFIX))
-        # safetensors creates files that only their owner can read.
-        path_of(folder, VIT_PREFIX).chmod(0o644)
-
-
-def _is_supported(config: Mapping[str, Any], features: Tensor) -> bool:
-    """Return whether the model is a ViT with GELU whose frozen layers end with one vector, that of the class token."""
-    patch = config.get("patch_size")
-    if config.get("model_type") != "vit" or config.get("hidden_act") != "gelu" or not isinstance(patch, int):
-        return False
-    width = config["hidden_size"]
     # The outputs of each attention head must fill whole panels.
-    has_whole_panels = width % (PANEL * config["num_attention_heads"]) == 0
-    return features.shape[1:] == (width,) and has_whole_panels
+    if encoder.width % (PANEL * encoder.heads):
+        return
+    error = (encoder.features(inputs, rounded_linear) - features).norm()
+    if error <= REDUCED_TOLERANCE * features.norm():
+        path = path_of(folder, VIT_PREFIX if encoder.pooling == "class" else ENCODER_PREFIX)
+        save_file({name: value.contiguous() for name, value in _converted(encoder).items()}, path)
+        # safetensors creates files that only their owner can read.
+        path.chmod(0o644)
 
 
-def _converted(weights: Mapping[str, Tensor], layers: int) -> dict[str, Tensor]:
-    """Return the tensors of the file for those of ``ViTForImageClassification``."""
-
-    def norm(name: str) -> Tensor:
-        return torch.stack([weights[f"vit.{name}.weight"], weights[f"vit.{name}.bias"]])
-
-    patches = "vit.embeddings.patch_embeddings.projection"
-    # The class token and the bias of the patches are constants, so they are added to the position embeddings.
-    positions = weights["vit.embeddings.position_embeddings"][0].clone()
-    positions[0] += weights["vit.embeddings.cls_token"][0, 0]
-    positions[1:] += weights[f"{patches}.bias"]
-    patch_matrix = weights[f"{patches}.weight"].flatten(1)  # [outputs, inputs]
-    tensors = {
-        "patches": patch_matrix.unflatten(0, (-1, PANEL)).transpose(1, 2),
-        "positions": positions,
-        "norm": norm("layernorm"),
+def describe_encoder(encoder: Encoder) -> dict[str, Any]:
+    """Return the value of `ENCODER_KEY` in a manifest. The sizes have the names of a ViT's configuration."""
+    return {
+        "hidden_size": encoder.width,
+        "intermediate_size": len(encoder.layers[0].up.bias),
+        "num_attention_heads": encoder.heads,
+        "num_hidden_layers": len(encoder.layers),
+        "patch_size": encoder.patches.shape[-1],
+        "layer_norm_eps": encoder.epsilon,
+        "pooling": encoder.pooling,
     }
-    for layer in range(layers):
-        tensors[f"{layer}.attention_norm"] = norm(f"layers.{layer}.layernorm_before")
-        tensors[f"{layer}.mlp_norm"] = norm(f"layers.{layer}.layernorm_after")
-        for name, parts in _MATRICES.items():
-            matrix = torch.cat([weights[f"vit.layers.{layer}.{part}.weight"] for part in parts])
-            bias = torch.cat([weights[f"vit.layers.{layer}.{part}.bias"] for part in parts])
-            if name == "up":
-                matrix = _filled(matrix.T).T
-                bias = _filled(bias)
-            tensors[f"{layer}.{name}"] = to_panels(matrix)
-            tensors[f"{layer}.{name}.bias"] = bias
+
+
+def _converted(encoder: Encoder) -> dict[str, Tensor]:
+    """Return the tensors of the file."""
+    patch_matrix = encoder.patches.flatten(1)  # [outputs, inputs]
+    tensors = {"patches": patch_matrix.unflatten(0, (-1, PANEL)).transpose(1, 2), "positions": encoder.positions}
+    if encoder.norm is not None:
+        tensors["norm"] = torch.stack(encoder.norm)
+    for number, layer in enumerate(encoder.layers):
+        tensors[f"{number}.attention_norm"] = torch.stack(layer.attention_norm)
+        tensors[f"{number}.mlp_norm"] = torch.stack(layer.mlp_norm)
+        weights, biases = zip(layer.queries, layer.keys, layer.values, strict=True)
+        qkv = Affine(torch.cat(weights), torch.cat(biases))
+        up = Affine(_filled(layer.up.weight.T).T, _filled(layer.up.bias))
+        for name, linear in {"qkv": qkv, "out": layer.out, "up": up, "down": layer.down}.items():
+            tensors[f"{number}.{name}"] = to_panels(linear.weight)
+            tensors[f"{number}.{name}.bias"] = linear.bias
     return tensors
 
 
@@ -153,29 +131,9 @@ def from_panels(panels: Tensor) -> tuple[Tensor, Tensor]:
     return groups.flatten(3).flatten(0, 1).float() - _ZERO_POINT, scales.flatten(0, 1)[..., None]
 
 
-def features_of(tensors: Mapping[str, Tensor], config: Mapping[str, Any], inputs: Tensor) -> Tensor:
-    """Compute the features from the tensors of the file, and round the activations as the kernels do."""
-
-    def norm(name: str, rows: Tensor) -> Tensor:
-        gain, offset = tensors[name]
-        return functional.layer_norm(rows, gain.shape, gain, offset, config["layer_norm_eps"])
-
-    def linear(name: str, rows: Tensor) -> Tensor:
-        # Both functions return integers and their scales, whose product is the rounded values.
-        activations = torch.mul(*_rounded(rows, _MAX_ACTIVATION, _ACTIVATION_LENGTH))
-        matrix = torch.mul(*from_panels(tensors[name]))
-        return functional.linear(activations.flatten(-2), matrix.flatten(-2), tensors[f"{name}.bias"])
-
-    patches = functional.unfold(inputs, config["patch_size"], stride=config["patch_size"]).transpose(1, 2)
-    # A first row of zeros makes room for the class token.
-    tokens = functional.pad(patches, (0, 0, 1, 0)) @ tensors["patches"].transpose(0, 1).flatten(1)
-    tokens += tensors["positions"]
-    for layer in range(config["num_hidden_layers"]):
-        qkv = linear(f"{layer}.qkv", norm(f"{layer}.attention_norm", tokens))
-        # From [n, tokens, 3 * width] to three times [n, heads, tokens, width of a head].
-        queries, keys, values = qkv.unflatten(2, (3, config["num_attention_heads"], -1)).permute(2, 0, 3, 1, 4)
-        mixed = functional.scaled_dot_product_attention(queries, keys, values)
-        tokens += linear(f"{layer}.out", mixed.transpose(1, 2).flatten(2))
-        hidden = functional.gelu(linear(f"{layer}.up", norm(f"{layer}.mlp_norm", tokens)))
-        tokens += linear(f"{layer}.down", hidden)
-    return norm("norm", tokens[:, 0])
+def rounded_linear(linear: Affine, rows: Tensor) -> Tensor:
+    """Apply a linear layer, with its weights and the activations rounded as for the kernels."""
+    # `_rounded` returns integers and their scales, whose product is the rounded values.
+    activations = torch.mul(*_rounded(rows, _MAX_ACTIVATION, _ACTIVATION_LENGTH))
+    matrix = torch.mul(*_rounded(linear.weight, _MAX_WEIGHT, _WEIGHT_LENGTH))
+    return functional.linear(activations.flatten(-2), matrix.flatten(-2), linear.bias)
