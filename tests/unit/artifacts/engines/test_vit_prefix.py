@@ -10,7 +10,8 @@ import pytest
 import torch
 from safetensors.torch import load_file
 
-from fedbus.artifacts.building.step.vit import features_of, from_panels, to_panels, write_vit
+from fedbus.artifacts.building.step.encoders import read_encoder
+from fedbus.artifacts.building.step.vit import from_panels, to_panels, write_vit
 from fedbus.artifacts.engines.sessions import InferenceSession
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.engines.thinned import thinned_prefix
@@ -39,8 +40,9 @@ def test_the_file_has_the_frozen_layers(folder: Path) -> None:
     manifest = load_manifest(folder)
     assert manifest.offered[STEP_VIT] == (VIT_PREFIX, "predict", "step")
     tensors = load_file(artifact_paths(manifest, folder)[VIT_PREFIX])
-    features = features_of(tensors, manifest.base["config"], torch.from_numpy(PIXELS))
-    assert error_of(features.numpy(), thinning=1) < 0.04
+    expected = small_vit().vit.layers[1].attention.o_proj.weight.detach()
+    stored = torch.mul(*from_panels(tensors["1.out"])).flatten(1)[:, : expected.shape[1]]
+    assert (stored - expected).norm() < 0.02 * expected.norm()
 
 
 @pytest.mark.parametrize(
@@ -57,9 +59,11 @@ def test_the_file_has_the_frozen_layers(folder: Path) -> None:
     ids=str,
 )
 def test_only_layers_that_the_kernels_compute_get_a_file(folder: Path, tmp_path: Path, change: dict[str, Any]) -> None:
-    (tmp_path / "exact_weights.safetensors").symlink_to(folder / "exact_weights.safetensors")
+    weights = load_file(folder / "exact_weights.safetensors")
     model, pixels = small_vit(), torch.from_numpy(PIXELS)
-    write_vit(tmp_path, model.config.to_dict() | change, pixels, model.vit(pixels).last_hidden_state[:, 0])
+    features = model.vit(pixels).last_hidden_state[:, 0]
+    if encoder := read_encoder(weights, model.config.to_dict() | change, pixels, features):
+        write_vit(tmp_path, encoder, pixels, features)
     assert (tmp_path / "vit_prefix.safetensors").exists() == (not change)
 
 
