@@ -14,6 +14,8 @@ MAX_FINDINGS = 5
 """Most findings of a dataset. People skip a longer list, and fixing the worst problems often fixes others too."""
 CODES = "codes"
 """Kind of the finding that a column has a number, such as 999, which seems to stand for a gap."""
+LEFT_OUT_COPIES = "left_out"
+"""Kind of the finding that held-out photos were left out, because they are also training photos. It names files."""
 POOR_INPUTS = "empty"
 """Kind of the finding that the inputs explain little of the label, and that others might explain more."""
 REPEATED_PERSONS = "repeated"

@@ -110,6 +110,13 @@ def open_upright(source: Path | IO[bytes]) -> tuple[Image.Image, tuple[int, int]
         return _with_channels(_eight_bits(upright, grey_range=None), channels=3), (width, height)
 
 
+def open_reduced(source: Path | IO[bytes], side: int) -> Image.Image:
+    """Decode an image as `open_upright` does. A JPEG image may shrink to `side` pixels a side, which saves time."""
+    with _opened(source) as image:
+        image.draft(None, (side, side))
+        return _with_channels(_eight_bits(_decode_upright(image), grey_range=None), channels=3)
+
+
 def read_levels(source: Path | IO[bytes]) -> GreyLevels | None:
     """Return the lowest and highest value of an image with more than 8 bits per pixel.
 

@@ -5,9 +5,10 @@ from __future__ import annotations
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import MAX_FINDING_LENGTH
 from fedbus.data.dataset import DatasetManifest
+from fedbus.data.findings import LEFT_OUT_COPIES
 from fedbus.data.wording import one_line, short
 
-_ABOUT_THE_SPLIT = ("copies", "persons", "users", "time")
+_ABOUT_THE_SPLIT = ("copies", LEFT_OUT_COPIES, "persons", "users", "time")
 """Kinds of findings that concern the division into training examples and held-out ones."""
 
 
@@ -27,7 +28,9 @@ def doubtful_findings(config: RunConfig, users: DatasetManifest, held_out: Datas
         void_kinds.append("labels")
     lines = []
     for finding in users.findings:
-        if finding.doubtful and finding.kind not in void_kinds:
+        # Copies that were left out cannot flatter a score, but they explain why it rests on fewer photos.
+        concerns_scores = finding.doubtful or finding.kind == LEFT_OUT_COPIES
+        if concerns_scores and finding.kind not in void_kinds:
             # If the finding's advice names options, say which command takes them.
             where = " (in fedbus data prepare)" if finding.options else ""
             lines.append(short(one_line(f"{finding}{where}"), MAX_FINDING_LENGTH))

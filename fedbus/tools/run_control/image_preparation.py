@@ -14,12 +14,14 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.model_input import read_model_input
 from fedbus.data.checks.check import check_examples
 from fedbus.data.class_names import labels_in, unknown_classes_error
-from fedbus.data.dataset import MANIFEST_NAME, Dataset, write_manifest
+from fedbus.data.dataset import MANIFEST_NAME, MAX_SOURCE, Dataset, DatasetManifest, SkippedEntry, write_manifest
 from fedbus.data.errors import ImageFileError, PreparationError
 from fedbus.data.examples import Examples
+from fedbus.data.findings import MAX_FINDINGS
 from fedbus.data.image_format import GreyRange, ImageFormat, Resizing
 from fedbus.data.images.choosing_format import is_larger, oblong_format, photo_format
 from fedbus.data.images.decoding import read_image
+from fedbus.data.images.held_out_copies import find_held_out_copies, finding_of_copies
 from fedbus.data.images.image_sources import ImageSource, labelled_as, origin_of
 from fedbus.data.images.writing import Target, check_readable, prepare
 from fedbus.data.preparing.earlier import EarlierDataset
@@ -78,17 +80,20 @@ def prepare_images(
         kept = distinct_indices([_digests(part, target, progress) for part in parts], request.seed, note)
         parts = [_selected(part, indices) for part, indices in zip(parts, kept, strict=True)]
 
+    copies: dict[str, str] = {}
     if len(parts) > 1:
         if target.classes is None:
             target = replace(target, classes=labels_in(source for part in parts for source in part))
+        copies = find_held_out_copies(parts[0], parts[1], target.image, progress)
+        parts[1] = _without_copies(parts[1], copies)
         # The users' dataset is written first, and must not be replaced if the held-out one then fails.
         check_readable(parts[1], target)
-    return replace(_write_images(parts, request, target, progress), suitable=suggested_format)
+    return replace(_write_images(parts, request, target, progress, copies), suitable=suggested_format)
 
 
 def prepare_sources(sources: Sequence[ImageSource], request: Preparation, progress: Progress) -> PreparedData:
     """Write images that the caller has listed as one dataset, in their order."""
-    return _write_images([sources], request, _target(request, sources), progress)
+    return _write_images([sources], request, _target(request, sources), progress, copies={})
 
 
 def _target(request: Preparation, sources: Sequence[ImageSource]) -> Target:
@@ -145,6 +150,18 @@ def _selected(sources: Sequence[ImageSource], indices: Iterable[int]) -> Sequenc
     return [sources[index] for index in indices]
 
 
+def _without_copies(held_out: Sequence[ImageSource], copies: Mapping[str, str]) -> Sequence[ImageSource]:
+    """Return the held-out images that are no copies. Raise PreparationError if there are none."""
+    kept = [source for source in held_out if source.name not in copies]
+    if copies and not kept:
+        copy, original = next(iter(copies.items()))
+        raise PreparationError(
+            f"every held-out photo is also a training photo, so no score would be honest; {copy} is {original}",
+            hint="add new photos to hold out, or keep each photo only once: fedbus data duplicates FOLDER --remove",
+        )
+    return kept
+
+
 def _digests(sources: Sequence[ImageSource], target: Target, progress: Progress) -> Iterator[object]:
     """Yield for each image a key of its converted pixels and its label."""
     for done, source in enumerate(sources, 1):
@@ -157,9 +174,16 @@ def _digests(sources: Sequence[ImageSource], target: Target, progress: Progress)
 
 
 def _write_images(
-    parts: Sequence[Sequence[ImageSource]], request: Preparation, target: Target, progress: Progress
+    parts: Sequence[Sequence[ImageSource]],
+    request: Preparation,
+    target: Target,
+    progress: Progress,
+    copies: Mapping[str, str],
 ) -> PreparedData:
-    """Write each part into a dataset folder. Every manifest gets the warnings of a quality check over all parts."""
+    """Write each part into a dataset folder. Every manifest gets the warnings of a quality check over all parts.
+
+    ``copies`` has the training photo of each held-out photo that was left out, by their names.
+    """
     has_held_out = len(parts) > 1
     folders = dataset_folders(request.out, both=has_held_out)
     manifests = []
@@ -180,13 +204,27 @@ def _write_images(
         pixels = Dataset(folder, manifest).thumbnails(_CHECKED_SIDE)
         thumbnails.append(Examples(pixels, manifest.entries, origin=origin))
     # The check needs the written pixels of all parts, so its warnings are added to the manifests afterwards.
-    if findings := check_examples(thumbnails, request, are_files=True):
+    findings = check_examples(thumbnails, request, are_files=True)
+    if copies:
+        of_copies = finding_of_copies(list(copies), len(copies) + len(manifests[-1].entries))
+        findings = (*findings[: MAX_FINDINGS - 1], of_copies)
+        manifests[-1] = _listing_copies(manifests[-1], copies)
+    if findings:
         manifests = [manifest.model_copy(update={"findings": findings}) for manifest in manifests]
         for folder, manifest in zip(folders, manifests, strict=True):
             write_manifest(folder / MANIFEST_NAME, manifest)
     # An earlier preparation may have left one dataset where this one has written two, or the reverse.
     removals = remove_other_layout(request.out, both=has_held_out)
     return PreparedData(folders, tuple(manifests), (*dict.fromkeys(notes), *removals))
+
+
+def _listing_copies(held_out: DatasetManifest, copies: Mapping[str, str]) -> DatasetManifest:
+    """Return the manifest with all copies among its skipped files."""
+    skipped = [
+        SkippedEntry(source=copy[:MAX_SOURCE], reason=f"a copy of the training photo {original}")
+        for copy, original in copies.items()
+    ]
+    return held_out.model_copy(update={"skipped": (*held_out.skipped, *skipped)})
 
 
 def _image_notes(grey: GreyRange | None, unclear: Mapping[str, Sequence[str]]) -> Iterator[str]:

@@ -295,11 +295,9 @@ def test_masks_under_any_name(name, pattern, style, r):
 
 def test_copies_of_photos(r):
     for folder, at, image in photos(r):
-        image.save(folder / f"copy of {at}.bmp")
-    settle("scans", "copies", "--distinct")
-    for copy in Path("scans").rglob("*.bmp"):
-        Image.open(copy).resize((80, 80)).save(copy.with_suffix(".jpg"))
-        copy.unlink()
+        # A copy that is only resized would be left out of the held-out photos.
+        darker = image.point(lambda level: round(0.9 * level))
+        darker.resize((80, 80)).save(folder / f"copy of {at}.jpg")
     (found,) = findings("scans")
     assert "fedbus data duplicates FOLDER --distance 2" in found.advice
     CliRunner().invoke(app, "duplicates scans --distance 2 --remove")

@@ -123,9 +123,9 @@ def tables(folder):
 
 
 def photos(folder):
-    for user, label in PATIENTS:
+    for number, (user, label) in enumerate(PATIENTS):
         for at in range(6):
-            save(picture(at), folder / "in" / label / user / f"{at}.png")
+            save(picture(6 * number + at), folder / "in" / label / user / f"{at}.png")
     return folder / "in", {}
 
 

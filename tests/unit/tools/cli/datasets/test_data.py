@@ -50,8 +50,8 @@ def test_prepare_without_a_model_takes_folder_names_as_classes(tmp_path: Path) -
 
 
 def test_who_has_other_classes_than_the_default_model_is_told_commands_that_run(tmp_path: Path) -> None:
-    for name in ("spoon", "fork", "knife", "cup"):
-        save(picture(1), tmp_path / "the kitchen" / name / "1.jpg")
+    for seed, name in enumerate(("spoon", "fork", "knife", "cup")):
+        save(picture(seed), tmp_path / "the kitchen" / name / "1.jpg")
     result = run("prepare", tmp_path / "the kitchen", "-o", tmp_path / "out", "--held-out", 0.25)
     coloured, _, build, again, _ = (parsed(line) for line in result.stdout.splitlines() if line.startswith("  fedbus"))
     assert (coloured["held_out"], coloured["for_new_model"], again["for_new_model"]) == ("0.25", True, False)
@@ -87,8 +87,8 @@ def test_images_with_the_classes_of_the_default_model_keep_its_format(tmp_path: 
 
 
 def test_a_folder_for_validation_is_held_out_if_there_is_no_test_part(tmp_path: Path) -> None:
-    for part in ("train", "val"):
-        save(picture(1), tmp_path / part / "spoon" / "1.jpg")
+    for seed, part in enumerate(("train", "val")):
+        save(picture(seed), tmp_path / part / "spoon" / "1.jpg")
     assert "its validation part is held out" in run("prepare", tmp_path, "-o", tmp_path / "out").stdout
     sources = [load_dataset(tmp_path / "out" / name).manifest.entries[0].source for name in ("users", "held_out")]
     assert sources == ["train/spoon/1.jpg", "val/spoon/1.jpg"]
