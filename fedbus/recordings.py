@@ -60,6 +60,8 @@ class Recording:
     def report(self) -> Report:
         """Return the run's report."""
         self._note_details(every_round=False)
+        if self.view.needs_base_details and (of_base := self._details_of(self.view.base_evaluation)):
+            self.view.note_details(0, of_base)
         self.view.result_details = self._details_of(earlier_result(self.view))
         return report_of(self.view, self._details, self._recorded.events)
 

@@ -41,6 +41,7 @@ from fedbus.agents.core.schemas.events import FROM_IMAGES, HARMLESS_REJECTIONS, 
 from fedbus.agents.core.schemas.fits import CONCORDANCE, OBSTACLES, ON_RULES, WARNING, FitResult
 from fedbus.agents.core.schemas.measures import MEASURES, R2
 from fedbus.agents.core.schemas.obstacles import FAULTS, ServerStatus
+from fedbus.agents.core.schemas.photo_labels import WHOLE_WEIGHT
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM
 from fedbus.agents.core.schemas.real_users import DOUBTS, EXCUSED, PROBLEMS, WITHHELD, SiteState
 from fedbus.agents.core.schemas.receipts import Receipt
@@ -53,7 +54,9 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND, SURVIVED_FAILURES, VISITOR_ROUNDS
 from fedbus.agents.core.views.chance import AXIS_MARGINS, FEWEST_EXAMPLES
 from fedbus.agents.core.views.classes import FEW_CLASS_EXAMPLES, RARE_SHARE, SHOWN_RARE_CLASSES
+from fedbus.agents.core.views.comparison import ADVICE_ON_LABELS, ADVICE_ON_OWN_CLASSES, LITTLE_LEFT, WEAK_ACCURACY
 from fedbus.agents.core.views.doubts import BETTER_RECALL, GUESSED_AUC, USEFUL_AUC
+from fedbus.agents.core.views.label_doubts import ADVICE_ON_BACKBONE, FEW_LABELS, LOPSIDED_SHARE, NAMED_CLASSES
 from fedbus.agents.core.views.metric import HIDDEN_GAP
 from fedbus.agents.core.views.pauses import RECURRING, SHORTEST_FIRST_PAUSE_S, SHORTEST_PAUSE_S, SHORTEST_SITE_PAUSE_S
 from fedbus.agents.core.views.photos import Photos
@@ -64,7 +67,17 @@ from fedbus.agents.core.views.visitors import MOST_POOLS, POOLED_EXAMPLES
 from fedbus.agents.gateway.routes.client_paths import ClientInfo
 from fedbus.artifacts.building.folder import WEIGHTS_FILE
 from fedbus.artifacts.engines import head_graphs
-from fedbus.artifacts.manifest import ORT_TRAINING, STEP, STEP_HALF, STEP_VIT, TOKENIZER, VIT_PREFIX, ArtifactManifest
+from fedbus.artifacts.manifest import (
+    ENCODER_PREFIX,
+    ORT_TRAINING,
+    STEP,
+    STEP_ENCODER,
+    STEP_HALF,
+    STEP_VIT,
+    TOKENIZER,
+    VIT_PREFIX,
+    ArtifactManifest,
+)
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.bus.recording.lines import FORMAT
 from fedbus.bus.schemas.tokens import Role
@@ -80,6 +93,7 @@ from fedbus.tools.dashboard.data_jobs import JobStatus
 from fedbus.tools.dashboard.settings_form import Field
 from fedbus.tools.experiments.state_file import SweepState
 from fedbus.tools.lesson import messages as lesson
+from fedbus.tools.review import messages as review
 from fedbus.tools.run_control.data_summary import SMALL_MODEL, DataSummary
 
 
@@ -137,6 +151,7 @@ MODULES = {
             "STEP": ("The set of files with a whole training step in standard operators.", STEP),
             "VISITOR_ROUNDS": ("Most updates in which a page trains one example.", VISITOR_ROUNDS),
             "UPDATES_PER_EXAMPLE": ("Updates of a visitor in a round, for each example.", UPDATES_PER_EXAMPLE),
+            "WHOLE_WEIGHT": ("The weight of an example that counts once.", WHOLE_WEIGHT),
             "NOT_PREDICTED": ("The prediction of an example that the client has skipped.", NOT_PREDICTED),
             "SHORTCUTS": (
                 "What clients may save with each value of the setting `corrections`.",
@@ -145,6 +160,8 @@ MODULES = {
             "MAX_JOINED": ("Most repeated examples in one step.", MAX_JOINED),
             "STEP_VIT": ("The set of files with the frozen layers of a ViT for the page's own kernels.", STEP_VIT),
             "VIT_PREFIX": ("The role of the file with these layers.", VIT_PREFIX),
+            "STEP_ENCODER": ("The same set for DINOv2 and SigLIP.", STEP_ENCODER),
+            "ENCODER_PREFIX": ("The role of the file with their layers.", ENCODER_PREFIX),
             "STEP_HALF": ("The set of files with the same step for GPUs that compute in float16.", STEP_HALF),
             "WEIGHTS_FILE": ("The file name that the graphs of a step use for their constants.", WEIGHTS_FILE),
             "TOKENIZER": ("Role of the file `tokenizer.json` of a text model.", TOKENIZER),
@@ -247,6 +264,14 @@ MODULES = {
             "AXIS_MARGINS": ("An axis spans at least so many margins of chance.", AXIS_MARGINS),
             "BINS": ("Ranges of accuracy in a histogram.", BINS),
             "BETTER_RECALL": ("A model beats a guess with more than this multiple of its mean recall.", BETTER_RECALL),
+            "WEAK_ACCURACY": ("A labeller below this accuracy gets a warning.", WEAK_ACCURACY),
+            "LITTLE_LEFT": ("A model with this accuracy gets no advice on its labels.", LITTLE_LEFT),
+            "FEW_LABELS": ("A new class with fewer labels gets a warning.", FEW_LABELS),
+            "LOPSIDED_SHARE": ("Labels are lopsided if this share of them is clearly in excess.", LOPSIDED_SHARE),
+            "NAMED_CLASSES": ("Most classes that a warning names.", NAMED_CLASSES),
+            "ADVICE_ON_LABELS": ("What gives better labels.", ADVICE_ON_LABELS),
+            "ADVICE_ON_OWN_CLASSES": ("What gives better labels for a new head.", ADVICE_ON_OWN_CLASSES),
+            "ADVICE_ON_BACKBONE": ("What helps a new head that stays below its labeller.", ADVICE_ON_BACKBONE),
             "USEFUL_AUC": ("From this mean AUC on, probabilities tell classes apart.", USEFUL_AUC),
             "GUESSED_AUC": ("Up to this mean AUC, probabilities are hardly better than a guess.", GUESSED_AUC),
             "WARNING": ("Begins a note that readers must see before the estimates.", WARNING),
@@ -279,6 +304,12 @@ MODULES = {
     ),
     "audit": Module("What an attack has found in a user's update.", reads=[Audit]),
     "photos": Module("The photos of a run's page.", reads=[Photos]),
+    "review": Module(
+        "The messages of the review page.",
+        constants={"MAX_CORRECTIONS": ("Most corrections in one request.", review.MAX_CORRECTIONS)},
+        reads=[review.Review, review.Saved],
+        sends={"NewCorrections": review.NewCorrections},
+    ),
     "tables": Module(
         "How the examples of a run were made from a table.",
         constants={
@@ -433,7 +464,7 @@ CHECKS = {
     "ClassScores.confusion": f"listOr({_MATRIX}, {_SPARSE_MATRIX})",
     # `used_classes` are the classes that a page has named, in a model that it has exported.
     "Manifest.base": "optional(record({ resizing: optional(Resizing), processor: anything, config: anything, "
-    "used_classes: optional(list(text(), 2)), head_from_names: anything }))",
+    "used_classes: optional(list(text(), 2)), head_from_names: anything, encoder: anything }))",
     "UploadEntry.options": "named(listOr(list(text()), scalar))",
     "Manifest.model": "byField({ values: VectorSpec, vocabulary: TextClassifierSpec, tokens: TextSpec }, ImageSpec)",
 }

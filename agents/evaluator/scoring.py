@@ -14,6 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.interfaces import Engine, Tensor
+from fedbus.agents.core.learning.rivals import ranked_of
 from fedbus.agents.core.learning.scores import ModelScores, predicted_classes, tally
 from fedbus.agents.core.learning.task_type import TaskType
 from fedbus.agents.core.rounds.attacks.backdoor_patch import with_patch
@@ -32,7 +33,7 @@ class HeldOutScorer:
         backdoor: the target class of a simulated backdoor attack. The scores then also tell how often the model takes
             images of other classes for this one once they carry the attack's trigger, a patch of pixels.
         unseen: the indices of the photos of things that no user has. The scores also count these separately.
-        keeps_predictions: whether the scores include the predicted class of each example.
+        keeps_predictions: whether the scores include the predicted class of each example, and its label's rivals.
         values: the most input values, such as pixels, in one batch.
 
     Attributes:
@@ -118,6 +119,8 @@ class HeldOutScorer:
         scores = self._task_type.scores(outputs, self.labels)
         if self._keeps_predictions:
             scores = scores.with_predictions(predicted_classes(outputs).tolist())
+            if scores.fit is None:
+                scores = replace(scores, ranked=ranked_of(outputs, self.labels))
         if not self._is_unseen.any():
             return scores
         return replace(scores, unseen=tally(outputs[self._is_unseen], self.labels[self._is_unseen]))

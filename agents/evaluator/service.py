@@ -199,7 +199,7 @@ class Evaluator:
         if updated.by_class.examples != base.by_class.examples:
             raise EvaluationError(f"round {number} was scored on other examples than the base model")
         crash_point("evaluator.evaluated")
-        details = details_of(scorer.classes, base, updated)
+        details = details_of(scorer.classes, base, updated, is_round_0=number == 0)
         ref = await put_document(self._bus.objects, details)
         evaluated = evaluation_of(
             started.run,

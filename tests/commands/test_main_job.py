@@ -160,7 +160,7 @@ async def test_a_browser_corrects_a_vit_in_int8_up_to_the_report_and_a_replay(sh
     # The summary is short, and describes the best model, which was written.
     summary = demo.said[demo.said.index(f"{started.run}: completed") :]
     best = report["best"]
-    assert len(summary.splitlines()) <= 20
+    assert len(summary.splitlines()) <= 26
     assert set(re.findall(r"round \d+", summary)) == {f"round {best['round']}"}
     assert best["model_sha256"] in (out / "README.md").read_text()
     groups = report["agreement"]["groups"]
@@ -170,6 +170,11 @@ async def test_a_browser_corrects_a_vit_in_int8_up_to_the_report_and_a_replay(sh
     assert groups["unseen"] == {"images": 2, "base": 0.5, "trained": 1}
     rows = [(str(group["images"]), f"{group['base']:.1%}", f"{group['trained']:.1%}") for group in groups.values()]
     assert re.findall(r"(\d+) +([\d.]+%) +([\d.]+%)", summary) == rows
+    # Restricted to the three classes of the labels, the base model already has the blue photos right.
+    assert report["baseline"] == {"classes": 3, "accuracy": 1}
+    assert report["comparison"]["over_baseline"] == "unclear"
+    assert sorted(report["labels"]["by_class"].values()) == [8, 8, 8]
+    assert re.search(r"baseline without training: agreement 100\.0%", summary)
     assert not re.search(r"\b(accuracy|right|wrong|warning)\b", demo.said)
     assert "mistakes of teacher" in (out / "README.md").read_text()
     assert "2 held-out photos and 1 of the users' photos" in summary
@@ -178,6 +183,7 @@ async def test_a_browser_corrects_a_vit_in_int8_up_to_the_report_and_a_replay(sh
     shown = await text_of(out / "report.html")
     assert set(re.findall(r"(?:model after |of |--)round (\d)", shown)) == {str(best["round"])}
     assert re.findall(r"of (\d+) photos; base model: ([\d.]+%)", shown) == [row[:2] for row in rows]
+    assert re.search(r"Baseline without training\s+100\.0%", shown)
     assert not re.search(r"\b(accuracy|right|wrong)\b", shown, re.IGNORECASE)
 
     again = await shell.run(*re.findall(r"fedbus (report .*)", summary)[0].split())

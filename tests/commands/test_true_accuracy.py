@@ -53,9 +53,11 @@ async def test_true_accuracies_lead_and_the_folders_of_users_teach_nothing(shell
     said = await simulate(shell, "run", misleads=False)
     report = fedbus.load_recording(shell.folder / "run" / RECORDING).report()
     assert report.base is not None
-    accuracies = [f"{share:.1%}" for share in (report.base.accuracy, report.final.accuracy, 20 / 40)]
+    assert report.baseline is not None
+    shares = (report.base.accuracy, report.baseline.accuracy, report.final.accuracy, 20 / 40)
+    accuracies = [f"{share:.1%}" for share in shares]
     summary = said[said.index("True accuracy on 40 held-out photos") :]
-    assert re.findall(r"[\d.]+%", summary)[:3] == accuracies
+    assert re.findall(r"[\d.]+%", summary)[:4] == accuracies
     assert "sure of 30 of the held-out photos, and right on 66.7%" in summary
     assert "true accuracy" in repr(report)
     assert "identical to the recorded one" in await shell.run("replay", "run")
@@ -67,7 +69,10 @@ async def test_true_accuracies_lead_and_the_folders_of_users_teach_nothing(shell
     assert report.final.accuracy == pytest.approx(1 - mistakes / photos.total)
     await shell.run("report", "run", "--photos", "-o", "run")
     shown = await text_of(shell.folder / "run" / "report.html")
-    assert re.findall(r"(?:Base model|Trained model|Labeller)\s+([\d.]+%)", shown)[:3] == accuracies
+    assert (
+        re.findall(r"(?:Base model|Baseline without training|Trained model|Labeller)\s+([\d.]+%)", shown)[:4]
+        == accuracies
+    )
     assert "round 1 on 40 held-out photos" in shown
 
     await simulate(shell, "misled", misleads=True)

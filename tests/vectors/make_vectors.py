@@ -47,6 +47,7 @@ from fedbus.artifacts.ort_training.learning_rate import with_learning_rate
 from fedbus.artifacts.pixels import pixel_table
 from fedbus.bus.schemas.values import Frozen, Ref
 from tests.vectors.class_sums import class_sum_cases
+from tests.vectors.comparisons import comparison_cases
 from tests.vectors.fits import coefficient_cases
 from tests.vectors.local_steps import local_step_cases
 from tests.vectors.model_choices import choice_cases
@@ -92,6 +93,7 @@ def all_vectors() -> dict[str, object]:
         "coefficients": coefficient_cases(),
         "model_choices": choice_cases(),
         "run_views": view_cases(),
+        "comparisons": comparison_cases(),
         "tasks": task_cases(),
         "local_steps": local_step_cases(),
         "tables": table_cases(),

@@ -11,6 +11,7 @@ from dataclasses import replace
 
 from fedbus.agents.core.learning.class_measures import ClassMeasures
 from fedbus.agents.core.learning.ranges import ranges_of
+from fedbus.agents.core.learning.rivals import Ranked
 from fedbus.agents.core.learning.scores import ClassScores, GoodnessOfFit, ModelScores, Tally, scores_of_counts
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, Criterion
 from fedbus.agents.core.schemas.events import ModelEvaluated
@@ -30,13 +31,22 @@ class EvaluationDetails(Frozen):
     base: ClassScores
     updated: ClassScores
     report_half: ClassMeasures | None = optional(None, "the updated model's measures of each class on the report half")
+    ranked: tuple[Ranked, ...] = optional(
+        (), "only in round 0 of a run with a labeller: the classes that the base model prefers to each example's label"
+    )
 
 
-def details_of(classes: tuple[str, ...], base: ModelScores, updated: ModelScores) -> EvaluationDetails:
+def details_of(
+    classes: tuple[str, ...], base: ModelScores, updated: ModelScores, *, is_round_0: bool = False
+) -> EvaluationDetails:
     """Return the details object, with the results by class of both models. ``classes`` are those of the model."""
     names = result_classes(classes, base)
     return EvaluationDetails(
-        classes=names, base=base.by_class, updated=updated.by_class, report_half=updated.report_half
+        classes=names,
+        base=base.by_class,
+        updated=updated.by_class,
+        report_half=updated.report_half,
+        ranked=base.ranked if is_round_0 else (),
     )
 
 
@@ -102,7 +112,9 @@ def scores_in(evaluated: ModelEvaluated, details: EvaluationDetails) -> tuple[Mo
     if unseen := evaluated.unseen:
         base = replace(base, unseen=Tally(unseen.images, unseen.base))
         updated = replace(updated, unseen=Tally(unseen.images, unseen.updated))
-    return base, replace(updated, report_half=details.report_half)
+    return replace(base, ranked=details.ranked), replace(
+        updated, ranked=details.ranked, report_half=details.report_half
+    )
 
 
 def _restored(by_class: ClassScores, score: Score, halves: Halves | None) -> ModelScores:

@@ -21,6 +21,7 @@ from pydantic import Field
 
 from fedbus.agents.core.learning.class_measures import ClassMeasures, Values, aucs, measures_of
 from fedbus.agents.core.learning.confusion import MAX_DENSE_CLASSES, ConfusionCounts
+from fedbus.agents.core.learning.rivals import Ranked
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.fits import CalibrationGroup
 from fedbus.agents.core.schemas.measures import MEASURES, Counts
@@ -139,6 +140,7 @@ class ModelScores:
         calibration: predicted against observed outcomes in groups, only for a regression that is fitted from sums.
         unseen: the result on the photos of things that no user has, if the run knows any.
         metrics: further numbers by name, from an own evaluator.
+        ranked: the rivals of each example's label, if the run's dataset ``keeps_predictions``.
     """
 
     by_class: ClassScores
@@ -152,6 +154,7 @@ class ModelScores:
     calibration: tuple[CalibrationGroup, ...] | None = None
     unseen: Tally | None = None
     metrics: Mapping[str, float] = field(default_factory=dict)
+    ranked: tuple[Ranked, ...] = field(default=(), compare=False)
 
     @property
     def examples(self) -> int:

@@ -13,5 +13,6 @@ The files by subject:
 
 - State: ``round.py``, ``real_user.py``, ``visitors.py``, and for lists of runs ``status.py``.
 - Results: ``result.py``, ``best.py``, ``metric.py``, ``chance.py``, ``doubts.py``, ``user_results.py``, ``privacy.py``.
+- Runs with a labeller: ``agreement.py``, ``comparison.py``, ``label_doubts.py``.
 - Times and bytes: ``pace.py``, ``pauses.py``, ``steps.py``, ``round_profile.py``, ``spans.py``, ``cost.py``.
 """

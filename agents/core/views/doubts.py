@@ -1,19 +1,20 @@
 """Explain why a run's figures may mean little, and what to try next.
 
-Either the model is no better than a constant guess, or the checks of the data had findings.
+Either the model is no better than a constant guess, its labels hold it back, or the checks of the data had findings.
 """
 
 from __future__ import annotations
 
-from collections.abc import Container, Sequence
+from collections.abc import Mapping
 
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
 from fedbus.agents.core.schemas.measures import ACCURACY, R2
+from fedbus.agents.core.views.comparison import compare_model
 from fedbus.agents.core.views.contents import contents_of, is_for_estimates
+from fedbus.agents.core.views.label_doubts import ClassCount, label_doubts
 from fedbus.agents.core.views.real_user import doubts_of_users
 from fedbus.agents.core.views.run import RunView
-from fedbus.data.wording import some_of
 
 BETTER_RECALL = 1.1
 """A model with more than this multiple of a guess's mean recall finds smaller classes, whatever its accuracy is."""
@@ -28,6 +29,7 @@ ENOUGH_ROUNDS = 50
 RECENT_ROUNDS = 3
 FALLING_LOSS = 0.02
 """A model still learns if its loss has fallen by more than this share in the last ``RECENT_ROUNDS``."""
+_ONLY_GUESSES = "is no better than always guessing"
 
 
 def run_doubts(view: RunView, details: EvaluationDetails | None) -> tuple[str, ...]:
@@ -44,18 +46,20 @@ def run_doubts(view: RunView, details: EvaluationDetails | None) -> tuple[str, .
         details = view.result_details
     of_fit = view.fit_result.warnings if view.fit_result else []
     of_model = model_doubts(view.started, judged, details)
-    if view.has.untrained_base and view.labels and details and not view.unlabelled_users:
-        of_model += doubts_of_classes(details.classes, view.labels.given)
+    of_model += doubts_of_labels(view.started, judged, details, view.labels.by_class if view.labels else {})
     return *of_fit, *of_model, *doubts_of_users(view.real_users.values())
 
 
-def doubts_of_classes(classes: Sequence[str], labels: Container[int | None]) -> tuple[str, ...]:
-    """Return a sentence if a new head has classes that are not among the labels of the users' photos."""
-    unused = [name for index, name in enumerate(classes) if index not in labels]
-    if not unused:
+def doubts_of_labels(
+    started: RunStarted, evaluation: ModelEvaluated | None, details: EvaluationDetails | None, labels: Mapping[int, int]
+) -> tuple[str, ...]:
+    """Return what limits a model that a labeller has taught. ``labels`` counts the users' labels by class."""
+    comparison = compare_model(started, evaluation)
+    if comparison is None:
         return ()
-    advice = "add such photos, or describe the classes"
-    return (f"the model has not learned {some_of(unused)}, which the labeller found in no user's photo; {advice}",)
+    held_out = zip(details.classes, details.updated.examples, strict=True) if details else ()
+    classes = [ClassCount(name, labels.get(index, 0), count) for index, (name, count) in enumerate(held_out)]
+    return label_doubts(comparison, classes)
 
 
 def earlier_result(view: RunView) -> ModelEvaluated | None:
@@ -80,7 +84,7 @@ def model_doubts(
     guess = _unbeaten_guess(evaluation, details, contents_of(started).worded(ACCURACY).name)
     if not guess:
         return started.findings
-    return f"the model of round {evaluation.round} is no better than always guessing {guess}", *started.findings
+    return f"the model of round {evaluation.round} {_ONLY_GUESSES} {guess}", *started.findings
 
 
 def advice_on_rounds(view: RunView, doubts: tuple[str, ...]) -> str:
@@ -98,9 +102,7 @@ def advice_on_rounds(view: RunView, doubts: tuple[str, ...]) -> str:
     fall = _recent_fall_of_loss(view, last)
     if fall > FALLING_LOSS:
         return f"the loss still fell by {fall:.0%} in the last {RECENT_ROUNDS} rounds; to learn more, try {longer}"
-    about_data = {*view.started.findings, *doubts_of_users(view.real_users.values())}
-    # The only doubt that is not about the data is the one that the model is no better than a guess.
-    only_guesses = not about_data.issuperset(doubts)
+    only_guesses = any(_ONLY_GUESSES in doubt for doubt in doubts)
     if only_guesses:
         if (view.started.partition or "").startswith("by-user"):
             return (

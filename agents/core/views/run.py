@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
+from fedbus.agents.core.learning.rivals import Ranked
 from fedbus.agents.core.rounds.round_states import round_state
 from fedbus.agents.core.rounds.router import RoundRouter
 from fedbus.agents.core.schemas.criterion import Criterion
@@ -83,8 +84,9 @@ class LabelsView:
     last_at: datetime
     examples: int = 0
     labelled_examples: int = 0
-    given: set[int | None] = field(default_factory=set)
-    """The labels that occur."""
+    by_class: Counter[int] = field(default_factory=Counter)
+    """The number of labels of each class that has any."""
+    by_person: int = 0
     dropped: Counter[str] = field(default_factory=Counter)
     prompt_tokens: int = 0
     completion_tokens: int = 0
@@ -113,6 +115,7 @@ class RunView(RunPhase):
         helper_keys: the public key of each helper that has joined.
         cost: the bytes and seconds of the rounds.
         by_class: the results by class of the rounds whose details were given to ``note_details``.
+        base_ranked: the base model's rivals on the held-out examples, once ``note_details`` has got those of round 0.
         result_details: the details of the ``earlier_result`` of ``doubts.py``, once a report has fetched them.
         fit_result, study_result: the object to which ``fit_result_ref`` refers, once a report has fetched it.
     """
@@ -132,6 +135,7 @@ class RunView(RunPhase):
     helper_keys: dict[str, str] = field(default_factory=dict)
     cost: RunCost = field(default_factory=RunCost)
     by_class: dict[int, ClassResults] = field(default_factory=dict)
+    base_ranked: tuple[Ranked, ...] = ()
     result_details: EvaluationDetails | None = None
     fit_result_ref: Ref | None = None
     fit_result: FitResult | None = None
@@ -170,6 +174,12 @@ class RunView(RunPhase):
     def unlabelled_users(self) -> int:
         """The number of users that still need labels. It is 0 if the users keep their examples."""
         return self.users - len(self.labelled) if self.has.labels else 0
+
+    @property
+    def needs_base_details(self) -> bool:
+        """Whether the run may have a baseline (``comparison.py``), for which it lacks the details of round 0."""
+        has_baseline = self.has.labeller and self.has.images and not self.has.untrained_base
+        return has_baseline and self.base_evaluation is not None and not self.base_ranked
 
     @property
     def absent_helpers(self) -> tuple[str, ...]:
@@ -348,6 +358,8 @@ class RunView(RunPhase):
             if 0 not in self.by_class:
                 self.by_class[0] = ClassResults.of(details.classes, details.base)
             self.by_class[number] = ClassResults.of(self.by_class[0].names, details.updated)
+            if number == 0:
+                self.base_ranked = details.ranked
 
     def _accepts(self, data: Payload) -> bool:
         """Return whether an event belongs to the run in its present state. The class docstring has the rules."""
@@ -382,7 +394,8 @@ class RunView(RunPhase):
         labels.last_at = stored.time
         labels.examples += len(data.labels)
         labels.labelled_examples += sum(label is not None for label in data.labels)
-        labels.given.update(data.labels)
+        labels.by_class.update(label for label in data.labels if label is not None)
+        labels.by_person += data.by_person
         labels.dropped.update(image.reason for image in data.dropped)
         labels.prompt_tokens += data.prompt_tokens
         labels.completion_tokens += data.completion_tokens

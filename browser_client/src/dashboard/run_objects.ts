@@ -5,6 +5,7 @@ import { chosenModel } from '../runs/result';
 import type { RunStart } from '../runs/settings_table';
 import { optional, parseJson } from '../schemas/checks';
 import type { Manifest } from '../schemas/generated/manifest';
+import { Details, type Ranked } from '../schemas/generated/results';
 import { RunDataset, Scaling, TableSchema } from '../schemas/generated/tables';
 import { parseManifest } from '../training/manifest';
 import { useModel } from './context';
@@ -30,6 +31,16 @@ export function useDetails(run: OpenRun, round: number | null = null): Loadable<
     },
     /* keepsPrevious */ true,
   );
+}
+
+/** Load the classes that the base model prefers to each held-out photo's label. The list is empty until then. */
+export function useRanked(run: OpenRun, isWanted: boolean): readonly Ranked[] {
+  const ref = isWanted ? run.playback.latestData('fedbus.model.evaluated', 0)?.details : null;
+  const loaded = useLoaded(ref?.sha256 ?? null, async () => {
+    const bytes = await run.object(ref!);
+    return bytes && parseJson(bytes, Details, 'details').ranked;
+  });
+  return loaded.value ?? [];
 }
 
 /** Return the data of the run's `run.started` event. */

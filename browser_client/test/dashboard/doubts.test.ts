@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { doubtsOfClasses, unbeatenGuess } from '../../src/dashboard/parts/doubts';
+import { unbeatenGuess } from '../../src/dashboard/parts/doubts';
 import type { ScoredRound } from '../../src/runs/best';
 
 function guess(score: object, ...confusion: number[][]): string {
@@ -20,9 +20,4 @@ test('a model that finds a rare class beats a guess, even with a lower accuracy'
 test('a quantity needs a positive R²', () => {
   expect(guess({ accuracy: -3.6, mean_absolute_error: 1 })).toContain('the mean');
   expect(guess({ accuracy: 0.2, mean_absolute_error: 1 }, [9, 0], [1, 0])).toBe('');
-});
-
-test('a class that no photo got is named', () => {
-  expect(doubtsOfClasses(['apple', 'leek'], new Set([0, null]))[0]).toContain('has not learned leek,');
-  expect(doubtsOfClasses(['apple', 'leek'], new Set([0, 1]))).toEqual([]);
 });

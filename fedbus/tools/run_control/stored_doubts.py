@@ -5,6 +5,7 @@ This module reads only the few events that the doubts need, and not the whole ru
 
 from __future__ import annotations
 
+from collections import Counter
 from contextlib import suppress
 
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
@@ -15,7 +16,7 @@ from fedbus.agents.core.schemas.events import (
     UserJoined,
 )
 from fedbus.agents.core.views.contents import contents_of
-from fedbus.agents.core.views.doubts import doubts_of_classes, model_doubts
+from fedbus.agents.core.views.doubts import doubts_of_labels, model_doubts
 from fedbus.agents.core.views.real_user import RealUserView, doubts_of_users
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus, stored_events
@@ -39,16 +40,16 @@ async def find_doubts(bus: EventBus, started: RunStarted, number: int) -> tuple[
     withdrawn = sorted(await withdrawn_sites_in(bus, started, number))
     sites += [RealUserView(site, is_withdrawn=True) for site in withdrawn]
     of_model = model_doubts(started, evaluation, details)
-    if contents_of(started).untrained_base and details and number > 0:
-        of_model += doubts_of_classes(details.classes, await _given_labels(bus, started.run))
+    if contents_of(started).labeller:
+        of_model += doubts_of_labels(started, evaluation, details, await _labels_by_class(bus, started.run))
     return of_model + doubts_of_users(sites)
 
 
-async def _given_labels(bus: EventBus, run: str) -> set[int | None]:
-    labels: set[int | None] = set()
+async def _labels_by_class(bus: EventBus, run: str) -> Counter[int]:
+    labels = Counter[int]()
     async for stored in stored_events(bus, events_of_type(ImagesLabelled.TYPE, run)):
         if isinstance(stored.event.data, ImagesLabelled):
-            labels.update(stored.event.data.labels)
+            labels.update(label for label in stored.event.data.labels if label is not None)
     return labels
 
 

@@ -128,7 +128,7 @@ class HeldOutEvaluations:
             scores.training.extend(end.training)
             return evaluation_of_means(self._started, number, model.sha256, base, scores)
         assert isinstance(base, ModelScores)
-        details = details_of(self._classes, base, scores)
+        details = details_of(self._classes, base, scores, is_round_0=number == 0)
         ref = self._objects.add(details.model_dump_json().encode(), JSON_TYPE)
         event = evaluation_of(
             self._started.run,

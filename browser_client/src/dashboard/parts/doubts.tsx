@@ -1,10 +1,11 @@
 /**
- * Warns above a run's figures if they may mean little: the model is no better than a guess, the checks of the data have
- * found something, or a site has doubts about its data. Mirrors agents/core/views/doubts.py.
+ * Warns above a run's figures if they may mean little: the model is no better than a guess, its labels hold it back, the
+ * checks of the data have found something, or a site has doubts about its data. Mirrors agents/core/views/doubts.py.
  */
 import type { JSX } from 'preact';
 import type { ScoredRound } from '../../runs/best';
 import { measuredClasses } from '../../runs/class_measures';
+import { comparisonOf, labelCounts } from '../../runs/comparison';
 import { estimatesFromAllRows } from '../../runs/contents';
 import type { ClassResults } from '../../runs/details';
 import { shownModel } from '../../runs/result';
@@ -12,9 +13,10 @@ import type { RunView } from '../../runs/run_view';
 import { doubtsOfUsers } from '../../runs/site_joins';
 import { sum } from '../../runs/statistics';
 import { BETTER_RECALL, GUESSED_AUC, USEFUL_AUC } from '../../schemas/generated/results';
-import { percent, shortList } from '../format';
+import { percent } from '../format';
 import { metricIn } from '../metric';
 import type { OpenRun } from '../model';
+import { labelDoubts } from '../run/label_doubts';
 import { runStartOf } from '../run_objects';
 import { Warning } from './elements';
 
@@ -25,23 +27,21 @@ export function Doubts({ run, details }: { run: OpenRun; details: ClassResults |
   const ofModel = started && estimatesFromAllRows(started) ? [] : doubtsOfModel(view, details);
   const findings = runStartOf(run)?.findings ?? [];
   const ofSites = doubtsOfUsers(view.real_users.values());
-  // Before that, a class may still get its first label.
-  const hasLearnedHead = view.has.untrained_base && view.status === 'completed';
-  const ofClasses = hasLearnedHead && details ? doubtsOfClasses(details.classes, givenLabels(run)) : [];
-  return [...ofModel, ...findings, ...ofClasses, ...ofSites].map((text) => <Warning key={text} text={text} />);
+  const ofLabels = doubtsOfLabels(run, details);
+  return [...ofModel, ...findings, ...ofLabels, ...ofSites].map((text) => <Warning key={text} text={text} />);
 }
 
-function givenLabels(run: OpenRun): Set<number | null> {
-  const { entries } = run.playback;
-  return new Set(entries.flatMap(({ event }) => (event?.type === 'fedbus.images.labelled' ? event.data.labels : [])));
-}
-
-/** Return a sentence if a new head has classes that are not among the labels of the users' photos. */
-export function doubtsOfClasses(classes: readonly string[], labels: ReadonlySet<number | null>): string[] {
-  const unused = classes.filter((_, index) => !labels.has(index));
-  if (unused.length === 0) return [];
-  const advice = 'add such photos, or describe the classes';
-  return [`the model has not learned ${shortList(unused)}, which the labeller found in no user's photo; ${advice}`];
+/** Return what limits the result of an ended run with a labeller. */
+function doubtsOfLabels({ playback }: OpenRun, details: ClassResults | null): string[] {
+  const comparison = comparisonOf(playback);
+  if (comparison === null) return [];
+  const { by_class } = labelCounts(playback);
+  const classes = details?.classes.map((name, index) => ({
+    name,
+    labels: by_class.get(index) ?? 0,
+    held_out: sum(details.updated.confusion[index] ?? []),
+  }));
+  return labelDoubts(comparison, classes ?? []);
 }
 
 /** Return a sentence if the run has ended with a model that is no better than a guess. */

@@ -2,6 +2,7 @@
 import type { ComponentChildren, JSX } from 'preact';
 import type { Agreement, Group, GroupAgreement } from '../../runs/agreement';
 import { bestRound } from '../../runs/best';
+import type { Baseline } from '../../runs/comparison';
 import type { DataOf } from '../../runs/entry';
 import type { RunView } from '../../runs/run_view';
 import { counted, quantity } from '../format';
@@ -21,6 +22,9 @@ interface Props {
   readonly view: RunView;
   readonly agreement: Agreement;
   readonly labeller: LabellerScore | null;
+  readonly baseline: Baseline | null;
+  /** Sentences on what training has added. */
+  readonly gains: string;
 }
 
 export function AgreementFigures({ title, ...props }: Props & { title: string }): JSX.Element {
@@ -30,27 +34,31 @@ export function AgreementFigures({ title, ...props }: Props & { title: string })
       {bestRound(props.view)?.round === 0 && (
         <p>No round beats the base model on the held-out photos that choose the model.</p>
       )}
+      {props.gains && <p class="gains">{props.gains}</p>}
       {props.view.has.true_classes ? <TrueAccuracies {...props} /> : <Agreements {...props} />}
     </div>
   );
 }
 
-function Agreements({ view, agreement }: Props): JSX.Element {
+function Agreements({ view, agreement, baseline }: Props): JSX.Element {
   return (
     <>
       <p class="lead">
         How often it agrees with the labels. A labeller can be mistaken too, and photos without a label do not count.
+        {view.has.untrained_base &&
+          ' To measure model and labeller against the truth, sort some photos into test/CLASS/.'}
       </p>
       <div class="groups">
         {[...agreement.groups].map(([name, group]) => (
           <GroupFigure key={name} title={TITLES[name]} view={view} group={group} />
         ))}
+        {baseline && <BaselineFigure {...baseline} where=", on all held-out photos" />}
       </div>
     </>
   );
 }
 
-function TrueAccuracies({ view, agreement: { groups, round }, labeller }: Props): JSX.Element {
+function TrueAccuracies({ view, agreement: { groups, round }, labeller, baseline }: Props): JSX.Element {
   const whole = groups.get('held_out')!;
   const further = (['seen', 'unseen', 'own'] as const).filter((name) => groups.has(name));
   const titles = { ...TITLES, own: 'Agreement on users’ photos' };
@@ -66,8 +74,9 @@ function TrueAccuracies({ view, agreement: { groups, round }, labeller }: Props)
         <Share title="Base model" value={whole.base}>
           {view.has.untrained_base ? 'its new head can only guess' : 'before training'}
         </Share>
+        {baseline && <BaselineFigure {...baseline} />}
         <Share title="Trained model" value={whole.trained} change={changeIn(view, whole)}>
-          taught by the labeller alone
+          {view.has.untrained_base ? 'from the users’ labels' : 'compared with the base model'}
         </Share>
         {labeller && <LabellerFigure {...labeller} />}
       </div>
@@ -79,6 +88,14 @@ function TrueAccuracies({ view, agreement: { groups, round }, labeller }: Props)
         </div>
       )}
     </>
+  );
+}
+
+function BaselineFigure({ classes, accuracy, where = '' }: Baseline & { where?: string }): JSX.Element {
+  return (
+    <Share title="Baseline without training" value={accuracy}>
+      the base model, restricted to the {classes === 1 ? 'class' : `${counted(classes)} classes`} of the labels{where}
+    </Share>
   );
 }
 

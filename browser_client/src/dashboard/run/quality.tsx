@@ -5,6 +5,7 @@ import type { JSX } from 'preact';
 import { agreementOf } from '../../runs/agreement';
 import { resultOf } from '../../runs/best';
 import { NO_CLEAR_CHANGE, verdictOn } from '../../runs/chance';
+import { type Baseline, comparisonOf, gainsInWords } from '../../runs/comparison';
 import { hasEvaluations } from '../../runs/contents';
 import type { ClassResults } from '../../runs/details';
 import { formatSeconds } from '../../runs/durations';
@@ -23,23 +24,42 @@ import { roundName } from '../run_texts';
 import { wordingOf } from '../wording';
 import { AgreementFigures } from './agreement';
 import { useBaseName } from './base_name';
+import { LabelsByClass, useBaseline, useLabelCounts } from './labels';
 import { roundsText } from './progress_text';
 import { type Reading, readingsOf } from './readings';
 
-export function Quality({ run, details }: { run: OpenRun; details: ClassResults | null }): JSX.Element {
+interface Props {
+  readonly run: OpenRun;
+  readonly details: ClassResults | null;
+}
+
+export function Quality({ run, details }: Props): JSX.Element {
+  const counts = useLabelCounts(run);
+  const baseline = useBaseline(run, counts);
+  return (
+    <>
+      <QualityCard {...{ run, details, baseline }} />
+      {details && <LabelsByClass {...{ run, counts, details }} />}
+    </>
+  );
+}
+
+function QualityCard({ run, details, baseline }: Props & { baseline: Baseline | null }): JSX.Element {
   const { view } = run.playback;
   const baseName = useBaseName(run);
   // The figures of a completed run with a labeller replace all readings.
   const agreement = agreementOf(view);
   const labeller = run.playback.latestData('fedbus.run.started')?.labeller_score ?? null;
   const [first, ...others] = agreement ? [] : readingsOf(view, details, baseName);
+  const comparison = comparisonOf(run.playback, baseline);
+  const gains = comparison ? gainsInWords(comparison, ACCURACY.text).join(' ') : '';
   const isScored = view.base !== null;
   // Only the last model of a fit counts, so there is no curve.
   const hasCurve = view.has.interim_models && hasTwoScores(view) && !isSingleStep(view);
   const awaitsFirstVisitor = view.visitors?.totals.size === 0;
   return (
     <section class="card quality" id="quality" aria-label="Quality of the model" data-curve={hasCurve}>
-      {agreement && <AgreementFigures title={titleOf(view)} {...{ view, agreement, labeller }} />}
+      {agreement && <AgreementFigures title={titleOf(view)} {...{ view, agreement, labeller, baseline, gains }} />}
       {first && <Verdict view={view} reading={first} />}
       {!agreement && !first && <NoScore run={run} />}
       {hasCurve && (isScored ? <Curves view={view} baseName={baseName} /> : <VisitorCurve view={view} />)}
@@ -52,11 +72,15 @@ export function Quality({ run, details }: { run: OpenRun; details: ClassResults 
             against={strongest?.name}
           />
         ))}
+        {baseline && !agreement && (
+          <Figure value={ACCURACY.text(baseline.accuracy)} label="baseline without training" />
+        )}
         {labeller && !agreement && (
           <Figure value={ACCURACY.text(labeller.right / labeller.images)} label="accuracy of the labeller" />
         )}
         {view.has.interim_models && !awaitsFirstVisitor && <Counts view={view} />}
       </dl>
+      {!agreement && gains && <p class="gains">{gains}</p>}
     </section>
   );
 }

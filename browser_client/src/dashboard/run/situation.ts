@@ -12,7 +12,7 @@ import { modelName } from '../run_texts';
 import { statusText } from './progress_text';
 
 export interface Situation {
-  readonly tone: 'working' | 'waiting' | 'done' | 'stopped' | 'failed';
+  readonly tone: 'working' | 'waiting' | 'done' | 'poor' | 'stopped' | 'failed';
   readonly title: string;
   /** Whole sentences. They can contain text from events. */
   readonly text: string;
@@ -40,9 +40,9 @@ export interface Presence {
 /** Milliseconds without an event after which the page says how long the present step has taken. */
 const SILENT_MS = 120_000;
 
-/** Return how the run has ended, or its first obstacle, or else what comes next. */
-export function situationOf(view: RunView, presence: Presence): Situation {
-  if (view.finished_at !== null) return ending(view);
+/** Return how the run has ended, or its first obstacle, or else what comes next. See `shortfallOf` for `shortfall`. */
+export function situationOf(view: RunView, presence: Presence, shortfall = ''): Situation {
+  if (view.finished_at !== null) return ending(view, shortfall);
   const title = capital(statusText(view, currentRound(view)));
   // The first round has a button instead of a command.
   const obstacles = presence.obstacles.filter(({ kind }) => kind !== 'start');
@@ -156,7 +156,7 @@ function outlook(view: RunView, { now, sites }: Presence): string {
   return `${started}, and has ${view.has_stop_rule ? 'at most ' : ''}${about(left)} to go.`;
 }
 
-function ending(view: RunView): Situation {
+function ending(view: RunView, shortfall: string): Situation {
   const done = roundsDone(view);
   const without = view.has.study ? 'without a result' : 'without a trained model';
   const after = done === 0 ? without : `after ${quantity(done, 'rounds')}`;
@@ -178,5 +178,9 @@ function ending(view: RunView): Situation {
   if (view.has_stop_rule && view.base_halves !== null) {
     sentences.push('The result is measured on the report half: the held-out examples that took no part in stopping.');
   }
-  return { tone: 'done', title: `The run is complete ${after}`, text: sentences.join(' '), step };
+  const title = `The run is complete ${after}`;
+  const text = sentences.join(' ');
+  return shortfall
+    ? { tone: 'poor', title: `${title}, but ${shortfall}`, text, step }
+    : { tone: 'done', title, text, step };
 }

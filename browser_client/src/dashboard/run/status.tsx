@@ -1,5 +1,6 @@
 /** The top of a run's page, which says whether the run works and offers the next step. situation.ts decides on both. */
 import type { ComponentChildren, JSX } from 'preact';
+import { comparisonOf, shortfallOf } from '../../runs/comparison';
 import { hasForm } from '../../runs/contents';
 import { useModel, useRunName } from '../context';
 import { asSentence, capital, quantity, runTime } from '../format';
@@ -22,18 +23,14 @@ export function RunStatus({ run }: { run: OpenRun }): JSX.Element {
   const { view, isLive } = run.playback;
   // A recording or a replay shows the past, in which nobody can act.
   const isNow = run.feed !== null && isLive;
-  const {
-    tone,
-    title,
-    text,
-    step,
-    obstacles = [],
-  } = situationOf(view, {
+  const presence = {
     now: isNow ? dashboard.now() : Date.parse(view.last_at!),
     devices: isNow ? (dashboard.clients?.length ?? null) : null,
     sites: useConnections(run),
     obstacles: isNow ? dashboard.obstaclesOf(view.run) : [],
-  });
+  };
+  const shortfall = shortfallOf(comparisonOf(run.playback));
+  const { tone, title, text, step, obstacles = [] } = situationOf(view, presence, shortfall);
   // Find the round whose failure has ended the run.
   const failed = [...view.rounds.values()].find((round) => round.failed && !round.isDropped);
   const needsDevice = step === 'add-device';
@@ -42,7 +39,7 @@ export function RunStatus({ run }: { run: OpenRun }): JSX.Element {
   const offersPhoto = view.has.images && view.has.labels && (tone === 'working' || view.finished_at !== null);
   return (
     <>
-      <RunHeading run={run} status={obstacles.some(isFault) ? 'held up' : status} />
+      <RunHeading run={run} status={obstacles.some(isFault) ? 'held up' : status} isPoor={tone === 'poor'} />
       <section class="card run-status" id="run-status" aria-label="Status" data-state={tone}>
         <div id={view.finished_at === null ? undefined : 'ended'}>
           <h2>{title}</h2>
@@ -82,13 +79,13 @@ export function RunStatus({ run }: { run: OpenRun }): JSX.Element {
 }
 
 /** Show the run's name, its chips and its menu. */
-function RunHeading({ run, status }: { run: OpenRun; status: string }): JSX.Element {
+function RunHeading({ run, status, isPoor }: { run: OpenRun; status: string; isPoor: boolean }): JSX.Element {
   const name = useRunName();
   const dashboard = useModel();
   const { view, isLive } = run.playback;
   return (
     <Heading title={view.run}>
-      <Chip kind={status}>{status}</Chip>
+      <Chip kind={isPoor ? 'poor' : status}>{status}</Chip>
       {view.simulated !== null && <Chip kind="simulated">simulated</Chip>}
       {view.has.masks && <MaskedChip />}
       {view.attack !== null && (

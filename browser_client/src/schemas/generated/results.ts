@@ -18,6 +18,22 @@ export const AXIS_MARGINS = 3;
 export const BINS = 10;
 /** A model beats a guess with more than this multiple of its mean recall. */
 export const BETTER_RECALL = 1.1;
+/** A labeller below this accuracy gets a warning. */
+export const WEAK_ACCURACY = 0.8;
+/** A model with this accuracy gets no advice on its labels. */
+export const LITTLE_LEFT = 0.95;
+/** A new class with fewer labels gets a warning. */
+export const FEW_LABELS = 5;
+/** Labels are lopsided if this share of them is clearly in excess. */
+export const LOPSIDED_SHARE = 0.2;
+/** Most classes that a warning names. */
+export const NAMED_CLASSES = 5;
+/** What gives better labels. */
+export const ADVICE_ON_LABELS = 'correct labels on the review page, sort a few photos of each class into train/CLASS/, or try another labeller';
+/** What gives better labels for a new head. */
+export const ADVICE_ON_OWN_CLASSES = 'correct labels on the review page, sort a few photos of each class into train/CLASS/, describe the classes in a CSV file with the columns name,description, or try another labeller';
+/** What helps a new head that stays below its labeller. */
+export const ADVICE_ON_BACKBONE = 'its backbone limits it, so try a stronger one, such as --model google/siglip2-base-patch16-224';
 /** From this mean AUC on, probabilities tell classes apart. */
 export const USEFUL_AUC = 0.7;
 /** Up to this mean AUC, probabilities are hardly better than a guess. */
@@ -65,9 +81,18 @@ export const ClassScores = record({
 });
 export type ClassScores = Checked<typeof ClassScores>;
 
+/** The label of a held-out example, and the classes that a model prefers to it. */
+export const Ranked = record({ label: integer(0), rivals: list(integer(0)) });
+export type Ranked = Checked<typeof Ranked>;
+
 /** The details object of `model.evaluated`: the results by class of the base model and of the updated model. Python
  * calls it `EvaluationDetails`. */
-export const Details = record({ classes: list(text(), 1), base: ClassScores, updated: ClassScores });
+export const Details = record({
+  classes: list(text(), 1),
+  base: ClassScores,
+  updated: ClassScores,
+  ranked: withDefault(list(Ranked), []),
+});
 export type Details = Checked<typeof Details>;
 
 /** An estimate in the units of its column: a change of the log-odds, the quantity or the log-hazard. */

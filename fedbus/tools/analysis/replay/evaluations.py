@@ -7,10 +7,12 @@ recorded value if the replayed one is close enough, and the comparison itself is
 from __future__ import annotations
 
 import dataclasses
+import math
 from collections.abc import Callable
 
 from fedbus.agents.core.learning.class_measures import ClassMeasures
 from fedbus.agents.core.learning.evaluation import EvaluationDetails, details_of, evaluation_of, scores_in
+from fedbus.agents.core.learning.rivals import Ranked
 from fedbus.agents.core.learning.scores import ModelScores
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
 from fedbus.agents.core.schemas.events import (
@@ -31,6 +33,8 @@ LOSS_TOLERANCE = 1e-4
 is relative."""
 AUC_TOLERANCE = 1e-3
 """Maximum difference of an AUC, because nearly equal probabilities can have another order on another CPU."""
+RIVALS_TOLERANCE = 0.01
+"""Share of the examples whose rivals may differ, because another CPU can swap two nearly equal logits."""
 
 HeldOut = Callable[[bytes], ModelScores]
 """Evaluates a stored model on the recorded held-out examples."""
@@ -107,7 +111,8 @@ class EvaluatorReplay:
             return
         report_half = _measures_to_expect(updated.report_half, details.report_half)
         replayed = details_of(self._classes, base, dataclasses.replace(updated, report_half=report_half))
-        compare("the details", details, replayed)
+        ranked = _ranked_to_expect(base.ranked, details.ranked) if data.round == 0 else ()
+        compare("the details", details, replayed.model_copy(update={"ranked": ranked}))
         compare("the evaluation's model", data.model, self._models.get(data.round))
         best_by = self._started.config.best_by
         new = evaluation_of(
@@ -148,7 +153,7 @@ class EvaluatorReplay:
         # has that variant. Use the one that is closer to the recording.
         older = scores.by_probability
         if older and _auc_distance(older, recorded) < _auc_distance(scores, recorded):
-            scores = dataclasses.replace(older, backdoor=scores.backdoor, unseen=scores.unseen)
+            scores = dataclasses.replace(older, backdoor=scores.backdoor, unseen=scores.unseen, ranked=scores.ranked)
         if _is_close(scores.loss, recorded.loss):
             # Here, ``fit`` is the goodness of fit of a regression: R² and the mean absolute error.
             scores = dataclasses.replace(scores, loss=recorded.loss, fit=recorded.fit)
@@ -179,6 +184,16 @@ def _measures_to_expect(replayed: ClassMeasures | None, recorded: ClassMeasures 
         return recorded
     is_close = len(replayed.auc) == len(recorded.auc) and all(map(_is_close_auc, replayed.auc, recorded.auc))
     return replayed._replace(auc=recorded.auc) if is_close else replayed
+
+
+def _ranked_to_expect(replayed: tuple[Ranked, ...], recorded: tuple[Ranked, ...]) -> tuple[Ranked, ...]:
+    """Return the recorded rivals if nearly all are the replayed ones. Older evaluators did not record them."""
+    if not recorded:
+        return ()
+    if len(replayed) != len(recorded):
+        return replayed
+    differing = sum(new != old for new, old in zip(replayed, recorded, strict=True))
+    return recorded if differing <= math.ceil(RIVALS_TOLERANCE * len(recorded)) else replayed
 
 
 def _halves_to_expect(replayed: Halves | None, recorded: Halves | None) -> Halves | None:

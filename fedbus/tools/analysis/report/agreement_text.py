@@ -7,8 +7,11 @@ from pathlib import PurePath
 from fedbus.agents.core.schemas.measures import ACCURACY
 from fedbus.agents.core.views.agreement import Agreement, Group, GroupAgreement
 from fedbus.agents.core.views.chance import change_text
+from fedbus.agents.core.views.comparison import Baseline, gains_in_words
 from fedbus.data.labeller_score import LabellerScore
+from fedbus.data.wording import number_of
 from fedbus.tools.analysis.report.content import RunReport
+from fedbus.tools.analysis.report.label_text import labels_in_a_line
 
 _TITLES: dict[Group, str] = {
     "own": "users' photos",
@@ -16,6 +19,7 @@ _TITLES: dict[Group, str] = {
     "seen": "new photos of the same things",
     "unseen": "things that no user had",
 }
+_BASELINE = "baseline without training"
 _ROW = "  {:<29}  {:>7}  {:>10}  {:>8}  {}"
 """The columns of the table. The first is as wide as the longest title."""
 
@@ -24,15 +28,16 @@ def agreement_in_words(report: RunReport) -> list[str]:
     """Return the result's figures and notes, with an empty line after each paragraph. Other runs get no lines."""
     agreement = report.agreement
     if agreement is None:
-        score = report.labeller_score
-        return [_labeller_in_words(score), ""] if score else []
+        lines = [*_free_results(report), *_gains(report), *_labels(report)]
+        return [*lines, ""] if lines else []
     if report.true_classes:
         heading = f"True accuracy on {agreement.groups['held_out'].images:,} held-out photos:"
         figures = [_true_accuracies(report, agreement), _table(report, _further_groups(agreement))]
     else:
         heading = f"How often the model of round {agreement.round} agrees with the labels:"
         figures = [_table(report, {_TITLES[name]: group for name, group in agreement.groups.items()})]
-    paragraphs = filter(None, ([heading], *figures, _notes(report)))
+        figures.append(_free_results(report))
+    paragraphs = filter(None, ([heading], *figures, [*_gains(report), *_labels(report), *_notes(report)]))
     return [line for paragraph in paragraphs for line in (*paragraph, "")]
 
 
@@ -44,8 +49,32 @@ def true_accuracies_in_a_line(report: RunReport) -> str:
     return "true accuracy: " + ", ".join(f"{title} {ACCURACY.text(accuracy)}" for title, accuracy, _ in rows)
 
 
-def _labeller_in_words(score: LabellerScore) -> str:
-    return f"{_title_of(score)}: true accuracy {ACCURACY.text(score.accuracy)} on {score.images:,} held-out photos"
+def _free_results(report: RunReport) -> list[str]:
+    """Return a line for each result that needs no training, where there is no table of true accuracies."""
+    lines = []
+    if baseline := report.baseline:
+        figure = f"{report.accuracy_name} {ACCURACY.text(baseline.accuracy)} on all held-out photos"
+        lines.append(f"{_BASELINE}: {figure}, from {_meaning_of(baseline)}")
+    if score := report.labeller_score:
+        figure = f"true accuracy {ACCURACY.text(score.accuracy)} on {score.images:,} held-out photos"
+        lines.append(f"{_title_of(score)}: {figure}")
+    return lines
+
+
+def _meaning_of(baseline: Baseline) -> str:
+    return f"the base model, restricted to the {number_of(baseline.classes, 'classes')} of the labels"
+
+
+def _gains(report: RunReport) -> list[str]:
+    sentences = gains_in_words(report.comparison) if report.comparison else []
+    if report.untrained_base and report.agreement:
+        sentences.insert(0, "The base model has a new head for these classes, and can only guess.")
+    return [" ".join(sentences)] if sentences else []
+
+
+def _labels(report: RunReport) -> list[str]:
+    line = labels_in_a_line(report.labels) if report.labels else ""
+    return [line] if line else []
 
 
 def _title_of(score: LabellerScore) -> str:
@@ -53,11 +82,17 @@ def _title_of(score: LabellerScore) -> str:
 
 
 def _true_rows(report: RunReport, agreement: Agreement) -> list[tuple[str, float, str]]:
-    """Return the title, the true accuracy and a remark for both models and the labeller."""
+    """Return the title, the true accuracy and a remark for both models, the baseline and the labeller."""
     whole = agreement.groups["held_out"]
-    # A gain over an untrained head would only flatter.
-    gain = "" if report.untrained_base else f"  {_change(whole)}"
-    rows = [("base model", whole.base, ""), (f"trained model (round {agreement.round})", whole.trained, gain)]
+    rows = [("base model", whole.base, "")]
+    gain = f"  {_change(whole)}"
+    if report.untrained_base:
+        # A gain over an untrained head would only flatter.
+        gain = ""
+    elif baseline := report.baseline:
+        rows.append((_BASELINE, baseline.accuracy, f"  {_meaning_of(baseline)}"))
+        gain += " from the base model"
+    rows.append((f"trained model (round {agreement.round})", whole.trained, gain))
     if score := report.labeller_score:
         rows.append((_title_of(score), score.accuracy, ""))
     return rows
@@ -96,8 +131,8 @@ def _notes(report: RunReport) -> list[str]:
     notes = []
     if report.best and report.best.round == 0:
         notes.append("No round beats the base model on the held-out photos that choose the model.")
-    if report.untrained_base:
-        notes.append("The base model has a new head for these classes, and can only guess.")
+    if report.untrained_base and not report.true_classes:
+        notes.append("To measure model and labeller against the truth, sort some photos into test/CLASS/.")
     score = report.labeller_score
     if score and score.labelled < score.images:
         right = ACCURACY.text(score.labelled_right / score.labelled)

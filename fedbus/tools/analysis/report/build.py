@@ -14,6 +14,7 @@ from fedbus.agents.core.schemas.engine_kinds import KINDS
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.agreement import agreement_of
 from fedbus.agents.core.views.classes import ClassResults, rare_classes
+from fedbus.agents.core.views.comparison import baseline_of, comparison_of
 from fedbus.agents.core.views.cost import MEGABYTE
 from fedbus.agents.core.views.doubts import run_doubts
 from fedbus.agents.core.views.metric import leading_measure
@@ -91,6 +92,8 @@ def build_report(
         true_classes=view.has.true_classes,
         labeller_score=view.started.labeller_score,
         untrained_base=view.has.untrained_base,
+        baseline=baseline_of(view),
+        comparison=comparison_of(view),
         seed=config.seed,
         users=view.users,
         # The server has the labelled examples only of simulated users.
@@ -111,7 +114,7 @@ def build_report(
         best_by=str(view.criterion) if view.real_users else config.best_by,
         best=_best(view),
         wall_seconds=wall_s,
-        labels=_labels(view),
+        labels=_labels(view, by_class.classes if by_class else ()),
         per_class=class_reports(by_class) if by_class else (),
         confusion=Confusion(base=by_class.base.confusion, final=by_class.updated.confusion) if by_class else None,
         user_results=summary_of(users) if users else None,
@@ -263,16 +266,23 @@ def _client_counts(view: RunView) -> ClientCounts:
     return ClientCounts(**{kind: kinds[kind] for kind in KINDS})
 
 
-def _labels(view: RunView) -> LabelsReport | None:
+def _labels(view: RunView, classes: Sequence[str]) -> LabelsReport | None:
     labels = view.labels
     if labels is None or view.started is None:
         return None
+    by_name = Counter[str]()
+    for index, name in enumerate(classes if view.has.labeller else ()):
+        # Most classes of a pretrained head have no label, but a new head needs labels for all.
+        if labels.by_class[index] or view.has.untrained_base:
+            by_name[name] += labels.by_class[index]
     return LabelsReport(
         provider=labels.provider,
         model=labels.model,
         error_rate=view.started.config.labelling.error_rate if labels.provider == "truth" else 0.0,
         images=labels.examples,
         dropped=dict(sorted(labels.dropped.items())),
+        by_class=by_name,
+        by_person=labels.by_person,
         prompt_tokens=labels.prompt_tokens,
         completion_tokens=labels.completion_tokens,
     )

@@ -20,6 +20,7 @@ from fedbus.agents.core.schemas.run_config import Select
 from fedbus.agents.core.studies.results import StudyResult
 from fedbus.agents.core.views.agreement import Agreement
 from fedbus.agents.core.views.best import is_outdone, marks_for
+from fedbus.agents.core.views.comparison import Baseline, Comparison
 from fedbus.agents.core.views.metric import leading_measure, metric_of
 from fedbus.agents.core.views.privacy import Privacy
 from fedbus.agents.core.views.result import RunResult
@@ -146,6 +147,8 @@ class LabelsReport(Frozen):
     error_rate: float = Field(default=0.0, description="share of labels made wrong on purpose, to simulate errors")
     images: int
     dropped: dict[str, int] = Field(description="images without a label, by reason")
+    by_class: dict[str, int] = optional({}, "only with a labeller: number of labels of each class")
+    by_person: int = optional(0, "number of the labels that a person has given")
     prompt_tokens: int
     completion_tokens: int
 
@@ -213,11 +216,13 @@ class RunReport(Frozen):
     run: str
     status: Literal["running", "completed", "failed", "cancelled"]
     reason: str = ""
-    warnings: tuple[str, ...] = optional((), "that the model is no better than a guess, and findings of the data")
+    warnings: tuple[str, ...] = optional((), "what limits the model, such as its labeller, and findings of the data")
     agreement: Agreement | None = optional(None, "only in completed runs with a labeller and no stop rule: the result")
     true_classes: bool = optional(False, "only with a labeller: figures on held-out photos are true accuracies")
     labeller_score: LabellerScore | None = optional(None, "only with true classes: the labeller on the same photos")
     untrained_base: bool = optional(False, "only with a labeller: the base model has a new head")
+    baseline: Baseline | None = optional(None, "only with a labeller: the base model among the labels' classes")
+    comparison: Comparison | None = optional(None, "only in ended runs with a labeller: what training has added")
     seed: int
     users: int
     images_per_user: int | None = Field(description="null for real users")

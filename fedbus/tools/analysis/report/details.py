@@ -17,13 +17,16 @@ async def read_details(bus: EventBus, view: RunView) -> EvaluationDetails | None
     """Return the confusion matrices of the run's newest evaluation, or None before the first one.
 
     As a side effect, this stores in ``view`` the results by class of that model, of the best one, and of the one that
-    is the run's result. It also stores the result of a fit.
+    is the run's result. It also stores what a baseline needs, and the result of a fit.
     """
     await note_fit_result(bus, view)
     newest = view.newest_evaluation
     best = view.best
     if newest is None:
         return None
+    if view.needs_base_details:
+        with contextlib.suppress(ObjectMissingError):
+            await note_details(bus, view, view.evaluations[0])
     result = earlier_result(view)
     if best is not None and 0 < best.round < newest.round and view.evaluations[best.round] != result:
         with contextlib.suppress(ObjectMissingError):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from pathlib import Path
 
+from fedbus.agents.core.views.comparison import shortfall_of
 from fedbus.agents.core.views.doubts import advice_on_rounds
 from fedbus.agents.core.views.metric import further_criterion
 from fedbus.artifacts.exported.pretrained import CARD
@@ -34,6 +35,8 @@ def _outcome(report: RunReport) -> str:
     line = f"{report.run}: {report.status}, {number_of(rounds, 'rounds')} in {duration(report.wall_seconds)}"
     if report.agreement and report.time.labelling:
         line += f", with {duration(report.time.labelling)} of labelling"
+    if report.status == "completed" and (shortfall := shortfall_of(report.comparison)):
+        line += f", but {shortfall}"
     return f"{line}: {report.reason}" if report.reason else line
 
 

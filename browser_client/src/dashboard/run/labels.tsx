@@ -1,0 +1,74 @@
+/** The card with the number of labels of each class, in a run with a labeller. */
+import type { JSX } from 'preact';
+import { useMemo } from 'preact/hooks';
+import { type Baseline, baselineOf, type LabelCounts, labelCounts } from '../../runs/comparison';
+import { type ClassResults, displayName } from '../../runs/details';
+import { sum } from '../../runs/statistics';
+import { counted, quantity } from '../format';
+import type { OpenRun } from '../model';
+import { Card, ExternalText } from '../parts/elements';
+import { useRanked } from '../run_objects';
+
+/** Of more classes, the card shows this many at first. */
+const SHOWN_CLASSES = 40;
+
+interface Row {
+  readonly index: number;
+  readonly name: string;
+  readonly labels: number;
+}
+
+/** Count the labels again only when another user has got some. */
+export function useLabelCounts({ playback }: OpenRun): LabelCounts {
+  return useMemo(() => labelCounts(playback), [playback, playback.view.labelled.size]);
+}
+
+/** Return the baseline without training, if the run has one, once no further labels can come. */
+export function useBaseline(run: OpenRun, counts: LabelCounts): Baseline | null {
+  const { has, labelled, users, finished_at } = run.playback.view;
+  const ranked = useRanked(run, has.labeller && has.images && !has.untrained_base);
+  const isLabelling = labelled.size < users && finished_at === null;
+  if (ranked.length === 0 || labelled.size === 0 || isLabelling) return null;
+  return baselineOf(ranked, counts);
+}
+
+export function LabelsByClass(props: { run: OpenRun; counts: LabelCounts; details: ClassResults }): JSX.Element | null {
+  const { run, counts, details } = props;
+  const { has } = run.playback.view;
+  if (!has.labeller || !has.classes || counts.by_class.size === 0) return null;
+  const rows = details.classes
+    .map((name, index) => ({ index, name: displayName(name), labels: counts.by_class.get(index) ?? 0 }))
+    // Most classes of a pretrained head have no label, but a new head needs labels for all.
+    .filter(({ labels }) => labels > 0 || has.untrained_base)
+    .sort((first, second) => second.labels - first.labels);
+  const most = Math.max(1, rows[0]?.labels ?? 0);
+  const further = rows.slice(SHOWN_CLASSES);
+  return (
+    <Card title="Labels by class" id="labels-by-class">
+      <p class="lead">
+        The users have {quantity(sum(rows.map(({ labels }) => labels)), 'labels')}. A person has given{' '}
+        {counts.by_person > 0 ? counted(counts.by_person) : 'none'} of them.
+      </p>
+      <Bars rows={rows.slice(0, SHOWN_CLASSES)} most={most} />
+      {further.length > 0 && (
+        <details>
+          <summary>{counted(further.length)} more</summary>
+          <Bars rows={further} most={most} />
+        </details>
+      )}
+    </Card>
+  );
+}
+
+function Bars({ rows, most }: { rows: readonly Row[]; most: number }): JSX.Element {
+  return (
+    <ul class="plain alternatives label-counts">
+      {rows.map(({ index, name, labels }) => (
+        <li key={index} style={{ '--length': `${(100 * labels) / most}%` }}>
+          <ExternalText>{name}</ExternalText>
+          <span>{counted(labels)}</span>
+        </li>
+      ))}
+    </ul>
+  );
+}

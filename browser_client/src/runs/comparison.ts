@@ -1,0 +1,143 @@
+/**
+ * Compares a model that a labeller has taught with the results that need no training, and puts that into words.
+ * Mirrors agents/core/views/comparison.py.
+ */
+import {
+  ADVICE_ON_LABELS,
+  ADVICE_ON_OWN_CLASSES,
+  LITTLE_LEFT,
+  type Ranked,
+  WEAK_ACCURACY,
+} from '../schemas/generated/results';
+import { type Verdict, verdictOn } from './chance';
+import type { Playback } from './playback';
+import { shownModel } from './result';
+
+/** The labels of the users' photos. `by_class` lacks the classes without any. */
+export interface LabelCounts {
+  readonly by_class: ReadonlyMap<number, number>;
+  readonly by_person: number;
+}
+
+/** The base model, restricted to the `classes` of the users' labels. */
+export interface Baseline {
+  readonly classes: number;
+  readonly accuracy: number;
+}
+
+/** Accuracies on all held-out photos. A new head has neither `base` nor `baseline`. */
+export interface Comparison {
+  readonly images: number;
+  readonly trained: number;
+  readonly base: number | null;
+  readonly baseline: number | null;
+  readonly labeller: number | null;
+}
+
+/** Writes a share as a percentage with one decimal. */
+export type Percent = (share: number) => string;
+
+/** Count the labels up to the moment that the playback shows. A user's first labels count. */
+export function labelCounts({ entries, view }: Playback): LabelCounts {
+  const by_class = new Map<number, number>();
+  let by_person = 0;
+  const uncounted = new Set(view.labelled);
+  for (const { event } of entries) {
+    if (uncounted.size === 0) break;
+    if (event?.type !== 'fedbus.images.labelled' || !uncounted.delete(event.data.user)) continue;
+    by_person += event.data.by_person;
+    for (const label of event.data.labels) {
+      if (label !== null) by_class.set(label, (by_class.get(label) ?? 0) + 1);
+    }
+  }
+  return { by_class, by_person };
+}
+
+/** Return the baseline from the details of round 0. */
+export function baselineOf(ranked: readonly Ranked[], { by_class }: LabelCounts): Baseline {
+  const isAllowed = (label: number): boolean => by_class.has(label);
+  const right = ranked.filter(({ label, rivals }) => isAllowed(label) && !rivals.some(isAllowed));
+  return { classes: by_class.size, accuracy: right.length / ranked.length };
+}
+
+/** Return the comparison for the result of an ended run with a labeller, or null for any other run. */
+export function comparisonOf(playback: Playback, baseline: Baseline | null = null): Comparison | null {
+  const { view } = playback;
+  if (view.finished_at === null || !view.has.labeller || !view.has.classes) return null;
+  const evaluation = view.rounds.get(shownModel(view)?.round ?? 0)?.evaluation;
+  if (!evaluation) return null;
+  // An own evaluator may use other photos than those on which the labeller was measured.
+  const labeller = evaluation.evaluator ? null : playback.latestData('fedbus.run.started')?.labeller_score;
+  return {
+    images: evaluation.images,
+    trained: evaluation.updated.accuracy ?? 0,
+    base: view.has.untrained_base ? null : (evaluation.base.accuracy ?? 0),
+    baseline: baseline?.accuracy ?? null,
+    labeller: labeller ? labeller.right / labeller.images : null,
+  };
+}
+
+/** Judge the trained model against another accuracy. */
+export const verdictOver = ({ trained, images }: Comparison, other: number): Verdict | null =>
+  verdictOn('share', other, trained, images);
+
+export const adviceOnLabels = ({ base }: Comparison): string =>
+  base === null ? ADVICE_ON_OWN_CLASSES : ADVICE_ON_LABELS;
+
+/** Return how far the trained model is from another accuracy, as both are written. */
+export function pointsFrom({ trained }: Comparison, other: number, percent: Percent): string {
+  const points = parseFloat(percent(trained)) - parseFloat(percent(other));
+  return `${Math.abs(points).toFixed(1)} points`;
+}
+
+/** Return sentences on what training has added. */
+export function gainsInWords(comparison: Comparison, percent: Percent): string[] {
+  const { base, baseline, labeller } = comparison;
+  if (base === null) return gainsOfNewHead(comparison, percent);
+  const sentences = [];
+  if (baseline !== null && baseline >= base) {
+    sentences.push(added(comparison, baseline, 'the baseline', percent));
+  } else if (baseline !== null) {
+    sentences.push('The baseline is below the base model, because it gives up all other classes.');
+    sentences.push(added(comparison, base, 'the base model', percent));
+  }
+  if (labeller === null) return sentences;
+  const verdict = verdictOver(comparison, labeller);
+  if (verdict === 'unclear') return [...sentences, 'The model does not differ clearly from the labeller.'];
+  const side = verdict === 'gain' ? 'above' : 'below';
+  return [...sentences, `The model is ${pointsFrom(comparison, labeller, percent)} ${side} the labeller.`];
+}
+
+function gainsOfNewHead(comparison: Comparison, percent: Percent): string[] {
+  const { labeller, trained } = comparison;
+  if (labeller === null) return [];
+  const sentences = [added(comparison, labeller, 'the labeller', percent)];
+  const onlyMatches = verdictOver(comparison, labeller) === 'unclear';
+  if (onlyMatches && trained < LITTLE_LEFT && !hasWeakLabeller(comparison)) {
+    sentences.push(`The labeller is the limit. To get further, ${adviceOnLabels(comparison)}.`);
+  }
+  return sentences;
+}
+
+function added(comparison: Comparison, free: number, name: string, percent: Percent): string {
+  const points = pointsFrom(comparison, free, percent);
+  switch (verdictOver(comparison, free)) {
+    case 'gain':
+      return `Training has added ${points} to ${name}.`;
+    case 'loss':
+      return `Training has left the model ${points} below ${name}.`;
+    default:
+      return `Training has added nothing clear to ${name}.`;
+  }
+}
+
+/** Return whether the labeller is often wrong, and the model has not made up for that. */
+export const hasWeakLabeller = ({ labeller, trained }: Comparison): boolean =>
+  labeller !== null && Math.max(labeller, trained) < WEAK_ACCURACY;
+
+/** Return why a completed run is no plain success, as a clause that follows "but", or else an empty text. */
+export function shortfallOf(comparison: Comparison | null): string {
+  if (comparison === null || comparison.labeller === null) return '';
+  if (hasWeakLabeller(comparison)) return 'its labeller is often wrong';
+  return verdictOver(comparison, comparison.labeller) === 'loss' ? 'its model is below the labeller' : '';
+}
