@@ -1,6 +1,6 @@
 /** Runs the kernels for Vision Transformers on the data of tests/browser/test_vit_kernels.py. */
 import type { ObjectStore } from '../src/objects/store';
-import { VIT_PREFIX } from '../src/schemas/generated/constants';
+import { ENCODER_PREFIX, VIT_PREFIX } from '../src/schemas/generated/constants';
 import type { Ref } from '../src/schemas/generated/protocol';
 import { inputShape, parseManifest, sizeOf } from '../src/training/manifest';
 import * as vit from '../src/training/vit/kernels';
@@ -57,7 +57,7 @@ async function products(rows: Uint8Array, panel: Uint8Array): Promise<object> {
 /** Return the features of the images, computed one by one and together on three threads, and the kernels' products. */
 export async function runVit(objects: ObjectStore, command: VitCommand): Promise<object> {
   const manifest = parseManifest(await objects.get(command.manifest));
-  const file = await objects.get(manifest.files[VIT_PREFIX]!);
+  const file = await objects.get(manifest.files[VIT_PREFIX] ?? manifest.files[ENCODER_PREFIX]!);
   const pixels = new Float32Array((await objects.get(command.pixels)).buffer);
   const size = sizeOf(inputShape(manifest.model));
   const count = pixels.length / size;

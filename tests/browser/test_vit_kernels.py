@@ -18,13 +18,14 @@ from fedbus.agents.core.learning.task import TaskInputs, run_task
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import FROM_IMAGES
 from fedbus.agents.runtime.engines import choose, open_remembering
-from fedbus.artifacts.manifest import VIT_PREFIX, artifact_paths, load_manifest
+from fedbus.artifacts.manifest import ENCODER_PREFIX, VIT_PREFIX, artifact_paths, load_manifest
 from fedbus.tools.system.chromium import WIDE_VECTORS
 from tests.browser.conftest import launched, serve
 from tests.browser.in_firefox import RESULT, printed_in_firefox
 from tests.browser.recorded import recorded_examples
 from tests.browser.test_engine_agreement import delta_of, harness
 from tests.conftest import BuiltOnce
+from tests.support import small_encoders
 from tests.support.small_vit import PIXELS, SIDE, error_of, small_vit_artifacts
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
@@ -43,16 +44,25 @@ THINNINGS = (1, 2, 4)
 BROWSERS = [pytest.param("chromium", marks=pytest.mark.full), "chromium with the flag", "firefox"]
 
 
+def files_of(folder: Path, role: str, pixels: np.ndarray) -> dict[str, bytes]:
+    """Return what ``harness/vit.ts`` loads for the artifacts in a folder."""
+    files = {"rows": ROWS.tobytes(), "panel": PANEL, "pixels": pixels.tobytes()}
+    files["manifest"] = (folder / "manifest.json").read_bytes()
+    files["weights"] = artifact_paths(load_manifest(folder), folder)[role].read_bytes()
+    return files
+
+
+def refs_of(files: dict[str, bytes]) -> dict[str, dict[str, Any]]:
+    return {name: {"sha256": hashlib.sha256(body).hexdigest(), "size": len(body)} for name, body in files.items()}
+
+
 @pytest_asyncio.fixture(scope="module", loop_scope="session", params=BROWSERS)
 async def answer(
     request: pytest.FixtureRequest, harness_page: Path, built_once: BuiltOnce, tmp_path_factory: pytest.TempPathFactory
 ) -> dict[str, Any]:
     """Return what ``harness/vit.ts`` computes in a browser."""
-    folder = small_vit_artifacts(built_once)
-    files = {"rows": ROWS.tobytes(), "panel": PANEL, "pixels": PIXELS.tobytes()}
-    files["manifest"] = (folder / "manifest.json").read_bytes()
-    files["weights"] = artifact_paths(load_manifest(folder), folder)[VIT_PREFIX].read_bytes()
-    refs = {name: {"sha256": hashlib.sha256(body).hexdigest(), "size": len(body)} for name, body in files.items()}
+    files = files_of(small_vit_artifacts(built_once), VIT_PREFIX, PIXELS)
+    refs = refs_of(files)
     call = f"window.harness({json.dumps({'vit': refs})})"
     page = shutil.copytree(harness_page, tmp_path_factory.mktemp("vit") / "page", ignore=shutil.ignore_patterns("ort*"))
     (page / "print.js").write_text(
@@ -104,6 +114,40 @@ async def test_features_agree_with_torch_for_any_threads_and_batch(answer: dict[
     assert error_of(features["alone"], thinning=thinning) < 0.04
     assert features["together"] == features["alone"]
     assert answer["answers"] == 8, "two further threads load, and take part in three passes"
+
+
+@pytest.mark.parametrize("name", small_encoders.ENCODERS)
+async def test_other_encoders_agree_with_torch_for_any_threads_and_batch(
+    chromium: Browser, harness_page: Path, built_once: BuiltOnce, name: str
+) -> None:
+    source, folder = small_encoders.small_encoder(built_once, name)
+    files = files_of(folder, ENCODER_PREFIX, small_encoders.PIXELS)
+    refs = refs_of(files)
+    async with serve(harness_page, {refs[key]["sha256"]: body for key, body in files.items()}, isolated=True) as site:
+        tab = await chromium.new_page()
+        await tab.goto(f"{site.url}/harness.html")
+        features = json.loads(await tab.evaluate("command => window.harness(command)", {"vit": refs}))["features"][0]
+        await tab.close()
+    assert small_encoders.error_of(features["alone"], source) < 0.04
+    assert features["together"] == features["alone"]
+
+
+async def test_a_tab_trains_a_head_on_dinov2_with_the_kernels_as_a_native_client_does(
+    chromium: Browser, harness_page: Path, built_once: BuiltOnce
+) -> None:
+    _, folder = small_encoders.small_encoder(built_once, "dinov2")
+    images = _random.integers(0, 256, (3, small_encoders.SIDE, small_encoders.SIDE, 3), np.uint8)
+    recorded = recorded_examples(folder, images, (0, 1, 2), learning_rate=0.001, epochs=1, augmentations=0, select="all")
+    (tab,) = await harness(chromium, harness_page, recorded, engine="encoder-wasm")
+    manifest = load_manifest(folder)
+    paths, kind = artifact_paths(manifest, folder), open_task_type(manifest.kind, manifest.model)
+    engine, base = (
+        open_remembering(manifest, paths, choice=choose(offered=manifest.offered)),
+        np.fromfile(paths["trainable"], "<f4"),
+    )
+    native = run_task(TaskInputs(recorded.task, recorded.spec, images, base), kind, engine, lambda _: None, lambda: 0.0)
+    # The engines round to int8 in different ways.
+    assert np.linalg.norm(delta_of(tab) - native.delta) < 0.06 * np.linalg.norm(native.delta)
 
 
 async def test_a_tab_without_isolation_makes_fast_corrections_as_a_native_client_does(

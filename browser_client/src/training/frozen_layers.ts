@@ -14,7 +14,7 @@ import type { Shard } from './kind';
  * These patterns match the roles of the prefix's graph, and of the file that may have its weights, in their variants
  * for different engines.
  */
-const GRAPH = /^(half_|vit_)?prefix(_model)?$/;
+const GRAPH = /^(half_|vit_|encoder_)?prefix(_model)?$/;
 const WEIGHTS = /^(half_)?weights$/;
 /**
  * The memory of a forward pass for one example stands in for its cost. Below this size, computing the features is

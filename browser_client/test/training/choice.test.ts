@@ -84,7 +84,14 @@ describe('the choice of an engine', () => {
   });
 
   test('finds the engines by their modules', async () => {
-    expect([...engines().keys()]).toEqual(['ort-webgpu-half', 'ort-webgpu', 'vit-wasm', 'ort-wasm', 'ort-training']);
+    expect([...engines().keys()]).toEqual([
+      'ort-webgpu-half',
+      'ort-webgpu',
+      'encoder-wasm',
+      'vit-wasm',
+      'ort-wasm',
+      'ort-training',
+    ]);
     // Node has no WebGPU.
     expect(await engines().get('ort-webgpu')!.whyNot()).toContain('this browser has no WebGPU');
     expect(moduleName('./engines/ort_training.ts')).toBe('ort-training');

@@ -37,6 +37,8 @@ export const STEP = 'step';
 export const VISITOR_ROUNDS = 3;
 /** Updates of a visitor in a round, for each example. */
 export const UPDATES_PER_EXAMPLE = 2;
+/** The weight of an example that counts once. */
+export const WHOLE_WEIGHT = 256;
 /** The prediction of an example that the client has skipped. */
 export const NOT_PREDICTED = -1;
 /** What clients may save with each value of the setting `corrections`. */
@@ -51,6 +53,10 @@ export const MAX_JOINED = 20;
 export const STEP_VIT = 'step-vit';
 /** The role of the file with these layers. */
 export const VIT_PREFIX = 'vit_prefix';
+/** The same set for DINOv2 and SigLIP. */
+export const STEP_ENCODER = 'step-encoder';
+/** The role of the file with their layers. */
+export const ENCODER_PREFIX = 'encoder_prefix';
 /** The set of files with the same step for GPUs that compute in float16. */
 export const STEP_HALF = 'step-half';
 /** The file name that the graphs of a step use for their constants. */

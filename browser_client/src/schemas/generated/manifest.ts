@@ -100,6 +100,6 @@ export const Manifest = record({
   step: optional(StepSpec),
   memory: MemoryEstimate,
   base: optional(record({ resizing: optional(Resizing), processor: anything, config: anything,
-    used_classes: optional(list(text(), 2)), head_from_names: anything })),
+    used_classes: optional(list(text(), 2)), head_from_names: anything, encoder: anything })),
 });
 export type Manifest = Checked<typeof Manifest>;

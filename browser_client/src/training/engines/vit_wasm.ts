@@ -10,15 +10,16 @@ import { hasRelaxedSimd } from '../vit/kernels';
 import { openVit } from '../vit/threads';
 import { ENGINE as ORT_WASM, onOneThread, withOrtWasm } from './ort_wasm';
 
-export const ENGINE: EngineMaker = {
-  opens: STEP_VIT,
+/** Return the engine for the set of files `opens`, whose file with this `role` has the frozen layers. */
+export const withVitKernels = (opens: string, role: string): EngineMaker => ({
+  opens,
   // This engine ranks between `ort-wasm` (1) and `ort-webgpu` (2).
   preference: 1.5,
   isSpecialised: true,
   ...withOrtWasm(async (ort, manifest, files, options) => {
     const { threads } = options;
     // Threads share memory, which browsers allow only in a cross-origin isolated page.
-    const vit = await openVit(manifest, fileOf(files, VIT_PREFIX), globalThis.crossOriginIsolated ? threads : 1);
+    const vit = await openVit(manifest, fileOf(files, role), globalThis.crossOriginIsolated ? threads : 1);
     try {
       // A website's visitor trains few steps, and gains more from a small download.
       if (import.meta.env.MODE === 'package') return await openStepEngine(ort, 'wasm', manifest, files, vit);
@@ -37,4 +38,6 @@ export const ENGINE: EngineMaker = {
     return hasRelaxedSimd() ? null : 'this browser has no relaxed SIMD';
   },
   label: async (options) => `${await ORT_WASM.label(options)}, ViT kernels`,
-};
+});
+
+export const ENGINE = withVitKernels(STEP_VIT, VIT_PREFIX);

@@ -1,5 +1,5 @@
 /**
- * Computes the frozen layers of a Vision Transformer, as `features_of` in artifacts/building/step/vit.py does.
+ * Computes the frozen layers of a Vision Transformer, as `Encoder` in artifacts/building/step/encoders.py does.
  *
  * The tokens of all images are the rows of one matrix. An image's result depends neither on the other images nor on the
  * number of threads.
@@ -49,10 +49,10 @@ export class Encoder {
   readonly #floats: Float32Array;
   readonly #scratch: Layout['scratch'][number];
   /**
-   * The tokens of an image that the pass uses, as `kept_tokens` in artifacts/engines/thinned.py returns them. Token 0
-   * is the class token, and token 1 + n belongs to patch n.
+   * The tokens of an image that the pass uses, as `kept_tokens` in artifacts/engines/thinned.py returns them. The
+   * class token comes first if there is one, and then a token for each patch.
    */
-  readonly #keptTokens = [0];
+  readonly #keptTokens: number[];
 
   constructor(
     private readonly layout: Layout,
@@ -63,10 +63,11 @@ export class Encoder {
   ) {
     this.#floats = new Float32Array(memory.buffer);
     this.#scratch = layout.scratch[thread]!;
-    const { tokens, columns } = layout.sizes;
-    for (let patch = 0; patch < tokens - 1; patch++) {
+    const { tokens, classTokens, columns } = layout.sizes;
+    this.#keptTokens = classTokens ? [0] : [];
+    for (let patch = 0; patch < tokens - classTokens; patch++) {
       const row = Math.floor(patch / columns);
-      if (KEEPS_PATCH[pass.thinning](row, patch % columns)) this.#keptTokens.push(1 + patch);
+      if (KEEPS_PATCH[pass.thinning](row, patch % columns)) this.#keptTokens.push(classTokens + patch);
     }
   }
 
@@ -77,7 +78,7 @@ export class Encoder {
    */
   *stages(): Iterable<Stage> {
     const { sizes, weights, shared, scratch } = this.layout;
-    const { heads, width } = sizes;
+    const { heads } = sizes;
     const { images } = this.pass;
     const tokensPerImage = this.#keptTokens.length;
     const rows = images * tokensPerImage;
@@ -86,51 +87,81 @@ export class Encoder {
     const groups = roundedUp(rows / MAX_ROWS, scratch.length);
     const groupRows = roundedUp(rows / groups, TILE);
     /** Return a stage that does `work` for groups of rows, and computes their queries, keys and values for a layer. */
-    const stageBefore = (next: Layer, work: (first: number, count: number) => void): Stage => ({
+    const stageBefore = (next: Layer | undefined, work: (first: number, count: number) => void): Stage => ({
       parts: Math.ceil(rows / groupRows),
       run: (part) => {
         const first = part * groupRows;
         const count = Math.min(groupRows, rows - part * groupRows);
         work(first, count);
-        this.#prepareAttention(next, first, count);
+        if (next) this.#prepareAttention(next, first, count);
       },
     });
-    yield stageBefore(weights.layers[0]!, (first, count) => this.#embed(first, count));
+    yield stageBefore(weights.layers[0], (first, count) => this.#embed(first, count));
     for (const [index, layer] of weights.layers.entries()) {
-      const next = weights.layers[index + 1];
-      // The classifier reads only the class token, so the last layer skips the others.
-      const queries = next ? tokensPerImage : 1;
+      const isWhole = this.#needsAllTokens(layer);
+      const queries = isWhole ? tokensPerImage : 1;
       yield { parts: images * heads, run: (part) => this.#attend(Math.floor(part / heads), part % heads, queries) };
-      if (next) {
-        yield stageBefore(next, (first, count) =>
+      if (isWhole) {
+        yield stageBefore(weights.layers[index + 1], (first, count) =>
           this.#finishLayer(layer, first, count, rowsFrom(shared.tokens, first)),
         );
       }
     }
-    yield {
-      parts: images,
-      run: (image) => {
-        // Finish the last layer for the class token alone. Kernels write whole tiles, whose other rows could belong to
-        // the next image and so to another thread. The token is therefore copied into a tile of this thread.
-        const token = this.#scratch.classToken;
-        this.kernels.copyRows(
-          rowsFrom(shared.tokens, image * tokensPerImage).address,
-          SAME_ROW,
-          TILE,
-          FLOAT_BYTES * width,
-          token.address,
-          token.stride,
-        );
-        this.#finishLayer(weights.layers.at(-1)!, image * tokensPerImage, /* count */ 1, token);
-        this.kernels.normalize(
-          token.address,
-          FLOAT_BYTES * width,
-          weights.norm,
-          sizes.epsilon,
-          shared.features + FLOAT_BYTES * width * image,
-        );
-      },
-    };
+    const takesMean = sizes.pooling === 'class_and_mean';
+    yield { parts: images, run: (image) => (takesMean ? this.#poolWithMean(image) : this.#poolFirstToken(image)) };
+  }
+
+  /** Return whether a layer computes all tokens. The last one skips those that the features do not depend on. */
+  #needsAllTokens(layer: Layer): boolean {
+    const { sizes, weights } = this.layout;
+    return layer !== weights.layers.at(-1) || sizes.pooling === 'class_and_mean';
+  }
+
+  /** Finish the last layer for an image's first token alone, and write the features. */
+  #poolFirstToken(image: number): void {
+    const { sizes, weights, shared } = this.layout;
+    const row = image * this.#keptTokens.length;
+    const bytes = FLOAT_BYTES * sizes.width;
+    // Kernels write whole tiles, whose other rows could belong to the next image and so to another thread. The token is
+    // therefore finished in a tile of this thread.
+    const token = this.#scratch.firstToken;
+    if (sizes.pooling === 'attention') {
+      // The result of the attention replaces the token.
+      this.#floatsAt(token.address, TILE * sizes.width).fill(0);
+    } else {
+      this.kernels.copyRows(rowsFrom(shared.tokens, row).address, SAME_ROW, TILE, bytes, token.address, token.stride);
+    }
+    this.#finishLayer(weights.layers.at(-1)!, row, /* count */ 1, token);
+    this.#normalizeLast(token.address, shared.features + bytes * image);
+  }
+
+  /** Write an image's class token and the mean of its other tokens as the features. */
+  #poolWithMean(image: number): void {
+    const { sizes, shared } = this.layout;
+    const { normalized } = this.#scratch;
+    const patches = this.#keptTokens.length - 1;
+    const tokens = rowsFrom(shared.tokens, image * this.#keptTokens.length);
+    const bytes = FLOAT_BYTES * sizes.width;
+    const features = shared.features + FLOAT_BYTES * sizes.features * image;
+    this.#normalizeLast(tokens.address, features);
+    const mean = this.#floatsAt(features + bytes, sizes.width).fill(0);
+    for (let row = 1; row <= patches; row++) {
+      this.#normalizeLast(rowsFrom(tokens, row).address, normalized);
+      this.kernels.addRows(normalized, /* count */ 1, bytes, features + bytes, SAME_ROW);
+    }
+    mean.set(mean.map((sum) => sum / patches));
+  }
+
+  /** Copy a token through the final norm, if the model has one. */
+  #normalizeLast(from: number, to: number): void {
+    const { sizes, weights } = this.layout;
+    const bytes = FLOAT_BYTES * sizes.width;
+    if (weights.norm === null) this.kernels.copyRows(from, SAME_ROW, /* count */ 1, bytes, to, SAME_ROW);
+    else this.kernels.normalize(from, bytes, weights.norm, sizes.epsilon, to);
+  }
+
+  #floatsAt(address: number, count: number): Float32Array {
+    return this.#floats.subarray(address / FLOAT_BYTES, address / FLOAT_BYTES + count);
   }
 
   /** Compute tokens from their patches and positions. */
@@ -149,11 +180,11 @@ export class Encoder {
 
   /** Copy the pixels of a row's patch to `to`, an index in `#floats` and not an address. A class token gets zeros. */
   #copyPatch(row: number, to: number): void {
-    const { columns, patch, channels, imageHeight, imageWidth } = this.layout.sizes;
+    const { classTokens, columns, patch, channels, imageHeight, imageWidth } = this.layout.sizes;
     const tokensPerImage = this.#keptTokens.length;
     const floats = this.#floats;
     const image = Math.floor(row / tokensPerImage);
-    const patchIndex = this.#keptTokens[row % tokensPerImage]! - 1;
+    const patchIndex = this.#keptTokens[row % tokensPerImage]! - classTokens;
     if (patchIndex < 0) return void floats.fill(0, to, to + channels * patch ** 2);
     const top = Math.floor(patchIndex / columns) * patch;
     const left = (patchIndex % columns) * patch;
@@ -166,9 +197,9 @@ export class Encoder {
     }
   }
 
-  /** Compute the queries, keys and values of rows. The last layer needs only the queries of class tokens. */
+  /** Compute the queries, keys and values of rows. The last layer may need only each image's first query. */
   #prepareAttention(layer: Layer, first: number, count: number): void {
-    const { sizes, shared, weights } = this.layout;
+    const { sizes, shared } = this.layout;
     const headWidth = sizes.width / sizes.heads;
     /** Write the outputs of `layer.qkv` from `start` on to their heads, for the rows that were quantized last. */
     const write = (heads: Rows[], start: number, row: number, rows: number): void => {
@@ -178,10 +209,10 @@ export class Encoder {
     };
     this.#quantize(rowsFrom(shared.tokens, first), count, layer.attentionNorm);
     write([...shared.keys, ...shared.values], sizes.width, first, count);
-    if (layer !== weights.layers.at(-1)) return write(shared.queries, 0, first, count);
+    if (this.#needsAllTokens(layer)) return write(shared.queries, 0, first, count);
     const tokensPerImage = this.#keptTokens.length;
     for (let row = roundedUp(first, tokensPerImage); row < first + count; row += tokensPerImage) {
-      // A tile that began at the class token could reach into the rows of another thread.
+      // A tile that began at the first token could reach into the rows of another thread.
       const tileStart = row - (row % TILE);
       this.#quantize(rowsFrom(shared.tokens, tileStart), TILE, layer.attentionNorm);
       write(shared.queries, 0, tileStart, TILE);

@@ -5,7 +5,7 @@
  * The memory contains, in this order: room for timing the kernels, the file of `weights` as it is, the activations that
  * all threads use (`shared`), the `scratch` of each thread, and the threads' `counters`.
  */
-import { CheckError, integer, real, record } from '../../schemas/checks';
+import { CheckError, integer, literal, real, record, withDefault } from '../../schemas/checks';
 import type { Manifest } from '../../schemas/generated/manifest';
 import { inputShape } from '../manifest';
 import { forwardBatch } from '../memory';
@@ -27,7 +27,10 @@ export const MAX_QUERIES = 100;
 const LINE = 64;
 const FLOAT_BYTES = 4;
 
-/** Validates the fields of Hugging Face's configuration that are needed, each with its least and largest value. */
+/**
+ * Validates the fields of a ViT's configuration that are needed, each with its least and largest value. For other
+ * encoders, the build writes the same fields, and the `pooling` of artifacts/building/step/encoders.py.
+ */
 const Config = record({
   hidden_size: integer(PANEL, 2 ** 14),
   intermediate_size: integer(1, 2 ** 16),
@@ -35,6 +38,7 @@ const Config = record({
   num_hidden_layers: integer(1, 256),
   patch_size: integer(1),
   layer_norm_eps: real,
+  pooling: withDefault(literal('class', 'class_and_mean', 'attention'), 'class'),
 });
 
 export const roundedUp = (count: number, unit: number): number => Math.ceil(count / unit) * unit;
@@ -57,20 +61,24 @@ export type Layout = ReturnType<typeof planMemory>['layout'];
 
 /**
  * Return the model's dimensions. `width` is the length of a token, `hidden` the padded width of the MLP, `patch` the
- * side of a patch in pixels, and `columns` the number of patches across an image.
+ * side of a patch in pixels, and `columns` the number of patches across an image. `classTokens` is 1 or 0, and
+ * `features` the length of an image's result.
  */
 function sizesOf(manifest: Manifest) {
-  const config = Config(manifest.base?.config, 'manifest.base.config');
-  const { hidden_size: width, num_attention_heads: heads, patch_size: patch } = config;
+  const key = manifest.base?.encoder ? 'encoder' : 'config';
+  const config = Config(manifest.base?.[key], `manifest.base.${key}`);
+  const { hidden_size: width, num_attention_heads: heads, patch_size: patch, pooling } = config;
   const [channels = 0, imageHeight = 0, imageWidth = 0] = inputShape(manifest.model);
   const columns = Math.floor(imageWidth / patch);
-  // There is the class token, and one token for each patch.
-  const tokens = 1 + Math.floor(imageHeight / patch) * columns;
+  const classTokens = pooling === 'attention' ? 0 : 1;
+  const tokens = classTokens + Math.floor(imageHeight / patch) * columns;
   // Each attention head must consist of whole panels.
   if (width % (PANEL * heads) !== 0) throw new CheckError('manifest: the kernels do not fit this ViT');
   const hidden = roundedUp(config.intermediate_size, BLOCK);
   const { num_hidden_layers: layers, layer_norm_eps: epsilon } = config;
-  return { width, heads, hidden, layers, epsilon, tokens, columns, patch, channels, imageHeight, imageWidth };
+  const features = pooling === 'class_and_mean' ? 2 * width : width;
+  const ofImage = { tokens, classTokens, columns, patch, channels, imageHeight, imageWidth };
+  return { width, heads, hidden, layers, epsilon, pooling, features, ...ofImage };
 }
 
 /**
@@ -115,7 +123,7 @@ export function planMemory(manifest: Manifest, file: Uint8Array<ArrayBuffer>, th
       up: linear(`${layer}.up`, hidden, width),
       down: linear(`${layer}.down`, width, hidden),
     })),
-    norm: addressOfFloats('norm', 2, width),
+    norm: sizes.pooling === 'attention' ? null : addressOfFloats('norm', 2, width),
   };
 
   // Reserve a row for each token of each image. Kernels read whole blocks and write whole tiles, so rows are padded
@@ -137,11 +145,11 @@ export function planMemory(manifest: Manifest, file: Uint8Array<ArrayBuffer>, th
     keys: rowsOfHeads(),
     values: rowsOfHeads(),
     attended: rows(width),
-    features: reserve(FLOAT_BYTES * images * width),
+    features: reserve(FLOAT_BYTES * images * sizes.features),
   };
   const scratch = Array.from({ length: threads }, () => ({
-    // The last layer finishes only the class token, in a tile of its own.
-    classToken: { address: reserve(FLOAT_BYTES * TILE * width), stride: FLOAT_BYTES * width },
+    // The last layer may finish only an image's first token, in a tile of its own.
+    firstToken: { address: reserve(FLOAT_BYTES * TILE * width), stride: FLOAT_BYTES * width },
     patches: reserve(FLOAT_BYTES * MAX_ROWS * patchValues),
     // The input of a linear layer: one row after the layer norm, and all rows after quantization.
     normalized: reserve(FLOAT_BYTES * roundedUp(width, BLOCK)),

@@ -116,7 +116,7 @@ export async function openVit(manifest: Manifest, file: Uint8Array<ArrayBuffer>,
       const others = Promise.all(ready.map((worker) => ask(worker, pass)));
       work(new Encoder(layout, memory, kernels, pass, /* thread */ 0).stages(), counters);
       await others;
-      return new Float32Array(memory.buffer, layout.shared.features, images * layout.sizes.width).slice();
+      return new Float32Array(memory.buffer, layout.shared.features, images * layout.sizes.features).slice();
     },
     release: async () => workers.forEach((worker) => worker.terminate()),
   };

@@ -11,6 +11,7 @@ from fedbus.artifacts.manifest import (
     FROM_NAMES_KEY,
     ORT_TRAINING,
     STEP,
+    STEP_ENCODER,
     STEP_HALF,
     STEP_VIT,
     ArtifactManifest,
@@ -27,6 +28,7 @@ _ONNXRUNTIME_BUILDS = {
     STEP: "standard builds (native, WebAssembly, WebGPU)",
     STEP_HALF: "WebGPU in float16",
     STEP_VIT: "WebAssembly with fedbus's kernels for the frozen layers",
+    STEP_ENCODER: "WebAssembly with fedbus's kernels for the frozen layers",
 }
 """Builds of onnxruntime that can train with the artifacts, by engine."""
 _SHOWN_NAMES = 4

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from fedbus.agents.core.schemas.corrections import SHORTCUTS
 from fedbus.agents.core.schemas.run_config import RunConfig, noun_for_examples
 from fedbus.agents.core.views.pace import about
-from fedbus.artifacts.manifest import VIT_PREFIX, ArtifactManifest, load_manifest
+from fedbus.artifacts.manifest import ENCODER_KEY, ENCODER_PREFIX, VIT_PREFIX, ArtifactManifest, load_manifest
 from fedbus.data.dataset import load_dataset
 from fedbus.data.true_classes import classes_of_folders
 from fedbus.tools.cli.demo.machine_pace import PRODUCT_SIDE, Pace, measure_pace
@@ -133,9 +133,9 @@ def _client_pass_s(work: Workload, mix: ClientMix, pace: Pace) -> float:
 
 
 def _kernel_multiplications(manifest: ArtifactManifest) -> int:
-    config = manifest.base.get("config")
+    config = manifest.base.get(ENCODER_KEY) or manifest.base.get("config")
     patch_side = config.get("patch_size") if isinstance(config, dict) else None
-    if VIT_PREFIX not in manifest.files or not isinstance(patch_side, int):
+    if manifest.files.keys().isdisjoint((VIT_PREFIX, ENCODER_PREFIX)) or not isinstance(patch_side, int):
         return 0
     _, height, width = manifest.model.input_shape
     patches = height * width // patch_side**2
