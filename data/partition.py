@@ -109,6 +109,20 @@ def partition(dataset: Dataset, users: int, per_user: int, scheme: str, *, seed:
     raise PartitionError(f"unknown partition scheme {scheme!r}", hint=f"use {_ALL_SCHEMES}")
 
 
+def including(owned: Sequence[Sequence[int]], wanted: Sequence[int]) -> Partition:
+    """Return the partition with the wanted examples that no user has, in place of the last users' other examples."""
+    changed = [list(indices) for indices in owned]
+    kept = set(wanted)
+    missing = sorted(kept.difference(*owned))
+    for indices in reversed(changed):
+        for position, index in enumerate(indices):
+            if not missing:
+                return changed
+            if index not in kept:
+                indices[position] = missing.pop()
+    return changed
+
+
 def in_order(sizes: Sequence[int]) -> Partition:
     """Give each user the next examples of the dataset. Shuffle the dataset first if its order matters."""
     return _deal(range(sum(sizes)), sizes)

@@ -40,8 +40,11 @@ class FolderClasses(NamedTuple):
     others: list[str]
 
 
-def classes_of_folders(dataset: DatasetManifest) -> FolderClasses:
-    """Give each photo the class of its deepest folder that names one, as in ``Fruit/Apple/Granny-Smith/1.jpg``."""
+def classes_of_folders(dataset: DatasetManifest, *, is_one_enough: bool = False) -> FolderClasses:
+    """Give each photo the class of its deepest folder that names one, as in ``Fruit/Apple/Granny-Smith/1.jpg``.
+
+    With ``is_one_enough``, no match is taken for chance.
+    """
     lookup = FolderLookup(dataset.classes)
     photos = dataset.entries if dataset.image else ()
     labels = {}
@@ -55,7 +58,7 @@ def classes_of_folders(dataset: DatasetManifest) -> FolderClasses:
             matching.add(deepest)
         else:
             others.add(folders[-1] if folders else NO_FOLDER)
-    are_classes = _is_beyond_chance(len(set(labels.values())), len(others), len(dataset.classes))
+    are_classes = is_one_enough or _is_beyond_chance(len(set(labels.values())), len(others), len(dataset.classes))
     return FolderClasses(labels if are_classes else {}, sorted(matching), sorted(others))
 
 

@@ -157,6 +157,8 @@ def _ability_to_drop(hello: Hello, *, needs_protection: bool) -> str | None:
 
     An ability that is False is not in the JSON.
     """
+    if hello.weights:
+        return "weights"
     if hello.class_sums:
         return "class_sums"
     if needs_protection:

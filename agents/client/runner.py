@@ -251,6 +251,7 @@ class Client:
             methods=True,
             protection=True,
             class_sums=True,
+            weights=True,
         )
         welcome = await send_hello(socket, hello, self._url, needs_protection=self._needs_protection)
         self._has_joined = True

@@ -5,7 +5,7 @@ raw labels from a file, ``model`` runs a classifier on this machine, and ``truth
 Otherwise, an OpenAI-compatible API is asked. Its *reply* is the whole text for one request, and an image's *detail* is
 the resolution at which the model is asked to look at it.
 
-Start with ``service``, the agent, and go on to ``providers``.
+Start with ``service``, the agent, and go on to ``providers`` and ``true_labels``.
 
 - Without a run: ``label_images`` and ``label_file``.
 - Requests to the API: ``openai_provider`` makes batches, and ``api`` sends them with ``prompt`` and ``request_form``.

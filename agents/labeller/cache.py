@@ -6,6 +6,7 @@ An older version of fedbus kept those of paid APIs in the store. Opening the cac
 from __future__ import annotations
 
 import contextlib
+import json
 import logging
 import sqlite3
 from collections.abc import Iterable, Iterator, Mapping
@@ -24,9 +25,18 @@ CREATE TABLE IF NOT EXISTS answers (
     PRIMARY KEY (image, model, prompt)
 ) WITHOUT ROWID
 """
-_FIND = """
-SELECT text, failure, prompt_tokens, completion_tokens FROM answers WHERE (image, model, prompt) = (?, ?, ?)
+_PROBABILITIES_TABLE = """
+CREATE TABLE IF NOT EXISTS probabilities (
+    image TEXT, model TEXT, prompt TEXT, probabilities TEXT NOT NULL, embedding BLOB NOT NULL,
+    PRIMARY KEY (image, model, prompt)
+)
 """
+"""These have a table of their own, because released versions share the file."""
+_FIND = """
+SELECT text, failure, prompt_tokens, completion_tokens, probabilities, embedding
+FROM answers LEFT JOIN probabilities USING (image, model, prompt) WHERE (image, model, prompt) = (?, ?, ?)
+"""
+_INSERT_PROBABILITIES = "INSERT OR IGNORE INTO probabilities VALUES (?, ?, ?, ?, ?)"
 EARLIER_FILE = "labels.sqlite"
 """Name of the old cache in the folder that ``fedbus up --store`` names."""
 _COLUMNS = "image, model, prompt, text, failure, prompt_tokens, completion_tokens"
@@ -53,7 +63,7 @@ class RawLabelCache:
         for digest in set(digests):
             for key in (self._key, self._earlier_key):
                 if row := self._database.execute(_FIND, (digest, *key)).fetchone():
-                    raw_labels[digest] = RawLabel(*row)
+                    raw_labels[digest] = _raw_label_of(*row)
                     break
         return raw_labels
 
@@ -63,8 +73,21 @@ class RawLabelCache:
             (digest, *self._key, label.text, label.failure, label.prompt_tokens, label.completion_tokens)
             for digest, label in raw_labels.items()
         ]
+        with_probabilities = [
+            (digest, *self._key, json.dumps(label.probabilities), label.embedding)
+            for digest, label in raw_labels.items()
+            if label.probabilities
+        ]
         with self._database:
             self._database.executemany(_INSERT, rows)
+            self._database.executemany(_INSERT_PROBABILITIES, with_probabilities)
+
+
+def _raw_label_of(
+    text: str | None, failure: str, sent: int, generated: int, probabilities: str | None, embedding: bytes | None
+) -> RawLabel:
+    pairs = tuple((name, probability) for name, probability in json.loads(probabilities or "[]"))
+    return RawLabel(text, failure, sent, generated, pairs, embedding or b"")
 
 
 @contextlib.contextmanager
@@ -88,6 +111,7 @@ def open_cache(
             # With a write-ahead log readers never wait for writers.
             database.execute("PRAGMA journal_mode=WAL")
             database.execute(_TABLE)
+            database.execute(_PROBABILITIES_TABLE)
             _adopt_raw_labels(database, store / EARLIER_FILE)
         except sqlite3.Error as error:
             raise _unusable(path, error) from None

@@ -8,6 +8,7 @@ from typing import Protocol
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.agents.core.labels.catch_all import catch_all_of
 from fedbus.agents.core.labels.errors import LabelModelError
 from fedbus.agents.core.labels.labels import RawLabel
 from fedbus.agents.labeller.image_classifier import ImageClassifier
@@ -31,10 +32,10 @@ class Classifier(Protocol):
     notice: str
 
     def classify(self, images: Sequence[NDArray[np.uint8]]) -> list[RawLabel]:
-        """Return the most probable class of each image, uint8 [height, width, channels].
+        """Return the most probable classes of each image, uint8 [height, width, channels].
 
-        If that class is not probable enough, the raw label has the failure "unknown", so the image gets no label. This
-        uses one core. Several threads may call it at the same time.
+        If the best class is not probable enough, the raw label has the failure "unknown", so the image gets no label.
+        This uses one core. Several threads may call it at the same time.
         """
 
 
@@ -46,11 +47,12 @@ def open_classifier(
     Raises:
         LabelModelError: the model cannot be loaded, or cannot tell any of the classes.
     """
+    descriptions = descriptions or {}
     try:
         if not _reads_class_names(source):
-            return ImageClassifier(source, classes, min_probability)
+            return ImageClassifier(source, classes, min_probability, catch_all_of(classes, descriptions))
         model = Siglip(source, shared_features())
-        return ZeroShotClassifier(model, classes, min_probability, descriptions or {}, traits_of(source).glance)
+        return ZeroShotClassifier(model, classes, min_probability, descriptions, traits_of(source).glance)
     except ExportError as error:
         raise LabelModelError(error.message, hint=error.hint) from None
 

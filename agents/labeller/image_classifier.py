@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from scipy.special import softmax
 
 from fedbus.agents.core.labels.errors import LabelModelError
-from fedbus.agents.core.labels.labels import RawLabel
+from fedbus.agents.core.labels.labels import RawLabel, likeliest
 from fedbus.agents.core.labels.matching import match_classes
 from fedbus.agents.core.schemas.run_config import CONVNEXT, SIGLIP
 from fedbus.agents.labeller.convnext import ConvNext
@@ -30,13 +30,16 @@ class ImageClassifier:
         classes: the classes to choose from.
         min_probability: probability that the best of these classes must have, among all classes of the model. Other
             images get no label.
+        catch_all: the class that gets the probabilities of all further classes of the model.
 
     Raises:
         ExportError: the model cannot be loaded.
         LabelModelError: it is not an image classifier, or knows none of the classes.
     """
 
-    def __init__(self, source: str, classes: Sequence[str], min_probability: float) -> None:
+    def __init__(
+        self, source: str, classes: Sequence[str], min_probability: float, catch_all: str | None = None
+    ) -> None:
         self._model = open_model(source)
         names = self._model.classes
         class_by_output = match_classes(names, classes)
@@ -45,6 +48,8 @@ class ImageClassifier:
                 f"{source} knows none of the classes: it has {listed(names)}, and the images have {listed(classes)}",
                 hint=f"use a model that was trained on these classes, or {SIGLIP}, which needs only their names",
             )
+        if catch_all is not None:
+            class_by_output = dict.fromkeys(range(len(names)), classes.index(catch_all)) | class_by_output
         self._names = list(dict.fromkeys(classes[index] for index in class_by_output.values()))
         self.notice = ""
         if unknown := sorted(set(classes) - set(self._names)):
@@ -71,12 +76,7 @@ class ImageClassifier:
         # Several classes of the model can match the same class, which gets the sum of their probabilities.
         summed = np.zeros((len(images), len(self._names)))
         np.add.at(summed.T, self._positions, shared.T)
-        return [self._raw_label(probabilities) for probabilities in summed]
-
-    def _raw_label(self, probabilities: NDArray[np.float64]) -> RawLabel:
-        best = int(probabilities.argmax())
-        is_sure = probabilities[best] >= self._min_probability
-        return RawLabel(self._names[best], "" if is_sure else "unknown")
+        return [likeliest(self._names, probabilities, self._min_probability) for probabilities in summed]
 
     def _digest(self) -> str:
         settings = [self._model.preprocessing, self._outputs, self._names, self._min_probability]

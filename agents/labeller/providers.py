@@ -96,6 +96,7 @@ class Provider:
         check_cost: raises ``CostLimitError`` if labelling these users is expected to cost more than the limit.
         notice: what the operator has to know about the labels, or an empty text.
         own_name: the name of an own labeller, which takes the place of the source in the run's settings.
+        min_probability: the labeller's setting of this name, if the provider has probabilities.
     """
 
     label: LabelUser
@@ -104,6 +105,7 @@ class Provider:
     check_cost: Callable[[Sequence[UserShard]], Awaitable[None]] = _accept_any_cost
     notice: str = ""
     own_name: str = ""
+    min_probability: float = 0.0
 
 
 def truth_provider(labeller: SimulatedLabeller) -> Provider:
@@ -167,7 +169,8 @@ class ModelLabeller:
         """Return the class of each image, uint8 [height, width, channels]. Equal images are classified once."""
         digests = [image_digest(image) for image in images]
         by_digest = dict(zip(digests, images, strict=True))
-        raw_labels = self._cache.find(by_digest)
+        # Released versions have cached no probabilities.
+        raw_labels = {digest: cached for digest, cached in self._cache.find(by_digest).items() if cached.probabilities}
         if raw_labels:
             self._on_labelled(len(raw_labels))
         new = [digest for digest in by_digest if digest not in raw_labels]

@@ -26,6 +26,7 @@ from fedbus.agents.core.labels.labels import UserLabels, fitting, images_labelle
 from fedbus.agents.core.labels.matching import LabelMatcher
 from fedbus.agents.core.labels.simulated import SimulatedLabeller
 from fedbus.agents.core.schemas.events import ImagesLabelled, RunFinished, RunStarted
+from fedbus.agents.core.schemas.photo_labels import Answers
 from fedbus.agents.core.schemas.run_config import OWN_LABELLER
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.labeller.command_context import CommandContext
@@ -39,6 +40,7 @@ from fedbus.agents.labeller.providers import (
     truth_provider,
 )
 from fedbus.agents.labeller.settings import LabellerSettings
+from fedbus.agents.labeller.true_labels import WithTrueLabels
 from fedbus.agents.runtime.heartbeats import is_delayed, report_delay, report_silence
 from fedbus.agents.runtime.location import TRUTH_FILE, Location
 from fedbus.agents.runtime.metric_values import age_s
@@ -211,6 +213,7 @@ class Labeller:
             self._location.check(user.examples)
         async with self._provider(started, dataset) as provider:
             await provider.check_cost(waiting)
+            labeller = await WithTrueLabels.measured(provider, started.config, dataset, self._bus.objects)
             if helps:
                 # The other labeller takes the users in order. A random order avoids labelling the same ones.
                 random.shuffle(waiting)
@@ -219,7 +222,7 @@ class Labeller:
             while users := list(islice(remaining, provider.users_at_once)):
                 if await self._has_ended(started.run):
                     return
-                labels = await gather_or_cancel(map(provider.label, users))
+                labels = await gather_or_cancel(map(labeller.label, users))
                 await self._publish(started, provider, users, labels, cause)
 
     @contextlib.asynccontextmanager
@@ -242,7 +245,10 @@ class Labeller:
             async with model_labeller(dataset.classes, spec, self._settings, descriptions=descriptions) as labeller:
                 # Users share the cores, so labelling several at once is not faster.
                 yield Provider(
-                    labels_from(labeller.raw_labels, self._images, matcher), users_at_once=1, notice=labeller.notice
+                    labels_from(labeller.raw_labels, self._images, matcher),
+                    users_at_once=1,
+                    notice=labeller.notice,
+                    min_probability=self._settings.min_probability_of(spec.model),
                 )
         else:
             # Report a missing key before the import, which takes seconds on a busy machine. In a thread, it does not
@@ -288,6 +294,10 @@ class Labeller:
             )
         return images
 
+    async def _put_answers(self, labels: UserLabels) -> Ref:
+        """Store a user's answers. They reveal the photos, so they are no document, which every viewer could read."""
+        return await self._bus.objects.put(Answers(photos=labels.answers).model_dump_json().encode())
+
     async def _publish(
         self,
         started: RunStarted,
@@ -300,7 +310,10 @@ class Labeller:
         event_of = partial(
             images_labelled, prompt_version=provider.prompt_version, notice=provider.notice, own_name=provider.own_name
         )
-        events = [fitting(event_of(started, user, of_user)) for user, of_user in zip(users, labels, strict=True)]
+        events = []
+        for user, of_user in zip(users, labels, strict=True):
+            answers = await self._put_answers(of_user) if user.photos else None
+            events.append(fitting(event_of(started, user, of_user, answers=answers)))
         crash_point("labeller.decided")
         try:
             await self._bus.publish_many(events, cause=cause)

@@ -15,6 +15,7 @@ from typing import Protocol, TypeVar, runtime_checkable
 
 from pydantic import BaseModel, ValidationError
 
+from fedbus.agents.core.labels.weights import weights_problem
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.learning.ranges import ranges_of
 from fedbus.agents.core.learning.task_types import traits_of
@@ -210,6 +211,8 @@ class _Check:
         _require(_is_same(data.shard, shard), f"shard is not the one that the run's dataset lists for {data.user}")
         examples = await self._count_examples(shard)
         _refuse_any(label_problems(data.labels, classes=len(self._run.classes), examples=examples))
+        if problem := weights_problem(data.weights, len(data.labels), len(self._run.classes)):
+            raise _ImpossibleError(f"its {problem}")
 
     async def _check_request(self, data: events.RoundStarted) -> None:
         if data.base_model:

@@ -35,12 +35,16 @@ class PhotoSet(NamedTuple):
     tested: int
     is_tuned: bool = False
 
-    def photos(self, clones: Path) -> tuple[Photos, Photos]:
-        """Return the training and the test photos that the benchmark uses."""
+    def clone_in(self, clones: Path) -> Path:
+        """Return the folder of the repository. Exit if it is missing."""
         clone = clones.resolve() / self.repository.split("/")[1]
         if not clone.is_dir():
             raise SystemExit(f"{clone} is missing. Clone github.com/{self.repository} there.")
-        train, test = self.read(clone)
+        return clone
+
+    def photos(self, clones: Path) -> tuple[Photos, Photos]:
+        """Return the training and the test photos that the benchmark uses."""
+        train, test = self.read(self.clone_in(clones))
         return _first(train, self.trained), _first(test, self.tested)
 
 
@@ -67,7 +71,12 @@ def _halves(photos: Photos) -> tuple[Photos, Photos]:
 
 def _shop(clone: Path) -> tuple[Photos, Photos]:
     """Klasson, Zhang and Kjellström 2019: 34 kinds of fruit and vegetables in supermarkets."""
-    train, test = (shop.photos_of(clone / "dataset", part, shop.coarse_class) for part in ("train", "test"))
+
+    def kind_of(photo: Path) -> str:
+        # The folder of the mushrooms has another name among the training photos.
+        return photo.parts[0].removeprefix("Brown-Cap-")
+
+    train, test = (shop.photos_of(clone / "dataset", part, kind_of) for part in ("train", "test"))
     return train, test
 
 

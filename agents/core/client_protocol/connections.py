@@ -9,6 +9,7 @@ from fedbus.agents.core.client_protocol.leases import Lease
 from fedbus.agents.core.client_protocol.messages import MAX_GIVEN_BYTES, Hello
 from fedbus.agents.core.client_protocol.rate_limits import TokenBucket
 from fedbus.agents.core.client_protocol.upload_rules import Progression
+from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.bus.schemas.values import Ref
 
 PUSHED_REMEMBERED = 4096
@@ -90,6 +91,12 @@ class ClientSession:
     def can_sum_classes(self) -> bool:
         """True if the client can send class sums."""
         return self.hello is not None and self.hello.class_sums
+
+    def readable(self, task: TaskAssigned) -> TaskAssigned:
+        """Return the task as this client can read it. Without weights, it counts each example once, in its label."""
+        if not task.weights or (self.hello is not None and self.hello.weights):
+            return task
+        return task.model_copy(update={"weights": ()})
 
     def is_barred_from(self, run: str) -> bool:
         """Return whether the client has refused the run, or has a token for another one."""

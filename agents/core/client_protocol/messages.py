@@ -100,6 +100,7 @@ class Hello(Frozen):
         False, "the client trains only its own examples: it gets places in rounds of visitors, and no other task"
     )
     class_sums: bool = optional(False, "the client can send class sums; other clients get no task of such a run")
+    weights: bool = optional(False, "the client applies a task's weights; other clients get the task without them")
 
 
 class Ready(Frozen):

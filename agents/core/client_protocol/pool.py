@@ -469,7 +469,7 @@ class TaskPool:
         for ref in self._runs.needed(task):
             if connection.claim_push(ref):
                 self._effects.add(PushObject(connection, ref))
-        self._effects.send(connection, Assignment(lease=lease.id, task=task))
+        self._effects.send(connection, Assignment(lease=lease.id, task=connection.readable(task)))
 
     # Time
 

@@ -31,13 +31,33 @@ _FEWEST_FOR_MARGIN = 20
 """Fewest degrees of freedom for a usable estimate of the margin between the classes."""
 _SMALLEST_SCALE = 0.05
 """Share of the usual scale that remains if the classes do not differ at all. It keeps the order of the scores."""
-_PRIOR_WEIGHT, _PRIOR_COUNT = 0.5, 5
-"""A logit gets this multiple of log(examples + count). The whole logarithm would favour frequent classes twice, because
-their directions are also more exact."""
+_PRIOR_COUNT = 5
+"""It is added to the examples of each class, so that a class without any can be predicted."""
 _LOG_DECIMALS = 3
 """So few decimals hide the differences between processors in ``log``."""
 _TINY = 1e-9
 """Less than this is rounding. A class without name and examples has no direction."""
+
+
+class Calibration(NamedTuple):
+    """The constants that depend on the kind of labels.
+
+    Attributes:
+        prior_weight: a logit gets this multiple of the logarithm of its class's frequency. The whole logarithm would
+            favour frequent classes twice, because their directions are also more exact.
+        shrinks_priors: whether that share shrinks with the scores, if the classes hardly differ.
+        least_unfitted: a lower limit of ``unfitted`` in ``_scales``.
+    """
+
+    prior_weight: float
+    shrinks_priors: bool
+    least_unfitted: float
+
+
+FOR_LABELS = Calibration(prior_weight=0.5, shrinks_priors=False, least_unfitted=_TINY)
+FOR_PROBABILITIES = Calibration(prior_weight=0.25, shrinks_priors=True, least_unfitted=0.25)
+"""A poor labeller favours some classes in all photos, so its frequencies must not outweigh the scores. Small weights
+also understate the degrees of freedom."""
 
 
 class _Directions(NamedTuple):
@@ -54,7 +74,7 @@ class _Directions(NamedTuple):
     absorbed: float
 
 
-def solve_head(total: ClassSums, vectors: int, names: Floats | None) -> Floats:
+def solve_head(total: ClassSums, vectors: int, names: Floats | None, calibration: Calibration = FOR_LABELS) -> Floats:
     """Return the weights [classes, features] that give logits for features of length 1. They include the biases.
 
     Args:
@@ -79,10 +99,12 @@ def solve_head(total: ClassSums, vectors: int, names: Floats | None) -> Floats:
     directions = _whitened(offsets, scatter)
 
     # Each class mean takes one degree of freedom from the scatter.
-    freedom = vectors - int(np.count_nonzero(counts))
-    scale = _scale(directions, scatter, counts, means - centre, freedom, has_names=names is not None)
+    freedom = max(vectors - int(np.count_nonzero(counts)), 0)
+    has_names = names is not None
+    usual, scale = _scales(directions, scatter, counts, means - centre, freedom, calibration, has_names=has_names)
     weights = scale * directions.weights
-    biases = _log_priors(counts) - applied(weights, centre)
+    prior_weight = calibration.prior_weight * (scale / usual if calibration.shrinks_priors else 1)
+    biases = prior_weight * _log_frequencies(counts) - applied(weights, centre)
     # The biases become a part of the weights. Every example's product with ``constant`` is about 1, so adding a bias
     # times ``constant`` to a class's weights adds about that bias to its logit. The predicted class then does not
     # depend on an example's length, and models without bias parameters work too.
@@ -117,17 +139,26 @@ def _whitened(offsets: Floats, scatter: Floats) -> _Directions:
     return _Directions(product(white / distances[:, None], factor), distances, absorbed)
 
 
-def _scale(
-    directions: _Directions, scatter: Floats, counts: Floats, means: Floats, freedom: int, *, has_names: bool
-) -> float:
-    """Return the factor that turns scores into logits. ``means`` are those of the classes, relative to the centre.
+def _scales(
+    directions: _Directions,
+    scatter: Floats,
+    counts: Floats,
+    means: Floats,
+    freedom: int,
+    calibration: Calibration,
+    *,
+    has_names: bool,
+) -> tuple[float, float]:
+    """Return the usual factor that turns scores into logits, and the one to use, which is less for similar classes.
+
+    ``means`` are those of the classes, relative to the centre.
 
     The examples in the sums fit the head better than new ones will. Their mean leverage corrects that, as in
     generalised cross-validation (Golub, Heath and Wahba 1979, Technometrics 21).
     The mean leverage is the absorbed share of ``freedom``, the scatter's degrees of freedom. ``unfitted`` is the rest.
     """
     classes = len(counts)
-    unfitted = max(1 - directions.absorbed / max(freedom, 1), _TINY)
+    unfitted = max(1 - directions.absorbed / max(freedom, 1), calibration.least_unfitted)
     # Estimate the variance of a new example's scores within its class. Only differences between the scores matter.
     contrasts = directions.weights - _mean_row(directions.weights)
     fitted_squares = max(dot(product(contrasts, scatter), contrasts), 0) / (classes - 1)
@@ -139,7 +170,7 @@ def _scale(
     certainty = evidence / (evidence + _EXAMPLES_FOR_HALF)
     usual = certainty * _LOGITS_PER_DEVIATION / math.sqrt(variance)
     if freedom < _FEWEST_FOR_MARGIN:
-        return usual
+        return usual, usual
 
     # The margin is how far an example's score for its own class exceeds its other scores on average. For normal scores,
     # the calibrated scale is margin / variance. If the classes hardly differ, that is below the usual one, and applies.
@@ -147,14 +178,14 @@ def _scale(
     fitted_margins = row_sums(contrasts * means) * classes / (classes - 1)
     optimism = (1 / unfitted - 1) / directions.distances
     margin = dot(fitted_margins - optimism, counts) / float(counts.sum())
-    return min(usual, max(margin / variance, _SMALLEST_SCALE * usual))
+    return usual, min(usual, max(margin / variance, _SMALLEST_SCALE * usual))
 
 
-def _log_priors(counts: Floats) -> Floats:
-    """Return what each class's frequency adds to its logit: more than 0 for a class with more examples than average."""
+def _log_frequencies(counts: Floats) -> Floats:
+    """Return the logarithm of each class's frequency: more than 0 for a class with more examples than average."""
     smoothed = counts + _PRIOR_COUNT
     logarithms: Floats = np.log(smoothed / smoothed.mean())
-    return _PRIOR_WEIGHT * logarithms.round(_LOG_DECIMALS)
+    return logarithms.round(_LOG_DECIMALS)
 
 
 def _mean_row(rows: Floats) -> Floats:

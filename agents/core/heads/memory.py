@@ -7,13 +7,14 @@ Recent parts are stored separately, so that the operator can take a round or a v
 from __future__ import annotations
 
 import io
+import math
 from dataclasses import dataclass, replace
 
 import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.fits.interface import Floats, Integers
-from fedbus.agents.core.heads.discriminant import solve_head
+from fedbus.agents.core.heads.discriminant import FOR_PROBABILITIES, solve_head
 from fedbus.agents.core.heads.gate import doubted
 from fedbus.agents.core.heads.parts import Parts, means_of, part_type, parts_of, sender_of, total_of
 from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape, lengths_of, unit_rows
@@ -92,13 +93,16 @@ class HeadMemory:
         is_trusted = self.parts["round"] == _TRUSTED_ROUND
         return replace(self, parts=self.parts[is_trusted | ~is_named])
 
-    def model(self, parameters: int) -> NDArray[np.float32]:
+    def model(self, parameters: int, *, may_have_weights: bool = False) -> NDArray[np.float32]:
         """Return the head as so many trainable parameters: its weights, and zeros for any biases.
+
+        Args:
+            may_have_weights: whether counts with fractions come from a labeller's probabilities.
 
         Raises:
             SingularError: a Gram matrix does not belong to its sums.
         """
-        weights, length = self._solved()
+        weights, length = self._solved(may_have_weights=may_have_weights)
         model = np.zeros(parameters, np.float32)
         # Adding to zeros, unlike assigning, turns -0.0 into 0.0, so that equal models have equal bytes.
         model[: weights.size] += (weights / length).ravel()
@@ -115,7 +119,7 @@ class HeadMemory:
             first_removable=self.first_removable,
         )
 
-    def _solved(self) -> tuple[Floats, float]:
+    def _solved(self, *, may_have_weights: bool = False) -> tuple[Floats, float]:
         """Return the head's weights for normalised features, and the typical L2 norm of the encoder's raw features.
 
         The model gets raw features, so ``model`` divides by that norm. It is the median norm of the class names if
@@ -131,7 +135,12 @@ class HeadMemory:
         if total.examples == 0:
             return np.zeros(self.shape), 1.0
         # Features are scaled to length 1 before they are summed. ``length`` is the sum of their lengths before that.
-        return solve_head(total, vectors, None), total.length / float(total.counts.sum())
+        length = total.length / float(total.counts.sum())
+        if may_have_weights and (total.counts % 1).any():
+            # Most parts have only a small fraction of an example.
+            vectors = self.merged_vectors + math.ceil(math.fsum(np.minimum(accepted["weight"], 1)))
+            return solve_head(total, vectors, None, FOR_PROBABILITIES), length
+        return solve_head(total, vectors, None), length
 
     def _within_limit(self) -> HeadMemory:
         """Merge as many of the oldest rounds as necessary."""

@@ -19,6 +19,8 @@ Parts = NDArray[np.void]
 """An array with the fields of ``part_type``."""
 _UNIT = 2**14
 """The integer that stands for 1 in a mean. Sums of products of such integers are exact for 30 million examples."""
+_WEIGHT_STEP = 1 / 256
+"""The weights of a labeller's probabilities are rounded up to this, so that those sums are exact for 130,000."""
 
 
 def part_type(features: int) -> np.dtype[np.void]:
@@ -56,9 +58,9 @@ def parts_of(sums: ClassSums, number: int, client: str = "") -> Parts:
     parts["round"] = number
     parts["sender"] = sender_of(client)
     parts["label"] = labels
-    parts["count"] = sums.counts[labels]
-    parts["weight"] = sums.counts[labels]
-    parts["length"] = sums.length / max(sums.examples, 1)
+    parts["count"] = np.rint(sums.counts[labels])
+    parts["weight"] = np.ceil(sums.counts[labels] / _WEIGHT_STEP) * _WEIGHT_STEP
+    parts["length"] = sums.length / (sums.counts.sum() or 1)
     parts["mean"] = np.rint(_UNIT * sums.by_class[labels] / sums.counts[labels, None])
     return parts
 

@@ -2,15 +2,23 @@
 
 from __future__ import annotations
 
+import base64
 import bisect
+import math
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+
+import numpy as np
+from numpy.typing import NDArray
 
 from fedbus.agents.core.labels.matching import LabelMatcher, Matched
+from fedbus.agents.core.labels.weights import MOST_CLASSES
 from fedbus.agents.core.schemas.events import ImagesLabelled, RunStarted
+from fedbus.agents.core.schemas.photo_labels import Answer, Weights
 from fedbus.agents.core.schemas.results import DroppedImage
 from fedbus.agents.core.schemas.run_config import OWN_LABELLER
 from fedbus.agents.core.schemas.run_dataset import UserShard
+from fedbus.bus.schemas.values import Ref
 
 _MAX_RAW_LABEL = 500
 """Most characters of a raw label that ``images.labelled`` can hold."""
@@ -18,6 +26,8 @@ MAX_DATA_BYTES = 318 * 1024
 """Maximum size of the data of ``images.labelled`` as JSON. Events may be larger, to have room for the envelope."""
 MAX_DROPPED = 1_000
 """Dropped images that ``images.labelled`` lists. Each takes up to 60 bytes without its raw label."""
+_STEPS = 1_000_000
+"""Probabilities are multiples of one in so many, which keeps their JSON short."""
 
 
 @dataclass(frozen=True)
@@ -25,22 +35,33 @@ class RawLabel:
     """A labeller's text for one image.
 
     ``failure`` is empty, or the reason why the image gets no label, whatever the text. An example is ``refused``.
+
+    A model on this machine also has the ``probabilities`` of its likeliest classes by name, and may have an
+    ``embedding`` of the image, as little-endian float16.
     """
 
     text: str | None
     failure: str = ""
     prompt_tokens: int = 0
     completion_tokens: int = 0
+    probabilities: tuple[tuple[str, float], ...] = field(default=(), compare=False)
+    embedding: bytes = field(default=b"", compare=False, repr=False)
 
 
 @dataclass(frozen=True)
 class UserLabels:
-    """One user's labels: a class index for each image, or None for those in ``dropped``."""
+    """One user's labels: a class index for each image, or None for those in ``dropped``.
+
+    ``answers`` are the labeller's own. ``combining.py`` adds a person's labels, and the ``weights``.
+    """
 
     labels: tuple[int | None, ...]
     dropped: tuple[DroppedImage, ...] = ()
     prompt_tokens: int = 0
     completion_tokens: int = 0
+    answers: tuple[Answer, ...] = field(default=(), compare=False, repr=False)
+    by_person: int = 0
+    weights: Weights = ()
 
 
 def settle(raw_labels: Sequence[RawLabel], matcher: LabelMatcher) -> UserLabels:
@@ -63,7 +84,29 @@ def settle(raw_labels: Sequence[RawLabel], matcher: LabelMatcher) -> UserLabels:
         tuple(dropped),
         prompt_tokens=sum(raw_label.prompt_tokens for raw_label in raw_labels),
         completion_tokens=sum(raw_label.completion_tokens for raw_label in raw_labels),
+        answers=tuple(_answer(raw_label, label, matcher) for raw_label, label in zip(raw_labels, labels, strict=True)),
     )
+
+
+def _answer(raw_label: RawLabel, label: int | None, matcher: LabelMatcher) -> Answer:
+    probabilities = []
+    for name, probability in raw_label.probabilities:
+        if isinstance(verdict := matcher.match(name), Matched):
+            probabilities.append((verdict.index, probability))
+    guess = label
+    if guess is None and probabilities:
+        guess, _ = probabilities[0]
+    embedding = base64.b64encode(raw_label.embedding).decode()
+    return Answer(guess=guess, probabilities=tuple(probabilities), embedding=embedding)
+
+
+def likeliest(names: Sequence[str], probabilities: NDArray[np.floating], least: float) -> RawLabel:
+    """Return the raw label for the probabilities of some classes. The best one needs to have the ``least``."""
+    order = np.argsort(-probabilities, kind="stable")[:MOST_CLASSES]
+    # Rounding down keeps their sum within 1.
+    listed = tuple((names[index], math.floor(probabilities[index] * _STEPS) / _STEPS) for index in order)
+    best = order[0]
+    return RawLabel(names[best], "" if probabilities[best] >= least else "unknown", probabilities=listed)
 
 
 def fitting(labelled: ImagesLabelled) -> ImagesLabelled:
@@ -121,6 +164,7 @@ def images_labelled(
     prompt_version: str | None = None,
     notice: str = "",
     own_name: str = "",
+    answers: Ref | None = None,
 ) -> ImagesLabelled:
     """Return the event that publishes a user's labels in this run.
 
@@ -128,6 +172,7 @@ def images_labelled(
         prompt_version: the version of the prompt, if a vision model gave the labels.
         notice: what the operator has to know about the labels.
         own_name: the name of an own labeller, if one gave the labels.
+        answers: the stored answers of the labeller.
     """
     spec = started.config.labelling
     model = spec.model if spec.provider in ("model", "openai") else None
@@ -143,4 +188,7 @@ def images_labelled(
         prompt_tokens=labels.prompt_tokens,
         completion_tokens=labels.completion_tokens,
         notice=notice,
+        by_person=labels.by_person,
+        answers=answers,
+        weights=labels.weights,
     )

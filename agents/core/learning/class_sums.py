@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -9,6 +10,7 @@ import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
 from fedbus.agents.core.learning.limits import FRACTION_BITS
+from fedbus.agents.core.schemas.photo_labels import WHOLE_WEIGHT
 from fedbus.bus.errors import FedbusError
 
 Floats = NDArray[np.float64]
@@ -42,7 +44,7 @@ class ClassSums:
     """Sums over the features of some examples, each scaled to length 1.
 
     Attributes:
-        counts: the number of examples in each class, [classes].
+        counts: the number of examples in each class, [classes]. With weights, it is their sum.
         by_class: the sum of each class, [classes, features].
         length: the sum of the lengths before the scaling.
         gram: the sum of the outer products, [features, features], or None. It is large, so only users with many
@@ -66,6 +68,15 @@ class ClassSums:
         return cls(counts, by_class, float(lengths_of(rows).sum()), units.T @ units if with_gram else None)
 
     @classmethod
+    def weighted(cls, features: ArrayLike, weights: Floats, *, with_gram: bool = False) -> ClassSums:
+        """Return the sums of examples that count in each class with a weight, [n, classes]."""
+        rows = np.asarray(features, np.float64)
+        units = unit_rows(rows)
+        totals = weights.sum(axis=1)
+        gram = units.T @ (units * totals[:, None]) if with_gram else None
+        return cls(weights.sum(axis=0), weights.T @ units, float(totals @ lengths_of(rows)), gram)
+
+    @classmethod
     def read(cls, values: Floats, shape: HeadShape) -> ClassSums:
         """Unpack the flat array that the method ``values`` returns. Its size shows whether it has a Gram matrix."""
         end = shape.sums(with_gram=False)
@@ -86,20 +97,21 @@ class ClassSums:
 
     @property
     def examples(self) -> int:
-        """The number of examples."""
-        return int(self.counts.sum())
+        """The number of examples. With weights, it is their sum, rounded up."""
+        return math.ceil(self.counts.sum())
 
-    def check(self, most_examples: int) -> None:
+    def check(self, most_examples: int, *, has_weights: bool = False) -> None:
         """Raise ImpossibleSumsError unless up to ``most_examples`` examples can have these sums.
 
         This limits a hostile client. Each example has length 1, so it adds at most 1 to the length of its class's sum
         and to any value of the Gram matrix.
         """
-        if (self.counts < 0).any() or (self.counts % 1).any() or self.examples > most_examples:
+        smallest_count = 1 / WHOLE_WEIGHT if has_weights else 1
+        if (self.counts < 0).any() or (self.counts % smallest_count).any() or self.examples > most_examples:
             raise ImpossibleSumsError(f"the counts of the classes are not those of up to {most_examples} examples")
         if (lengths_of(self.by_class) > _ROUNDING * self.counts).any():
             raise ImpossibleSumsError("the sum of a class is longer than its number of examples")
-        if not _SHORTEST * self.examples <= self.length <= _LONGEST * self.examples:
+        if not _SHORTEST * self.counts.sum() <= self.length <= _LONGEST * self.examples:
             raise ImpossibleSumsError(f"the mean length of the features is not from {_SHORTEST:g} to {_LONGEST:g}")
         if self.gram is not None and np.abs(self.gram).max() > _ROUNDING * self.examples:
             raise ImpossibleSumsError("a value of the Gram matrix is larger than the number of examples")

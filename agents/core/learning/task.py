@@ -16,6 +16,7 @@ from typing import Literal, NamedTuple, TypeVar
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.agents.core.labels.weights import as_matrix, weights_problem
 from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape
 from fedbus.agents.core.learning.encodings import encode_state, encode_update
 from fedbus.agents.core.learning.features import UserFeatures
@@ -214,7 +215,12 @@ def _class_sums(inputs: TaskInputs, predicted: Predicted, engine: Predictor) -> 
     with_gram = inputs.spec.sums == shape.sums(with_gram=True)
     if features.ndim != 2 or inputs.spec.sums != shape.sums(with_gram=with_gram):
         raise TaskInputError(f"the task asks for {inputs.spec.sums} sums, which do not fit the model's head")
-    return ClassSums.of(features, labels, classes, with_gram=with_gram).integers()
+    if not inputs.task.weights:
+        return ClassSums.of(features, labels, classes, with_gram=with_gram).integers()
+    if problem := weights_problem(inputs.task.weights, len(inputs.task.labels), classes):
+        raise TaskInputError(f"the task's {problem}")
+    weights = as_matrix(inputs.task.weights, classes)[predicted.chosen]
+    return ClassSums.weighted(features, weights, with_gram=with_gram).integers()
 
 
 def encode_upload(result: TaskResult, encoding: str) -> bytes:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator
 
+from fedbus.agents.core.labels.weights import weighs_labels
 from fedbus.agents.core.learning.class_sums import HeadShape
 from fedbus.agents.core.rounds.protected_settings import with_one_participation
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
@@ -85,7 +86,9 @@ def sums_in_update(config: RunConfig, shape: HeadShape) -> int:
 
     With many users, the server estimates the features' covariance from the users' class means, and needs no matrix.
     """
-    is_like_sites = config.users <= _MOST_LIKE_SITES and config.images_per_user > _MOST_EXAMPLES_OF_A_VISITOR
+    has_many_examples = config.images_per_user > _MOST_EXAMPLES_OF_A_VISITOR
+    # A run with a labeller is for a good model, and does not rehearse one with visitors.
+    is_like_sites = config.users <= _MOST_LIKE_SITES and (has_many_examples or weighs_labels(config))
     with_gram = bool(config.sites) or (is_like_sites and not config.visitors)
     return shape.sums(with_gram=with_gram)
 

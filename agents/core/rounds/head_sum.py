@@ -16,6 +16,7 @@ from fedbus.agents.core.fits.interface import UNIT
 from fedbus.agents.core.heads.gate import with_limited_weight
 from fedbus.agents.core.heads.memory import HeadMemory
 from fedbus.agents.core.heads.parts import Parts, parts_of
+from fedbus.agents.core.labels.weights import weighs_labels
 from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape, ImpossibleSumsError
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.rounds.integer_sum import IntegerSum, MaskedIntegerSum
@@ -45,7 +46,7 @@ class HeadSum(IntegerSum):
         try:
             if self.added:
                 memory = self._remember(memory, helper_sums)
-            model = memory.model(self._parameters)
+            model = memory.model(self._parameters, may_have_weights=weighs_labels(self._config))
         except (ImpossibleSumsError, SingularError) as error:
             raise UnusableSumError("a client has sent class sums that no examples can have") from error
         return AggregatedModel(model, memory.to_bytes(), head=memory.counts)
@@ -53,7 +54,7 @@ class HeadSum(IntegerSum):
     def _remember(self, memory: HeadMemory, helper_sums: Sequence[Buffer]) -> HeadMemory:
         """Return the memory with the round's sums. Raise ImpossibleSumsError if their total is impossible."""
         total = ClassSums.read(self._integers(helper_sums) / UNIT, memory.shape)
-        total.check(len(self.added) * self._config.max_own_examples)
+        total.check(len(self.added) * self._config.max_own_examples, has_weights=weighs_labels(self._config))
         if total.gram is not None:
             # Users with many examples also send the Gram matrix of their features. Parts cannot hold such a matrix, so
             # the total is merged into the memory, and cannot be taken out later.
@@ -81,7 +82,7 @@ class PlainHeadSum(HeadSum):
         if head is None:
             raise ObjectMissingError("the start of the run does not describe its head")
         sums = ClassSums.read(np.frombuffer(data, "<i8") / UNIT, HeadShape(head.classes, head.features))
-        sums.check(update.metrics.examples)
+        sums.check(update.metrics.examples, has_weights=weighs_labels(self._config))
         super().add(pending, data)
         sender = self._config.population.sender_of(update.user, update.client)
         parts = parts_of(sums, self._state.round, sender)

@@ -477,6 +477,7 @@ class RunState:
             epochs=epochs,
             state=self.states.of(user),
             holder=self._holders.get(user),
+            weights=labelled.weights if labelled else (),
         )
 
     def _seed(self, user: str, number: int) -> int:

@@ -36,9 +36,11 @@ def with_task_labels(started: RunStarted, labelled: ImagesLabelled) -> ImagesLab
     labels = labelled.labels
     if labelled.user in started.attackers:
         labels = _hostile_labels(started, labelled.user, labels)
+    # The weights would count a hostile user's examples in their original classes.
+    weights = labelled.weights if labels == labelled.labels else ()
     if excluded := held_back(started.config, labelled.user, labelled.labels):
         labels = tuple(None if index in excluded else label for index, label in enumerate(labels))
-    return labelled if labels == labelled.labels else labelled.model_copy(update={"labels": labels})
+    return labelled if labels == labelled.labels else labelled.model_copy(update={"labels": labels, "weights": weights})
 
 
 def _hostile_labels(started: RunStarted, user: str, labels: tuple[int | None, ...]) -> tuple[int | None, ...]:

@@ -17,6 +17,7 @@ from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION
 from fedbus.agents.core.schemas.engine_kinds import EngineKind, kind_of
 from fedbus.agents.core.schemas.fits import MAX_SUMS, Calibration, FitAnswer, FitProgress, RowsDescription
 from fedbus.agents.core.schemas.manifest_files import ManifestFiles
+from fedbus.agents.core.schemas.photo_labels import Weights
 from fedbus.agents.core.schemas.protection import MAX_BAD_SEALS, RoundPrivacy, RoundProtection, Seals, SignedStatement
 from fedbus.agents.core.schemas.real_users import DOUBTS, PROBLEMS, ColumnName, Doubt, Problem, SiteState, UserSums
 from fedbus.agents.core.schemas.results import (
@@ -183,11 +184,13 @@ class ImagesLabelled(Payload):
     completion_tokens: int = Field(default=0, ge=0, description="tokens that the model generated for this user")
     notice: ShortText = optional("", "for the operator, if the image classifier knows only some of the classes")
     by_person: Count = optional(0, "number of the labels that a person has given, in place of the labeller's")
-    opinions: Annotated[Ref | None, BULK] = optional(
-        None, "only for photos: JSON object (Opinions) with the labeller's guess, its probability and its doubt"
+    answers: Annotated[Ref | None, BULK] = optional(
+        None, "only for photos: JSON object (Answers) with the labeller's own guesses and probabilities"
     )
-    weights: Annotated[Ref | None, BULK] = optional(
-        None, "only with class sums: how much each example counts in each class; null: once, in that of its label"
+    weights: Weights = optional(
+        (),
+        "only with class sums: for each example, pairs of a class index and of how much it counts in that class, in "
+        "8,192ths; empty: each example counts once, in the class of its label",
     )
 
 
@@ -347,7 +350,7 @@ class TaskAssigned(UserPayload):
         None,
         "ID of the token whose client has the user's examples, or site-NAME; only it gets the task; null: any client",
     )
-    weights: Annotated[Ref | None, BULK] = optional(None, "those of the user's labels, if images.labelled has any")
+    weights: Weights = optional((), "as in images.labelled; a client gets them only if its hello has weights")
 
 
 class TaskDropped(UserPayload):

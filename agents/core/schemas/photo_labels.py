@@ -2,14 +2,26 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+import base64
+from typing import Annotated, Self
 
-from pydantic import Field
+import numpy as np
+from numpy.typing import NDArray
+from pydantic import Field, model_validator
 
-from fedbus.bus.schemas.values import MAX_CLASSES, MAX_EXAMPLES_PER_USER, Frozen
+from fedbus.bus.schemas.values import MAX_CLASSES, MAX_EXAMPLES_PER_USER, Frozen, optional
 
 ClassIndex = Annotated[int, Field(ge=0, lt=MAX_CLASSES)]
 Share = Annotated[float, Field(ge=0, le=1)]
+WHOLE_WEIGHT = 8_192
+"""The weight of an example that counts once. A power of two keeps sums of weights exact.
+
+The steps are fine, because a labeller that overlooks a class still ranks the photos by its small probability."""
+MAX_WEIGHTS = 10_000
+"""Most weights of one user's examples, so that they fit into an event beside the labels."""
+Weight = Annotated[int, Field(ge=1, le=WHOLE_WEIGHT)]
+Weights = Annotated[tuple[tuple[tuple[ClassIndex, Weight], ...], ...], Field(max_length=MAX_WEIGHTS)]
+"""For each example, pairs of a class and of the example's weight in it. Empty if each counts once, in its label."""
 
 
 class UserPhotos(Frozen):
@@ -19,17 +31,31 @@ class UserPhotos(Frozen):
     true_labels: tuple[ClassIndex | None, ...] = Field(
         max_length=MAX_EXAMPLES_PER_USER, description="the class that a person has given; null if there is none"
     )
+    reviewed: tuple[int, ...] = Field(
+        default=(), description="indices of those true labels that come from a review, and so are no random sample"
+    )
+
+    @model_validator(mode="after")
+    def _has_all_labels(self) -> Self:
+        if len(self.true_labels) != len(self.files):
+            raise ValueError("true_labels needs a value for each file")
+        return self
 
 
-class Opinion(Frozen):
+class Answer(Frozen):
     """What the labeller has found for one photo, whether or not a person has labelled it."""
 
     guess: ClassIndex | None = Field(description="its best class, also if it is unsure; null if it has named none")
-    probability: Share | None = Field(description="of that class; null if the labeller has no probabilities")
-    doubt: Share | None = Field(description="the higher, the likelier is a wrong label; null without probabilities")
+    probabilities: tuple[tuple[ClassIndex, Share], ...] = optional((), "of its likeliest classes, if it has any")
+    embedding: str = optional("", "of the photo, as little-endian float16 in base64, if it has one")
+
+    @property
+    def vector(self) -> NDArray[np.float16]:
+        """The values of the embedding."""
+        return np.frombuffer(base64.b64decode(self.embedding), "<f2")
 
 
-class Opinions(Frozen):
-    """The labeller's opinions on a user's photos, in the order of the user's examples."""
+class Answers(Frozen):
+    """The labeller's answers for a user's photos, in the order of the user's examples."""
 
-    photos: tuple[Opinion, ...] = Field(max_length=MAX_EXAMPLES_PER_USER)
+    photos: tuple[Answer, ...] = Field(max_length=MAX_EXAMPLES_PER_USER)

@@ -167,6 +167,7 @@ export class Connection implements UploadChannel {
       methods: true,
       protection: true,
       class_sums: true,
+      weights: true,
       ...(options.isVisitor && { visitor: true }),
     };
     // With a list of names, `stringify` writes only those fields.

@@ -3,11 +3,16 @@
  * of the values.
  */
 import { CheckError } from '../schemas/checks';
+import { WHOLE_WEIGHT } from '../schemas/generated/constants';
+import type { Task } from '../schemas/generated/protocol';
 import type { Engine } from './engine';
 import { Features } from './features';
 import type { TaskType } from './kind';
 import { selectExamples } from './selection';
 import type { OnProgress, TaskInputs, TaskResult } from './task';
+
+/** Pairs of a class and of one example's weight in it. */
+type Weights = Task['weights'][number];
 
 /** Sums over examples. An example's direction is its feature vector, scaled to length 1. */
 export class ClassSums {
@@ -45,24 +50,29 @@ export class ClassSums {
     return this.#gram.length > 0;
   }
 
-  /** Add one example. Throws CheckError if the head does not have its class. */
-  add(features: Float32Array, label: number): void {
-    if (this.#counts[label] === undefined) throw new CheckError(`task: the model has no class ${label}`);
+  /** Add one example to its classes. Throws CheckError if the head lacks one of them. */
+  add(features: Float32Array, weights: Weights): void {
     const length = Math.sqrt(features.reduce((sum, value) => sum + value * value, 0));
     const direction = Float64Array.from(features, (value) => (length === 0 ? 0 : value / length));
-    this.#counts[label] += 1;
-    this.#length[0]! += length;
-    const ofClass = this.#directions.subarray(label * this.width);
-    for (let index = 0; index < this.width; index++) ofClass[index]! += direction[index]!;
-    if (this.hasGram) this.#addProducts(direction);
+    let total = 0;
+    for (const [label, weight] of weights) {
+      if (this.#counts[label] === undefined) throw new CheckError(`task: the model has no class ${label}`);
+      const share = weight / WHOLE_WEIGHT;
+      total += share;
+      this.#counts[label] += share;
+      const ofClass = this.#directions.subarray(label * this.width);
+      for (let index = 0; index < this.width; index++) ofClass[index]! += share * direction[index]!;
+    }
+    this.#length[0]! += total * length;
+    if (this.hasGram) this.#addProducts(direction, total);
   }
 
-  /** Add the outer product of a direction with itself to the Gram matrix. */
-  #addProducts(direction: Float64Array): void {
+  /** Add the outer product of a direction with itself to the Gram matrix, `share` times. */
+  #addProducts(direction: Float64Array, share: number): void {
     const gram = this.#gram;
     let offset = 0;
     for (let row = 0; row < direction.length; row++) {
-      const factor = direction[row]!;
+      const factor = share * direction[row]!;
       for (let column = row; column < direction.length; column++) gram[offset++]! += factor * direction[column]!;
     }
   }
@@ -98,7 +108,8 @@ export async function sumClasses(
     sums ??= emptySums(inputs, outputs.length / labels.length, width);
     for (const [index, label] of labels.entries()) {
       if (label === null) continue;
-      sums.add(features.subarray(index * width, (index + 1) * width), label);
+      const weights = task.weights[start + index] ?? [[label, WHOLE_WEIGHT]];
+      sums.add(features.subarray(index * width, (index + 1) * width), weights);
       counts.trained_images += 1;
     }
     const predicted = taskType.predictions(outputs, labels.length);

@@ -132,7 +132,7 @@ export class TaskRunner {
     const shard = own === null ? { ...taskType.decode(usersShard!), id } : this.#shardOf(own, round);
     const state =
       task.state === null ? null : readVector(await this.objects.get(task.state), base.length, "the user's state");
-    const trainedTask = own === null ? task : { ...task, labels: own.labels };
+    const trainedTask = own === null ? task : { ...task, labels: own.labels, weights: [] };
     const { select } = spec;
     this.emit({
       type: 'started',

@@ -77,6 +77,7 @@ const assign = (lease: string): void =>
       epochs: null,
       state: null,
       holder: null,
+      weights: [],
     },
   });
 

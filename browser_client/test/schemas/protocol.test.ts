@@ -20,7 +20,7 @@ const assignment = samples.server.find(({ type }) => type === 'assignment')!;
 
 describe('protocol', () => {
   test.each(samples.server)('parses $type as the gateway writes it', (sample) => {
-    const task = { epochs: null, state: null, holder: null, ...(sample.task as object) };
+    const task = { epochs: null, state: null, holder: null, weights: [], ...(sample.task as object) };
     expect({ ...sample, task }).toMatchObject(
       parseServerMessage(JSON.stringify(sample)) as unknown as Record<string, unknown>,
     );

@@ -58,6 +58,7 @@ async function train(
     epochs,
     state: null,
     holder: null,
+    weights: [],
   };
   const shard = KIND.decode(shardWith('vectors', 'F32', [examples, 1], new Uint8Array(4 * examples)));
   const plain = { learning_rate: RATE, augmentations: 0, batch_size: 1, epochs: 1, kind: 'vectors' };

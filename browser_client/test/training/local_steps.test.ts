@@ -70,6 +70,7 @@ describe('the methods of clients compute the same bits as in Python', () => {
       spec: ref,
       state: null,
       holder: null,
+      weights: [],
       ...example.task,
     };
     const engine = new EngineWithTargets(floats(example.targets));

@@ -164,6 +164,7 @@ class Setup {
       epochs: null,
       state: null,
       holder: null,
+      weights: [],
     };
   }
 

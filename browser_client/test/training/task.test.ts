@@ -73,6 +73,7 @@ async function run(
     epochs: null,
     state: null,
     holder: null,
+    weights: [],
   };
   const shard = KIND.decode(shardOf(IMAGES));
   const inputs = { task, spec: { ...SPEC, augmentations: 2, ...changes }, shard, base: BASE, keptValues, ...more };

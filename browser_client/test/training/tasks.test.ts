@@ -67,6 +67,7 @@ describe('a task has the same steps as in Python', () => {
       epochs: null,
       state: null,
       holder: null,
+      weights: [],
     };
     const engine = new RecordingEngine(floats(example.outputs));
     const progress: TaskProgress[] = [];

@@ -76,7 +76,7 @@ _FACTS: dict[type[Payload], tuple[_Fact, ...]] = {
     TaskAssigned: (
         _Fact(
             "labels",
-            lambda task: (task.shard, task.labels),
+            lambda task: (task.shard, task.labels, task.weights),
             "the task of {event.user} has other examples or labels than follow from those of the labeller",
         ),
     ),

@@ -14,6 +14,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from fedbus.agents.core.labels.weights import weighs_labels
 from fedbus.agents.core.rounds.settings import check_settings
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
@@ -179,6 +180,10 @@ def with_digest(run: PlannedRun) -> PlannedRun:
         parts["results"] = RESULTS
     if labels := _labels_of(config):
         parts["labels"] = labels
+    if sources.true_labels:
+        parts["true_labels"] = sources.true_labels
+    if weighs_labels(config):
+        parts["weights"] = True
     if code := sources.code:
         # The user's own code trains. Its files, the file of its first model and its interpreter all affect the result.
         files = {name: hashlib.sha256(content).hexdigest() for name, content in code.source.files.items()}

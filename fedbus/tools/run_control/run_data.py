@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from fedbus.agents.core.rounds.model_requirements import check_methods
@@ -14,7 +14,7 @@ from fedbus.agents.runtime.location import read_edge
 from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
 from fedbus.bus.schemas.values import MAX_USERS
 from fedbus.data.dataset import USERS, Dataset, load_dataset
-from fedbus.data.partition import partition
+from fedbus.data.partition import including, partition
 from fedbus.data.true_classes import has_true_classes
 from fedbus.data.unseen_things import unseen_photos
 from fedbus.tools.run_control.data_checks import (
@@ -25,11 +25,12 @@ from fedbus.tools.run_control.data_checks import (
     check_labelled,
     check_schema,
 )
+from fedbus.tools.run_control.data_defaults import users_in
 from fedbus.tools.run_control.data_findings import doubtful_findings
 from fedbus.tools.run_control.manifest_cache import manifest_in
 
 if TYPE_CHECKING:
-    from fedbus.tools.run_control.run_sources import RunSources
+    from fedbus.tools.run_control.run_sources import RunSources, TrueLabel
 
 
 @dataclass(frozen=True)
@@ -45,7 +46,7 @@ class ReadData:
         true_classes: whether the run has a labeller, but the held-out photos have the classes of their folders.
         keeps_predictions: whether evaluations store each held-out photo's prediction, for the photos of the report.
         has_labelled_photos: whether the examples are photos, and a labeller labels them.
-        true_labels: the classes that a person has given some of these photos, by their indices in ``users``.
+        true_labels: the classes that a person has given some of these photos.
     """
 
     users: Dataset
@@ -57,7 +58,7 @@ class ReadData:
     true_classes: bool = False
     keeps_predictions: bool = False
     has_labelled_photos: bool = False
-    true_labels: Mapping[int, int] = field(default_factory=dict)
+    true_labels: tuple[TrueLabel, ...] = ()
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -142,6 +143,8 @@ def read_data(
     owned: Sequence[Sequence[int]] = []
     if simulated:
         owned = partition(users, simulated, config.images_per_user, sources.partition, seed=config.seed)
+        if not users_in(users.manifest):
+            owned = including(owned, [true.photo for true in sources.true_labels])
 
     check_labelled(held_out, evaluated_on, range(len(held_out)), "evaluation needs")
     has_labeller = config.labelling.provider != "truth"
@@ -168,6 +171,7 @@ def read_data(
         true_classes=is_own_labeller or (has_labeller and has_true_classes(held_out.manifest)),
         keeps_predictions=has_labeller,
         has_labelled_photos=has_labeller and users.manifest.image is not None,
+        true_labels=sources.true_labels,
     )
 
 

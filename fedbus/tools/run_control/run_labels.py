@@ -2,19 +2,33 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
+from itertools import islice
 from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.agents.core.labels.doubt import doubts_of
 from fedbus.agents.core.schemas.events import ImagesLabelled, RunStarted
-from fedbus.agents.core.schemas.photo_labels import Opinion, Opinions, UserPhotos
+from fedbus.agents.core.schemas.photo_labels import Answer, Answers, UserPhotos
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.bus.interface import EventBus, stored_events
 from fedbus.bus.recording.documents import read_document
 from fedbus.bus.schemas.subjects import filter_of
 from fedbus.data.user_dataset import decode_examples
+
+
+class Opinion(NamedTuple):
+    """The labeller's best class for a photo, even if it is unsure, or a person has chosen another.
+
+    Its ``probability`` and the result of ``doubts_of`` are None if the labeller has no probabilities.
+    """
+
+    guess: int | None
+    probability: float | None
+    doubt: float | None
 
 
 class LabelledPhoto(NamedTuple):
@@ -34,28 +48,45 @@ class LabelledPhoto(NamedTuple):
     opinion: Opinion
 
 
+class _LabelledUser(NamedTuple):
+    event: ImagesLabelled
+    photos: UserPhotos
+    answers: tuple[Answer, ...]
+
+
 async def labelled_photos(bus: EventBus, started: RunStarted, dataset: RunDataset) -> AsyncIterator[LabelledPhoto]:
     """Yield the photos that have been labelled so far. Only runs whose dataset has a ``name`` know their files.
 
     Raises:
         ObjectMissingError: the photos were deleted, or are not in the recording.
     """
-    users = {user.user: user for user in dataset.users}
+    users = [user async for user in _labelled_users(bus, started, dataset)]
+    answers = [answer for user in users for answer in user.answers]
+    true_labels = [label for user in users for label in user.photos.true_labels]
+    doubts = iter(await asyncio.to_thread(doubts_of, answers, true_labels, len(dataset.classes)))
+    for user in users:
+        images, _ = decode_examples(await bus.objects.get(user.event.shard))
+        for index, doubt in enumerate(islice(doubts, len(images))):
+            label = user.event.labels[index]
+            answer = user.answers[index]
+            probability = next((share for of_class, share in answer.probabilities if of_class == answer.guess), None)
+            is_by_person = label is not None and label == user.photos.true_labels[index]
+            opinion = Opinion(answer.guess, probability, doubt)
+            yield LabelledPhoto(user.photos.files[index], images[index], label, is_by_person, opinion)
+
+
+async def _labelled_users(bus: EventBus, started: RunStarted, dataset: RunDataset) -> AsyncIterator[_LabelledUser]:
+    photos_of = {user.user: user.photos for user in dataset.users}
     async for stored in stored_events(bus, filter_of(ImagesLabelled, run=started.run)):
-        labelled = stored.event.data
-        assert isinstance(labelled, ImagesLabelled)
-        user = users.pop(labelled.user, None)
-        if user is None or user.photos is None:
-            continue
-        photos = await read_document(bus, user.photos, UserPhotos)
-        images, _ = decode_examples(await bus.objects.get(user.examples))
-        opinions = await _opinions(bus, labelled)
-        for index, label in enumerate(labelled.labels):
-            is_by_person = label is not None and label == photos.true_labels[index]
-            yield LabelledPhoto(photos.files[index], images[index], label, is_by_person, opinions[index])
+        event = stored.event.data
+        assert isinstance(event, ImagesLabelled)
+        # Only the first labels of a user count.
+        photos = photos_of.pop(event.user, None)
+        if photos is not None:
+            yield _LabelledUser(event, await read_document(bus, photos, UserPhotos), await _answers(bus, event))
 
 
-async def _opinions(bus: EventBus, labelled: ImagesLabelled) -> tuple[Opinion, ...]:
-    if labelled.opinions is None:
-        return tuple(Opinion(guess=label, probability=None, doubt=None) for label in labelled.labels)
-    return (await read_document(bus, labelled.opinions, Opinions)).photos
+async def _answers(bus: EventBus, event: ImagesLabelled) -> tuple[Answer, ...]:
+    if event.answers is None:
+        return tuple(Answer(guess=label) for label in event.labels)
+    return (await read_document(bus, event.answers, Answers)).photos

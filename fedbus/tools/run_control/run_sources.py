@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from pydantic import BaseModel, ConfigDict, Field
 
@@ -21,6 +21,14 @@ from fedbus.artifacts.code_manifest import AnyManifest
 from fedbus.bus.schemas.values import ObjectName, Ref
 from fedbus.data.dataset import HELD_OUT, Dataset
 from fedbus.tools.own_code.simulated import OwnCode
+
+
+class TrueLabel(NamedTuple):
+    """The class that a person has given a photo of the users, by indices. Unless it ``is_reviewed``, a folder did."""
+
+    photo: int
+    label: int
+    is_reviewed: bool
 
 
 @dataclass(frozen=True)
@@ -36,6 +44,7 @@ class RunSources:
         edges: files ``site.json`` that describe edges. Their users also take part, and count in ``RunConfig.users``.
         code: the Python code of ``--code``, with which a simulation trains. If it defines the model, ``artifacts`` is
             not used.
+        true_labels: those that replace the labels of the run's labeller.
     """
 
     artifacts: Path = DEFAULT_ARTIFACTS
@@ -45,6 +54,7 @@ class RunSources:
     edges: tuple[Path, ...] = ()
 
     code: OwnCode | None = None
+    true_labels: tuple[TrueLabel, ...] = ()
 
     @property
     def datasets(self) -> tuple[Path, ...]:

@@ -280,12 +280,19 @@ async def _put_photos(bus: EventBus, read: ReadData) -> Sequence[Ref | None]:
     if not read.has_labelled_photos:
         return [None] * len(read.owned)
     entries = read.users.manifest.entries
-    documents = []
-    for indices in read.owned:
-        files = tuple(entries[index].source for index in indices)
-        true_labels = tuple(map(read.true_labels.get, indices))
-        documents.append(UserPhotos(files=files, true_labels=true_labels).model_dump_json().encode())
-    return [await bus.objects.put(document, media_type=JSON_TYPE) for document in documents]
+    labels = {true.photo: true.label for true in read.true_labels}
+    reviewed = {true.photo for true in read.true_labels if true.is_reviewed}
+
+    async def put(indices: Sequence[int]) -> Ref:
+        photos = UserPhotos(
+            files=tuple(entries[index].source for index in indices),
+            true_labels=tuple(map(labels.get, indices)),
+            reviewed=tuple(position for position, index in enumerate(indices) if index in reviewed),
+        )
+        # Every viewer of the run could read a document.
+        return await bus.objects.put(photos.model_dump_json().encode())
+
+    return await in_parallel(put, read.owned)
 
 
 async def put_with_states(

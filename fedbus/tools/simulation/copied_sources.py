@@ -58,6 +58,7 @@ async def copy_sources(bus: EventBus, sources: RunObjects | DataForModel, folder
         await copy((document.held_out, document.truth))
         # If a simulated attack has changed a user's examples, `clean` has the originals.
         await copy(user.clean or user.shard for user in document.users)
+        await copy(user.photos for user in document.users)
         await copy(user.state for user in document.users)
         if sources.forked_from is not None:
             # A fork continues the earlier run, so it also needs the strategy's state.

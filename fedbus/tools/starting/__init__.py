@@ -9,8 +9,8 @@ Open ``preparer.py`` first, which lists the steps.
 
 - Shared by all kinds: ``request``, ``run_kind``, ``workspace`` and ``listener``.
 - Data on the server: ``server_run``, ``server_data`` and ``raw_sources``.
-- Labels and classes: ``photo_labels``, ``labeller_ahead``, ``held_out_features``, ``own_classes`` and
-  ``given_classes``.
+- Labels and classes: ``photo_labels``, ``true_labels``, ``labeller_ahead``, ``held_out_features``, ``own_classes``
+  and ``given_classes``.
 - Sites and visitors: ``site_run``, ``site_model``, ``visitor_run`` and ``labelled_files``.
 - Ways to train: ``fit_run``, ``plan_run``, ``code_run``, ``code_settings`` and ``recommended``.
 """

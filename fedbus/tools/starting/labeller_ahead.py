@@ -26,6 +26,7 @@ from fedbus.artifacts.model_input import ModelInput, read_model_input
 from fedbus.bus.process.children import die_with_parent
 from fedbus.bus.schemas.values import Frozen
 from fedbus.data.errors import ImageFileError
+from fedbus.data.image_format import Resizing
 from fedbus.data.image_processors import FILE_NAME
 from fedbus.data.images.decoding import read_image
 from fedbus.data.images.recognising import image_suffixes
@@ -81,7 +82,7 @@ def _images(folder: Path, expected: ModelInput) -> Iterator[NDArray[np.uint8]]:
     for path in sorted(folder.rglob("*")):
         if path.suffix.lower() in image_suffixes() and path.is_file():
             with suppress(ImageFileError):
-                yield read_image(path, expected.image, expected.resizing)
+                yield read_image(path, expected.image, Resizing())
 
 
 if __name__ == "__main__":

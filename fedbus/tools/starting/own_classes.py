@@ -18,7 +18,7 @@ from fedbus.artifacts.manifest import load_manifest
 from fedbus.data.class_descriptions import DescribedClasses
 from fedbus.data.class_names import as_given, lookup_key
 from fedbus.data.errors import ClassNamesError, PreparationError
-from fedbus.data.wording import Note, quoted
+from fedbus.data.wording import Note, number_of, quoted
 from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.tools.run_control.resolving import resolve_and_check, sources_in
 from fedbus.tools.starting.fit_run import names_fit
@@ -127,6 +127,10 @@ def with_strategy(request: RunRequest, note: Note) -> RunRequest:
         note(f"clients train the head with `strategy=fedavg`, because {obstacle}")
         return request
     note(f"own classes use {OPTION}, which learns them from one pass over the photos")
+    rounds = request.draft.get(fields.ROUNDS)
+    needed = resolve_and_check(proposed.draft, request.folder, request.origin).config.rounds
+    if rounds is not None and rounds > needed:
+        note(f"the run ends after {number_of(needed, 'rounds')}, because `rounds={rounds}` would give the same model")
     return proposed
 
 
@@ -143,7 +147,4 @@ def _obstacle(request: RunRequest) -> str:
         head_shape(config, manifest)
     except (SettingsConflictError, ProtectionConflictError, NoLinearHeadError) as error:
         return error.message
-    rounds = draft.get(fields.ROUNDS)
-    if rounds is not None and rounds > config.rounds:
-        return f"{OPTION} has no use for `rounds={rounds}`"
     return ""

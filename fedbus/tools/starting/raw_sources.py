@@ -68,7 +68,7 @@ def prepare_raw(
     """
     artifacts = None
     if model is not None and classes is not None:
-        artifacts = _build(model, classes, listener, has_texts=False)
+        artifacts = _build(model, classes, listener, has_texts=False, has_labeller=True)
         preparation = replace(preparation, known_classes=classes.names)
     elif model is not None:
         artifacts = _build_for(preparation, model, listener, has_labels=has_labels)
@@ -113,15 +113,28 @@ def _build_for(preparation: Preparation, model: str, listener: PreparationListen
         if source.is_dir() and not has_texts:
             hint = "leave out `sources.model` for other data"
             raise PreparationError(f"{source} has no photos, and no texts with labels", hint=hint)
-    return _build(model, classes or None, listener, has_texts=has_texts)
+    return _build(model, classes or None, listener, has_texts=has_texts, has_labeller=not has_labels)
 
 
 def _build(
-    model: str, classes: Sequence[str] | DescribedClasses | None, listener: PreparationListener, *, has_texts: bool
+    model: str,
+    classes: Sequence[str] | DescribedClasses | None,
+    listener: PreparationListener,
+    *,
+    has_texts: bool,
+    has_labeller: bool,
 ) -> Path:
     """Return the artifacts of a pretrained model. Without classes, it keeps its own head."""
     with listener.building() as stage:
-        artifacts = build_pretrained(model, classes, report=listener.note, stage=stage, takes_texts=has_texts)
+        # A labeller sees the model's images. A crop could hide the very thing that it has to name.
+        artifacts = build_pretrained(
+            model,
+            classes,
+            report=listener.note,
+            stage=stage,
+            takes_texts=has_texts,
+            whole_photos=has_labeller and not has_texts,
+        )
     check_input(model, artifacts, has_texts=has_texts)
     return artifacts
 

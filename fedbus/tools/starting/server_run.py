@@ -20,6 +20,7 @@ from fedbus.tools.starting.recommended import recommended_settings
 from fedbus.tools.starting.request import RunRequest
 from fedbus.tools.starting.run_kind import RunKind
 from fedbus.tools.starting.server_data import ServerData
+from fedbus.tools.starting.true_labels import with_true_labels
 from fedbus.tools.starting.workspace import Workspace
 
 
@@ -56,7 +57,7 @@ class RunOnServer(RunKind):
 
         resolver = resolve_and_check if request.conventions.stores_defaults else resolve
         run = resolver(request.draft, request.folder, request.origin)
-        return with_code(run, code) if code else run
+        return with_code(run, code) if code else with_true_labels(run, self._workspace.note_once)
 
     def label(self, run: PreparedRun) -> None:
         """Label the held-out examples as the run's settings say, if ``prepare`` has converted them without labels."""

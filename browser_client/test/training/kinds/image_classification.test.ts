@@ -31,6 +31,7 @@ const TASK: Task = {
   epochs: null,
   state: null,
   holder: null,
+  weights: [],
 };
 const kind = taskTypeOf({ kind: 'image-classification' })(MODEL);
 

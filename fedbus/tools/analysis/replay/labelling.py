@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from fedbus.agents.core.labels.errors import LabellingError
 from fedbus.agents.core.labels.labels import UserLabels, images_labelled, reconstruct_raw_labels, settle
 from fedbus.agents.core.labels.matching import LabelMatcher
@@ -56,8 +58,11 @@ class LabellerReplay:
         except LabellingError as error:
             outcome.differ(stored.sequence, "labeller", what, data, error.message)
             return
-        # The prompt's version and the notice come from the provider, which is not called, so they are taken over.
-        expected = images_labelled(self._started, user, labels, prompt_version=data.prompt_version, notice=data.notice)
+        # The provider is not called, so all else that comes from it is taken over.
+        labels = replace(labels, by_person=data.by_person, weights=data.weights)
+        expected = images_labelled(
+            self._started, user, labels, prompt_version=data.prompt_version, notice=data.notice, answers=data.answers
+        )
         for field in ImagesLabelled.model_fields:
             recorded = getattr(data, field)
             replayed = getattr(expected, field)
