@@ -112,6 +112,9 @@ function Summary({ session: { counts, review, view, shown } }: { session: Sessio
       <h2>
         <bdi>{titleOf(view)}</bdi> <small>{quantity(shown.length, 'photos')}</small>
       </h2>
+      <small class="source">
+        <code>{review.file}</code> from <bdi>{review.run}</bdi>
+      </small>
       <p class="lead" id="progress">
         {counts.checked === 0 ? (
           'Confirm or correct labels, and then run the same command again.'
@@ -123,10 +126,6 @@ function Summary({ session: { counts, review, view, shown } }: { session: Sessio
             Run the same command again to train with them.
           </>
         )}
-        <span class="wide">
-          {' '}
-          The labels are from <bdi>{review.run}</bdi>, in <code>{review.file}</code>.
-        </span>
       </p>
     </div>
   );

@@ -112,7 +112,6 @@ function Tile({ session, position, place, onEnlarge }: TileProps): JSX.Element {
       aria-selected={position === session.position}
       aria-posinset={position + 1}
       aria-setsize={shown.length}
-      aria-label={`${label ?? NO_LABEL}. ${originOf(photo, corrections)}. ${photo.file}`}
       title={photo.file}
       data-state={state}
       style={inPixels(place)}
@@ -120,12 +119,17 @@ function Tile({ session, position, place, onEnlarge }: TileProps): JSX.Element {
       onDblClick={onEnlarge}
     >
       <Thumbnail photo={photo.id} />
-      {!isOpen && <span class="mark">{MARKS[state]}</span>}
+      {!isOpen && (
+        <span class="mark" aria-hidden="true">
+          {MARKS[state]}
+        </span>
+      )}
+      <bdi class="label">{label ?? (photo.guess === null ? NO_LABEL : `${photo.guess}?`)}</bdi>
       <span class="caption">
-        <bdi class="label">{label ?? (photo.guess === null ? NO_LABEL : `${photo.guess}?`)}</bdi>
+        <bdi class="file">{baseName(photo.file)}</bdi>
         {isOpen && photo.probability !== null && <small>{percent(photo.probability)}</small>}
       </span>
-      <bdi class="file">{baseName(photo.file)}</bdi>
+      <span class="unseen">{originOf(photo, corrections)}</span>
     </div>
   );
 }

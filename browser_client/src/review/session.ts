@@ -27,7 +27,7 @@ export class Session {
   position = 0;
   /** What the last step did. */
   said = '';
-  /** What the server says about the CSV file. */
+  /** The server's message about the CSV file. */
   problem: string;
   /** Why the last attempt to save failed, or null if it succeeded. */
   failure: string | null = null;

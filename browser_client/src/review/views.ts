@@ -22,7 +22,7 @@ export const labelOf = (photo: ListedPhoto, corrections: Corrections): string | 
 export const isByPerson = (photo: ListedPhoto, corrections: Corrections): boolean =>
   corrections.has(photo.id) || photo.is_from_folder;
 
-/** Return the first view. Without probabilities, no order of all photos says more than their classes do. */
+/** Return the first view. Without probabilities, the photos cannot be ordered by doubt. */
 export const firstView = (photos: readonly ListedPhoto[], corrections: Corrections): View => ({
   kind: photos.some((photo) => photo.doubt !== null && !isByPerson(photo, corrections)) ? 'doubtful' : 'all',
 });

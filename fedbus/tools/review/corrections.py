@@ -16,7 +16,7 @@ from fedbus.tools.review.store import NO_CORRECTION, Store
 def corrections_for(dataset: Dataset, note: Note) -> dict[int, str]:
     """Return the corrected class of photos, by their index in the users' dataset. Only its own classes occur.
 
-    Edits of the CSV file are taken in first. ``note`` is told how many corrections are used, and which are not. Without
+    Edits of the CSV file are taken in first. ``note`` gets the number of used corrections, and the unused ones. Without
     a label list, nothing is noted or created.
 
     Raises LabelListError for a mistake in the CSV file, such as a misspelt class.

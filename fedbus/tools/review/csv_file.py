@@ -65,7 +65,7 @@ def _cells(entry: Entry, correction: Correction) -> tuple[str | None, ...]:
 
 
 def read_rows(path: Path, content: bytes) -> list[Row]:
-    """Return the rows that are not empty. Raise LabelListError if the content is no table with file and label."""
+    """Return the rows that are not empty. Raise LabelListError if the columns file and label are missing."""
     try:
         text = decode(content).text
     except UnicodeError as error:

@@ -14,6 +14,9 @@ from fedbus.tools.review.csv_file import PERSON, ROW_ID, Row, checksum
 from fedbus.tools.review.errors import LabelListError
 from fedbus.tools.review.store import NO_CORRECTION, Store
 
+_FEW_EMPTIED = 3
+"""So many emptied labels are taken for intended, even in a short file."""
+
 
 class _Edit(NamedTuple):
     row: Row
@@ -30,6 +33,11 @@ def take_in(path: Path, rows: Sequence[Row], store: Store, classes: Sequence[str
         if first.label != edit.label:
             message = f"{path}, rows {first.row.number} and {edit.row.number}: the same photo has two labels"
             raise LabelListError(message, hint="give both rows the same label")
+    emptied = sum(edit.label is None for edit in edits.values())
+    # Clearing the column must not take back all corrections.
+    if emptied > max(_FEW_EMPTIED, len(rows) / 2):
+        hint = "delete the rows that you do not want to edit, or the whole file; fedbus writes it again"
+        raise LabelListError(f"{path}: most labels were emptied", hint=hint)
     for edit in edits.values():
         store.correct(edit.photo, edit.label)
         if edit.row.id:
@@ -39,7 +47,7 @@ def take_in(path: Path, rows: Sequence[Row], store: Store, classes: Sequence[str
             f"{path} was saved from a copy that lacks {number_of(finder.stale, 'later corrections')}. "
             "Those are kept; to change one, open the file again"
         )
-    if emptied := sum(edit.label is None for edit in edits.values()):
+    if emptied:
         note(f"{path} has {number_of(emptied, 'emptied labels')}; such a photo is labelled as if it had no correction")
 
 
@@ -107,7 +115,9 @@ class _EditFinder:
         if found := self._lookup.find(cell) or self._lookup.find(cell.removeprefix("'")):
             return found
         number = _number(cell)
-        return [] if number is None else [name for name in self._classes if _number(name) == number]
+        if number is None:
+            return ()
+        return [name for name in self._classes if _number(name) == number]
 
     def _class_in(self, row: Row) -> str | None:
         found = self._matches(row.label)

@@ -36,7 +36,7 @@ class LabelList:
         folder = ReviewSettings().review_folder
         usual = cls(folder / f"{stem}.csv")
         beside = cls(folder / f"{stem}.fedbus.csv")
-        # People keep tables of their own in a folder named labels, too.
+        # A folder named labels may also have the person's own tables.
         is_taken = usual.path.exists() and not usual.exists()
         return beside if is_taken or beside.exists() else usual
 
@@ -78,7 +78,7 @@ class LabelList:
         with store.locked():
             entries = store.entries()
             content = file_content(entries, store.corrections())
-            # If somebody has saved the file just now, the next call takes that in.
+            # If a spreadsheet has saved the file just now, the next call takes that in.
             if not entries or content == read or self._content() != read:
                 return
             if read and _digest(read) != store.written_digest():

@@ -1,0 +1,104 @@
+import { expect, test } from 'vitest';
+import { Choices } from '../../src/review/choices';
+import { Session } from '../../src/review/session';
+import { handedOver, Unsaved, withCorrections } from '../../src/review/unsaved';
+import type { ListedPhoto, NewCorrection, Review } from '../../src/schemas/generated/review';
+
+const photo = (id: string, label: string | null, doubt: number | null): ListedPhoto => ({
+  id,
+  file: `${id}.jpg`,
+  label,
+  is_from_folder: false,
+  guess: label,
+  probability: null,
+  doubt,
+  correction: null,
+});
+const reviewOf = (...photos: ListedPhoto[]): Review => ({
+  run: 'shop',
+  file: 'labels/shop.csv',
+  command: '',
+  classes: ['apple', 'pear'],
+  photos,
+  problem: '',
+});
+const REVIEW = reviewOf(photo('a', 'apple', 0.9), photo('b', 'pear', 0.1));
+
+/** A session whose server answers only when the test lets it. */
+function opened(review = REVIEW, kept = new Map<string, string>()) {
+  const storage = {
+    getItem: (key: string) => kept.get(key) ?? null,
+    setItem: (key: string, value: string) => void kept.set(key, value),
+    removeItem: (key: string) => void kept.delete(key),
+  };
+  const saves: { sent: readonly NewCorrection[]; end: (error?: Error) => Promise<unknown> }[] = [];
+  const loads: ((review: Review) => void)[] = [];
+  const server = {
+    load: () => new Promise<Review>((resolve) => loads.push(resolve)),
+    save: (sent: readonly NewCorrection[]) =>
+      new Promise<{ problem: string }>((resolve, reject) => {
+        const end = (error?: Error) => {
+          if (error) reject(error);
+          else resolve({ problem: '' });
+          return new Promise((settled) => setImmediate(settled));
+        };
+        saves.push({ sent, end });
+      }),
+  };
+  const ids = review.photos.map(({ id }) => id);
+  const session = new Session(server, review, new Unsaved(storage, review.file, ids), () => {});
+  return { session, saves, loads, kept };
+}
+
+test('an undo during a save is sent after it', async () => {
+  const { session, saves, kept } = opened();
+  session.correct('pear');
+  session.undo();
+  expect(saves).toHaveLength(1);
+  await saves[0]!.end();
+  expect(saves[1]!.sent).toEqual([{ photo: 'a', label: null }]);
+  await saves[1]!.end();
+  expect(kept.size).toBe(0);
+});
+
+test('a correction that could not be saved survives a reload', async () => {
+  const { session, saves, kept } = opened();
+  session.correct('pear');
+  await saves[0]!.end(new Error('gone'));
+  expect(session.failure).toBe('gone');
+  const reloaded = opened(REVIEW, kept);
+  expect(reloaded.session.corrections.get('a')).toBe('pear');
+  void reloaded.session.save();
+  expect(reloaded.saves[0]!.sent).toEqual([{ photo: 'a', label: 'pear' }]);
+});
+
+test('a list that was requested before a correction does not hide it', async () => {
+  const { session, saves, loads } = opened();
+  const refreshing = session.refresh();
+  session.correct('pear');
+  await saves[0]!.end();
+  loads[0]!(REVIEW);
+  await refreshing;
+  expect(session.corrections.get('a')).toBe('pear');
+});
+
+test('without probabilities, the page begins with the photos that have no label', () => {
+  const { session } = opened(reviewOf(photo('a', 'pear', null), photo('b', null, null), photo('c', 'apple', null)));
+  expect(session.sections.map(({ title }) => title)).toEqual(['No label', 'apple', 'pear']);
+});
+
+test('among many classes, an earlier correction of the same label gets an early key', () => {
+  const choices = new Choices([...'abcdefghij', 'green apple', 'red apple', 'lime']);
+  const photos = [photo('1', 'red apple', 0), photo('2', 'red apple', 0)];
+  const offered = choices.for(photos[1]!, photos, new Map([['1', 'lime']]));
+  expect(offered.slice(0, 4)).toEqual(['red apple', 'lime', 'green apple', 'a']);
+});
+
+test('unsaved corrections go only to a review server on this machine', () => {
+  const corrections = [{ photo: 'a', label: 'pear & "co"' }];
+  const address = withCorrections(' http://127.0.0.1:9/review.html#token=t ', corrections)!;
+  expect(handedOver(new URL(address).hash)).toEqual(corrections);
+  for (const other of ['http://shop.example/#token=t', 'javascript:0#token=t', 'http://127.0.0.1:9/', '']) {
+    expect(withCorrections(other, corrections)).toBeNull();
+  }
+});

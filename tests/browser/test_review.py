@@ -1,0 +1,159 @@
+"""The page on which a person corrects labels, with its own server and on the dashboard."""
+
+from __future__ import annotations
+
+import csv
+import json
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import httpx
+import pytest
+import pytest_asyncio
+from playwright.async_api import Browser, Page, expect
+
+from fedbus.agents.core.labels.sources import image_digest
+from fedbus.agents.core.schemas.events import ImagesLabelled
+from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
+from fedbus.bus.schemas.tokens import new_token
+from fedbus.data.dataset import load_dataset
+from fedbus.tools.review import server
+from fedbus.tools.review.label_list import LabelList
+from fedbus.tools.review.server import review_page
+from fedbus.tools.run_control.run_file import resolve_choices
+from fedbus.tools.run_control.run_setup import start_run
+from tests.browser.system import TOKEN, whole_system
+from tests.browser.test_dashboard import AXE, low_controls, problems_of
+from tests.support.label_lists import listed, random_photos
+from tests.support.small_data import few_held_out
+
+pytestmark = pytest.mark.asyncio(loop_scope="session")
+
+
+@pytest_asyncio.fixture(loop_scope="session")
+async def page(chromium: Browser, client_page: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Page]:
+    monkeypatch.setattr(server, "PAGE", client_page)
+    problems: list[str] = []
+    async with await chromium.new_context(viewport={"width": 1280, "height": 800}) as context:
+        context.on("weberror", lambda error: problems.append(str(error.error)))
+        context.on("console", lambda line: problems.append(line.text) if "Content Security" in line.text else None)
+        yield await context.new_page()
+    assert problems == []
+
+
+async def saved(page: Page, labels: LabelList) -> dict[str, str]:
+    """Wait until the page has saved, and return a person's labels in the CSV file, by file."""
+    await expect(page.locator("#saving")).to_have_text("saved")
+    with labels.path.open(encoding="utf-8-sig") as file:
+        return {row["file"]: row["label"] for row in csv.DictReader(file) if row["given_by"] == "person"}
+
+
+async def press(page: Page, *keys: str) -> None:
+    await expect(page.get_by_role("listbox")).to_be_focused()
+    for key in keys:
+        await page.keyboard.press(key)
+
+
+async def test_one_key_or_click_corrects_confirms_or_undoes(page: Page) -> None:
+    labels = await listed(random_photos(12))
+    tiles = page.locator(".tile")
+    async with review_page(labels) as address:
+        await page.goto(address)
+        await expect(tiles.locator(".file")).to_have_text([f"{number:02}.jpg" for number in range(11, -1, -1)])
+        await expect(tiles.locator("canvas[data-state=drawn]")).to_have_count(12)
+        assert "token" not in page.url
+        await press(page, "1", "Enter", "3")
+        await page.locator(".choices").get_by_role("button", name="pear").click()
+        expected = {"train/11.jpg": "apple", "train/10.jpg": "pear", "train/09.jpg": "leek", "train/08.jpg": "pear"}
+        assert await saved(page, labels) == expected
+        await expect(page.locator("#progress")).to_contain_text("4 checked, 3 changed")
+        await expect(tiles.first).to_contain_text("11.jpg")
+
+        await page.locator("#undo").click()
+        await press(page, "Control+z", "Home", "Delete")
+        assert await saved(page, labels) == {"train/10.jpg": "pear"}
+        await press(page, "Control+z")
+
+        # The address has lost its token, and the order is new.
+        assert await saved(page, labels) == {"train/11.jpg": "apple", "train/10.jpg": "pear"}
+        await page.reload()
+        await expect(tiles).to_have_count(10)
+        await page.get_by_role("button", name="All by class").click()
+        await expect(page.locator(".section")).to_have_text(["apple5", "pear4", "leek3"])
+        await press(page, "ArrowDown", " ")
+        await expect(page.get_by_role("dialog")).to_contain_text("train/07.jpg")
+        await page.keyboard.press("Escape")
+
+        await page.evaluate(AXE.read_text())
+        assert await problems_of(page) == []
+        await page.set_viewport_size({"width": 390, "height": 844})
+        await page.emulate_media(color_scheme="dark")
+        await page.get_by_label("View", exact=True).select_option(label="leek (3)")
+        await expect(tiles).to_have_count(3)
+        assert await low_controls(page) == []
+        assert await problems_of(page) == []
+        assert await page.evaluate("document.documentElement.scrollWidth") == 390
+
+
+async def test_a_long_list_has_few_tiles_and_typing_finds_a_class(page: Page) -> None:
+    classes = [*(f"thing {number}" for number in range(999)), "<b>Äpfel</b>"]
+    labels = await listed(random_photos(300, classes, side=8), classes)
+    async with review_page(labels) as address:
+        await page.goto(address)
+        await press(page, "End")
+        await expect(page.locator(".tile[aria-selected=true]")).to_be_in_viewport()
+        assert await page.locator(".tile").count() < 60
+        await page.keyboard.type("apf\n")
+        await expect(page.locator(".tile[aria-selected=true] .label")).to_have_text(classes[-1])
+        assert await saved(page, labels) == {"train/00.jpg": classes[-1]}
+
+
+async def test_two_tabs_and_a_server_that_ends_lose_no_correction(page: Page) -> None:
+    labels = await listed(random_photos(4))
+    other = await page.context.new_page()
+    async with review_page(labels) as address:
+        await page.goto(address)
+        await other.goto(address)
+        await press(other, "End", "2")
+        await saved(other, labels)
+        await press(page, "2")
+        assert len(await saved(page, labels)) == 2
+        await page.evaluate("dispatchEvent(new Event('focus'))")
+        await expect(page.locator("#progress")).to_contain_text("2 checked")
+    await press(page, "1")
+    await expect(page.locator("#saving")).to_have_text("1 unsaved")
+    await expect(page.locator("#lost code")).to_have_text(labels.review_command)
+    async with review_page(labels) as address:
+        await page.get_by_label("New address").fill(address)
+        await page.get_by_role("button", name="Continue there").click()
+        await page.wait_for_url(address.partition("#")[0])
+        assert await saved(page, labels) == {"train/03.jpg": "pear", "train/02.jpg": "apple", "train/00.jpg": "pear"}
+
+
+async def test_only_an_administrator_gets_there_from_the_page_of_a_run(
+    page: Page, client_page: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    users = load_dataset(DEFAULT_USERS_DATA)
+    images = [*users.images, *load_dataset(few_held_out()).images]
+    (tmp_path / "recorded.json").write_text(json.dumps({image_digest(image): "bag" for image in images}))
+    monkeypatch.setenv("FEDBUS_LABELS_FILE", str(tmp_path / "recorded.json"))
+    choices = {"users": 2, "labelling": {"provider": "recorded"}, "sources": {"held_out": str(few_held_out())}}
+    async with whole_system(tmp_path, client_page) as system, system.gateway() as url:
+        file = resolve_choices(choices)
+        await start_run(system.bus, "shop", file.config, file.sources)
+        await system.events_until("shop", ImagesLabelled, count=2)
+        admin, record = new_token("admin", note="test")
+        await system.bus.tokens.put(record)
+
+        async with httpx.AsyncClient(headers={"authorization": f"Bearer {TOKEN}"}) as trainer:
+            for method, path in (("GET", "labels"), ("POST", "labels"), ("GET", f"labels/{'0' * 16}")):
+                assert (await trainer.request(method, f"{url}/runs/shop/{path}")).status_code == 403
+        await page.goto(f"{url}/#/runs/shop?token={admin}")
+        async with page.context.expect_page() as opened:
+            await page.locator("#review-labels").click()
+        review = await opened.value
+        await expect(review.locator(".section").first).to_have_text(f"bag{2 * file.config.images_per_user}")
+        await expect(review.locator(".tile canvas").first).to_have_attribute("data-state", "drawn")
+        await review.keyboard.type("coat\n")
+        await expect(review.locator("#progress")).to_contain_text("1 changed")
+        assert [*(await saved(review, LabelList.of_folder(users.manifest.name))).values()] == ["coat"]

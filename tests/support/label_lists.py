@@ -1,0 +1,61 @@
+"""Label lists with random photos, as a run would have written them."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterable, Sequence
+from pathlib import Path
+
+import numpy as np
+from numpy.typing import NDArray
+from PIL import Image
+
+from fedbus.data.dataset import Dataset, DatasetManifest, ExampleEntry, load_dataset, write_dataset
+from fedbus.data.image_format import ImageFormat
+from fedbus.tools.review.from_run import fill_list
+from fedbus.tools.review.label_list import LabelList
+from fedbus.tools.review.store import ListedRun
+from fedbus.tools.run_control.run_labels import LabelledPhoto, Opinion
+
+CLASSES = ("apple", "pear", "leek")
+NAME = "shop"
+
+
+def random_pixels(seed: int, side: int = 32) -> NDArray[np.uint8]:
+    """Return a photo with smooth patches of colour. Other sides give the same photo in another size."""
+    patches = np.random.default_rng(seed).integers(0, 256, (4, 4, 3), np.uint8)
+    return np.asarray(Image.fromarray(patches).resize((side, side), Image.Resampling.BICUBIC))
+
+
+def random_photos(count: int, classes: Sequence[str] = CLASSES, side: int = 32) -> list[LabelledPhoto]:
+    """Return photos whose labels go through the classes in turn. Each is more doubtful than the one before."""
+    photos = []
+    for number in range(count):
+        label = number % len(classes)
+        doubt = number / count
+        opinion = Opinion(guess=label, probability=1 - doubt, doubt=doubt)
+        photos.append(LabelledPhoto(f"train/{number:02}.jpg", random_pixels(number, side), label, False, opinion))
+    return photos
+
+
+async def listed(
+    photos: Iterable[LabelledPhoto], classes: Sequence[str] = CLASSES, *, run: int = 1, notes: list[str] | None = None
+) -> LabelList:
+    """Write the list of the folder ``NAME`` for the run with this number. Later runs have higher numbers."""
+
+    async def one_by_one() -> AsyncIterator[LabelledPhoto]:
+        for photo in photos:
+            yield photo
+
+    labels = LabelList.of_folder(NAME)
+    listed_run = ListedRun(name=f"run-{run}", started_at=run, classes=tuple(classes))
+    await fill_list(labels, listed_run, one_by_one(), ([] if notes is None else notes).append)
+    return labels
+
+
+def dataset_of(folder: Path, photos: Sequence[LabelledPhoto], classes: Sequence[str] = CLASSES) -> Dataset:
+    """Write the users' dataset of a run with these photos."""
+    image = ImageFormat(size=len(photos[0].pixels), channels=3)
+    header = DatasetManifest(name=NAME, licence="", notice="", image=image, classes=tuple(classes))
+    entries = [ExampleEntry(id=photo.file, source=photo.file) for photo in photos]
+    write_dataset(folder, header, entries, np.stack([photo.pixels for photo in photos]))
+    return load_dataset(folder)

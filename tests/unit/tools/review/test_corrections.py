@@ -1,0 +1,276 @@
+"""Corrections reach the next run, whatever happens to the CSV file and to the photos."""
+
+from __future__ import annotations
+
+import csv
+import io
+import re
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+import numpy as np
+import pytest
+from PIL import Image
+
+from fedbus.tools.review import label_list
+from fedbus.tools.review.corrections import corrections_for
+from fedbus.tools.review.errors import LabelListError
+from fedbus.tools.review.label_list import LabelList
+from fedbus.tools.review.photos import photo_id
+from fedbus.tools.review.settings import ReviewSettings
+from fedbus.tools.run_control.run_labels import LabelledPhoto
+from tests.support.label_lists import CLASSES, NAME, dataset_of, listed, random_photos, random_pixels
+
+PHOTOS = random_photos(6)
+Rows = list[dict[str, str]]
+
+
+class NextRun:
+    """Asks for the corrections as a run does, and keeps the notes of the last call."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self.notes = ""
+
+    def __call__(self, photos: Sequence[LabelledPhoto] = PHOTOS, classes: Sequence[str] = CLASSES) -> dict[int, str]:
+        notes: list[str] = []
+        corrections = corrections_for(dataset_of(self._folder, photos, classes), notes.append)
+        self.notes = "\n".join(notes)
+        return corrections
+
+
+@pytest.fixture
+def next_run(tmp_path: Path) -> NextRun:
+    return NextRun(tmp_path / "users")
+
+
+def rows_of(labels: LabelList) -> Rows:
+    return list(csv.DictReader(io.StringIO(labels.path.read_text("utf-8-sig"))))
+
+
+def save(labels: LabelList, rows: Rows, separator: str = ",", encoding: str = "utf-8") -> None:
+    text = io.StringIO()
+    writer = csv.DictWriter(text, rows[0], delimiter=separator)
+    writer.writeheader()
+    writer.writerows(rows)
+    labels.path.write_bytes(text.getvalue().encode(encoding, "replace"))
+
+
+def edit(labels: LabelList, row: int, label: str) -> Rows:
+    rows = rows_of(labels)
+    rows[row]["label"] = label
+    save(labels, rows)
+    return rows
+
+
+def correct_on_page(labels: LabelList, photo: LabelledPhoto, label: str | None) -> None:
+    with labels.opened() as store:
+        labels.take_in_edits(store, print)
+        store.correct(photo_id(photo.pixels), label)
+        labels.update_file(store, print)
+
+
+def test_without_a_list_nothing_is_noted_or_created(next_run: NextRun) -> None:
+    assert (next_run(), next_run.notes) == ({}, "")
+    assert not ReviewSettings().review_folder.exists()
+
+
+async def test_an_edited_label_becomes_a_persons(next_run: NextRun) -> None:
+    labels = await listed(PHOTOS)
+    assert [*rows_of(labels)[3].values()][:4] == ["train/03.jpg", "apple", "0.50", "labeller"]
+    assert next_run() == {}
+    edit(labels, 3, " LEEK ")
+    assert next_run() == {3: "leek"}
+    assert f"1 correction from {labels.path}" in next_run.notes
+    assert [*rows_of(labels)[3].values()][:4] == ["train/03.jpg", "leek", "", "person"]
+    edit(labels, 3, "")
+    assert next_run() == {}
+    assert rows_of(labels)[3]["label"] == "apple"
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "cp1252", "utf-16"])
+@pytest.mark.parametrize("separator", [",", ";", "\t"])
+async def test_the_file_survives_a_spreadsheet(next_run: NextRun, separator: str, encoding: str) -> None:
+    classes = ("001", "002", "1-2", "Äpfel, grün", "=cmd()", "梨")
+    as_saved = {"001": "1", "002": "2", "1-2": "02. Jan"}
+    photos = random_photos(12, classes)
+    photos[0] = photos[0]._replace(file="=1+1.jpg")
+    labels = await listed(photos, classes)
+    rows = rows_of(labels)
+    assert (rows[0]["file"], rows[4]["label"]) == ("'=1+1.jpg", "'=cmd()")
+    for row in rows:
+        row["label"] = row["label_before"] = as_saved.get(row["label"], row["label"])
+        row["probability"] = row["probability"].replace(".", ",")
+        row["my note"] = "keep; this"
+    for number, label in {0: "2", 1: "Äpfel, grün", 2: "'=cmd()", 3: "'1-2"}.items():
+        rows[number]["label"] = label
+    save(labels, rows[::-1][2:], separator, encoding)
+    saved = labels.path.read_bytes()
+    assert next_run(photos, classes) == {0: "002", 1: "Äpfel, grün", 2: "=cmd()", 3: "1-2"}
+    assert len(rows_of(labels)) == len(photos)
+    assert labels.path.with_suffix(".csv.bak").read_bytes() == saved
+
+
+async def test_replace_all_and_the_word_person_and_added_rows_count(next_run: NextRun) -> None:
+    labels = await listed(PHOTOS)
+    labels.path.write_text(labels.path.read_text().replace("pear", "leek").replace("labeller", "person", 1))
+    assert next_run() == {0: "apple", 1: "leek", 4: "leek"}
+    labels.path.write_text("file;label\ntrain\\02.jpg;pear\ntrain/03.jpg;apple\n")
+    assert next_run() == {0: "apple", 1: "leek", 2: "pear", 4: "leek"}
+
+
+async def test_a_stale_copy_undoes_no_later_correction(next_run: NextRun) -> None:
+    labels = await listed(PHOTOS)
+    still_open = edit(labels, 0, "pear")
+    correct_on_page(labels, PHOTOS[0], "leek")
+    correct_on_page(labels, PHOTOS[1], "apple")
+    still_open[2]["label"] = "pear"
+    save(labels, still_open)
+    assert next_run() == {0: "leek", 1: "apple", 2: "pear"}
+    assert "1 later correction" in next_run.notes
+
+
+@pytest.mark.parametrize(
+    ("spoil", "message", "hint"),
+    [
+        (lambda text: text.replace(",pear,", ",paer,", 1), "row 3: 'paer'", "'pear'"),
+        (lambda text: text.replace(",pear,", ",pear, ripe,", 1), "row 3", "quotes"),
+        (lambda text: text.replace(",pear,", ',"pear,', 1), "row 3", "quote"),
+        (lambda text: text + "train/1.jpg,pear\n", "row 8", "train/01.jpg"),
+        (lambda text: re.sub(r"jpg,\w+,", "jpg,,", text), "emptied", "delete"),
+        (lambda text: text.partition("\n")[2], "file and label", "first row"),
+        (lambda text: "PK\x03\x04\0\0\x01", "not a text", "CSV"),
+    ],
+)
+async def test_a_mistake_is_named_and_its_file_is_kept(
+    next_run: NextRun, spoil: Callable[[str], str], message: str, hint: str
+) -> None:
+    labels = await listed(PHOTOS)
+    spoilt = spoil(labels.path.read_text())
+    labels.path.write_text(spoilt)
+    with pytest.raises(LabelListError) as raised:
+        next_run()
+    assert str(labels.path) in raised.value.message
+    assert message in raised.value.message
+    assert hint in raised.value.hint
+    notes: list[str] = []
+    await listed(PHOTOS, run=2, notes=notes)
+    assert labels.path.read_text() == spoilt
+    assert message in notes[0]
+
+
+async def test_two_files_of_one_photo_cannot_get_two_labels(next_run: NextRun) -> None:
+    photos = [PHOTOS[0], PHOTOS[0]._replace(file="train/copy.jpg")]
+    labels = await listed(photos)
+    edit(labels, 0, "pear")
+    edit(labels, 1, "leek")
+    with pytest.raises(LabelListError, match="rows 2 and 3"):
+        next_run(photos)
+    edit(labels, 1, "apple")
+    assert next_run(photos) == {0: "pear", 1: "pear"}
+
+
+@pytest.mark.parametrize("lost", [".csv", ".sqlite"])
+async def test_either_file_alone_keeps_the_corrections(next_run: NextRun, lost: str) -> None:
+    labels = await listed(PHOTOS)
+    correct_on_page(labels, PHOTOS[1], "leek")
+    labels.path.with_suffix(lost).unlink()
+    assert next_run() == {1: "leek"}
+
+
+async def test_a_locked_file_loses_nothing(next_run: NextRun, monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(path: Path, content: bytes) -> None:
+        raise PermissionError(13, "Permission denied")
+
+    labels = await listed(PHOTOS)
+    monkeypatch.setattr(label_list, "write_atomically", refuse)
+    edit(labels, 0, "pear")
+    correct_on_page(labels, PHOTOS[0], "leek")
+    assert next_run() == {0: "leek"}
+
+
+async def test_corrections_outlast_a_run_with_fewer_photos_and_other_classes(next_run: NextRun) -> None:
+    labels = await listed(PHOTOS)
+    for number, label in {0: "leek", 1: "apple", 5: "pear"}.items():
+        correct_on_page(labels, PHOTOS[number], label)
+    others = ("Apple", "plum")
+    assert next_run(PHOTOS[:2], others) == {1: "Apple"}
+    assert "lacks: leek" in next_run.notes
+    assert "lacks: train/05.jpg" in next_run.notes
+    await listed(random_photos(2, others), others, run=2)
+    assert next_run() == {0: "leek", 1: "apple", 5: "pear"}
+
+
+async def test_a_run_with_a_correction_keeps_the_label_that_taking_it_back_restores() -> None:
+    in_folder = PHOTOS[1]._replace(file="train/pear/1.jpg", is_by_person=True)
+    labels = await listed([PHOTOS[0], in_folder])
+    corrected = [photo._replace(label=2, is_by_person=True) for photo in (PHOTOS[0], in_folder)]
+    for photo in corrected:
+        correct_on_page(labels, photo, "leek")
+    await listed(corrected, run=2)
+    for photo in corrected:
+        correct_on_page(labels, photo, None)
+    assert [(row["label"], row["given_by"]) for row in rows_of(labels)] == [("apple", "labeller"), ("pear", "folder")]
+
+
+async def test_an_earlier_run_does_not_replace_the_list() -> None:
+    await listed(PHOTOS, run=2)
+    assert len(rows_of(await listed(PHOTOS[:1], run=1))) == len(PHOTOS)
+
+
+async def test_a_correction_follows_its_photo_until_a_class_folder_says_otherwise(next_run: NextRun) -> None:
+    labels = await listed(PHOTOS)
+    correct_on_page(labels, PHOTOS[0], "leek")
+    assert next_run([PHOTOS[1], PHOTOS[0]._replace(file="train/trip/new.jpg")]) == {1: "leek"}
+    assert next_run([PHOTOS[1], PHOTOS[0]._replace(file="train/pear/new.jpg")]) == {}
+    assert "train/pear/new.jpg" in next_run.notes
+
+
+@pytest.mark.parametrize("box", [(0, 0, 64, 64), (4, 4, 60, 60), (11, 4, 53, 60)])
+async def test_a_correction_follows_its_photo_to_another_model_and_back(
+    next_run: NextRun, box: tuple[int, int, int, int]
+) -> None:
+    def for_other_model(number: int) -> LabelledPhoto:
+        pixels = Image.fromarray(random_pixels(number, 64)).resize((48, 48), box=box)
+        return PHOTOS[number]._replace(pixels=np.asarray(pixels))
+
+    labels = await listed(PHOTOS)
+    correct_on_page(labels, PHOTOS[1], "leek")
+    others = [for_other_model(number) for number in range(len(PHOTOS))]
+    assert next_run(others) == {1: "leek"}
+    assert "not used" not in next_run.notes
+    await listed(others, run=2)
+    correct_on_page(labels, others[1], "apple")
+    assert next_run() == {1: "apple"}
+
+
+@pytest.mark.parametrize("spot", [32, 2], ids=["another scene", "the same camera"])
+async def test_another_photo_with_the_same_name_gets_no_correction(next_run: NextRun, spot: int) -> None:
+    def taken(number: int, seed: int) -> LabelledPhoto:
+        pixels = random_pixels(0).copy()
+        pixels[:spot, :spot] = random_pixels(seed)[:spot, :spot]
+        return PHOTOS[number]._replace(pixels=pixels)
+
+    photos = [taken(number, number) for number in range(len(PHOTOS))]
+    correct_on_page(await listed(photos), photos[1], "leek")
+    photos[1] = taken(1, seed=99)
+    assert next_run(photos) == {}
+    assert "train/01.jpg" in next_run.notes
+
+
+async def test_a_table_of_the_person_with_the_same_name_is_left_alone(next_run: NextRun) -> None:
+    own = ReviewSettings().review_folder / f"{NAME}.csv"
+    own.parent.mkdir()
+    own.write_text("file,label\n1.jpg,cat\n")
+    assert next_run() == {}
+    edit(await listed(PHOTOS), 0, "pear")
+    assert next_run() == {0: "pear"}
+    assert own.read_text() == "file,label\n1.jpg,cat\n"
+
+
+@pytest.mark.parametrize("name", ["../../up", "", ".", "a/b\\c:\0", "-rf", "🍐" * 200, "梨" * 200])
+def test_any_name_gives_a_file_in_the_folder_of_lists(name: str) -> None:
+    path = LabelList.of_folder(name).path
+    assert path.parent == ReviewSettings().review_folder
+    assert path.stem[0].isalnum()
+    assert len(path.name.encode()) < 220
