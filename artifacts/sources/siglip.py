@@ -16,6 +16,10 @@ class SiglipEmbeddingClassifier(SiglipForImageClassification):
     classifier of transformers takes the mean of the patches instead.
     """
 
+    # The inherited name is that of no module. A build would take the whole model for its head when it checks for
+    # missing weights, and would repeat the passes of the frozen layers.
+    base_model_prefix = "vision_model"
+
     def forward(self, pixel_values: torch.Tensor | None = None, *_: Any, **__: Any) -> ImageClassifierOutput:
         """Return the logits [n, classes] of images [n, channels, height, width]."""
         embeddings = self.vision_model(pixel_values).pooler_output

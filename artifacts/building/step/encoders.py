@@ -61,7 +61,7 @@ class Encoder:
 
     Attributes:
         patches: embeds a patch, [width, channels, side, side].
-        positions: what is added to each token, [tokens, width]. It includes the bias of the patches, and the class
+        positions: the embedding of each position, [tokens, width]. It includes the bias of the patches, and the class
             token, which is the first one.
         norm: the final norm.
         epsilon: that of all norms.
