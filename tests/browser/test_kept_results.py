@@ -16,7 +16,9 @@ from playwright.async_api import Browser, BrowserContext, Page, async_playwright
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.manifest import STEP
 from fedbus.artifacts.options import BuildOptions
+from fedbus.tools.system.browser_features import ORIGIN
 from fedbus.tools.system.chromium import START_PAGE, browser_clients, find_chromium
+from fedbus.tools.system.processes import Command
 from tests.browser.conftest import FLAGS, Site, serve
 from tests.browser.recorded import RecordedTask, recorded_examples, recorded_task, shallow_base
 
@@ -135,3 +137,37 @@ async def test_results_survive_a_restart_of_the_browser_that_a_command_starts(si
             found.append(await (await new_tab(context, site)).evaluate(KEEP, [put, ["a"], None]))
             await context.close()
     assert found == [[[0.5]], [[0.5]]]
+
+
+@pytest.mark.large
+async def test_results_outlast_the_profile_and_the_port_of_a_command(harness_page: Path, tmp_path: Path) -> None:
+    def command_for(site: Site, name: str) -> Command:
+        profile = tmp_path / name
+        return browser_clients(
+            [name], site.url, "", profile=profile, log_path=tmp_path / "log", features=tmp_path / "kept"
+        )
+
+    async def keep(site: Site, name: str, put: dict[str, list[float]]) -> list[list[float] | None]:
+        command = command_for(site, name)
+        command.prepare()
+        rules = [flag for flag in command.argv if flag.startswith(("--host-resolver-rules", "--no-proxy"))]
+        async with async_playwright() as playwright:
+            context = await playwright.chromium.launch_persistent_context(
+                tmp_path / name, executable_path=find_chromium(), args=(*FLAGS, *rules)
+            )
+            page = await context.new_page()
+            await page.goto(f"{ORIGIN}/harness.html")
+            found = await page.evaluate(KEEP, [put, ["a"], None])
+            await context.close()
+        command.release()
+        return found
+
+    async with serve(harness_page, {}, isolated=True) as first, serve(harness_page, {}, isolated=True) as second:
+        assert await keep(first, "first", {"a": [0.5]}) == [[0.5]]
+        assert await keep(second, "second", {}) == [[0.5]]
+        # While one browser has the results, another one gets a folder of its own.
+        running, other = command_for(first, "running"), command_for(second, "other")
+        running.prepare()
+        other.prepare()
+        assert [(tmp_path / name / "Default/IndexedDB").is_symlink() for name in ("running", "other")] == [True, False]
+        running.release()

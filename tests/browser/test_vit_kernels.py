@@ -137,7 +137,9 @@ async def test_a_tab_trains_a_head_on_dinov2_with_the_kernels_as_a_native_client
 ) -> None:
     _, folder = small_encoders.small_encoder(built_once, "dinov2")
     images = _random.integers(0, 256, (3, small_encoders.SIDE, small_encoders.SIDE, 3), np.uint8)
-    recorded = recorded_examples(folder, images, (0, 1, 2), learning_rate=0.001, epochs=1, augmentations=0, select="all")
+    recorded = recorded_examples(
+        folder, images, (0, 1, 2), learning_rate=0.001, epochs=1, augmentations=0, select="all"
+    )
     (tab,) = await harness(chromium, harness_page, recorded, engine="encoder-wasm")
     manifest = load_manifest(folder)
     paths, kind = artifact_paths(manifest, folder), open_task_type(manifest.kind, manifest.model)

@@ -5,7 +5,7 @@ first.
 
 - The server: ``local_system``, ``edge``, ``brokers``, ``pruning`` and ``settings``.
 - Processes: ``processes`` supervises them, and ``launching`` starts them, on Linux through ``fork_server``.
-- Clients: ``client_mix``, ``local_clients``, ``chromium``, ``browser_joining`` and ``snaps``.
+- Clients: ``client_mix``, ``local_clients``, ``chromium``, ``browser_features``, ``browser_joining`` and ``snaps``.
 """
 
 AGENTS = ("labeller", "dispatcher", "aggregator", "evaluator", "gateway")

@@ -24,6 +24,7 @@ from fedbus.agents.runtime.bundled_files import PAGE, missing_page_hint
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import write_private
 from fedbus.bus.process.temporary_folders import temporary_folder
+from fedbus.tools.system.browser_features import ORIGIN, LastingDatabases
 from fedbus.tools.system.browser_joining import until_joined
 from fedbus.tools.system.client_mix import ClientMix
 from fedbus.tools.system.processes import Command, last_line
@@ -71,6 +72,9 @@ NO_SANDBOX = "finds no usable sandbox"
 """Result of ``start_problem`` if Chromium cannot isolate its processes on this machine."""
 CONFINED = "cannot read the files that fedbus writes for it"
 """Result of ``start_problem`` for a browser with its own ``/tmp``, such as a Flatpak."""
+_DATABASES = Path("Default", "IndexedDB")
+"""Where a profile has the databases of pages."""
+_FEATURES_OF_SNAP = "fedbus-browser-features"
 _PROOF = "fedbus-start-page"
 """Text of the page that a browser has to load. Its own page for a missing file is HTML too."""
 _LOG_PREFIX = re.compile(r"^\[[\d:/.]+:[A-Z]+:\S+\] ")
@@ -185,6 +189,7 @@ def browser_clients(
     log_path: Path,
     threads: int | None = None,
     engine: str = "",
+    features: Path | None = None,
 ) -> Command:
     """Return the command of a headless browser that opens the gateway's page once for each client, and trains at once.
 
@@ -200,6 +205,8 @@ def browser_clients(
             gets a temporary folder that it can read instead.
         threads: number of threads that train in each tab. By default, the page measures which number is fastest.
         engine: name of the training engine. By default, the page chooses one.
+        features: folder for these databases that outlasts the profile and the gateway's port. It is used if the
+            gateway has no HTTPS, and no other browser has it. A snap gets another one.
 
     Raises:
         ChromiumMissingError, ChromiumUnusableError: see ``find_chromium``.
@@ -207,37 +214,49 @@ def browser_clients(
     # The page treats ``unseen`` as an alias of ``headless``, and then loads no dashboard.
     parameters = {"autostart": "1", "unseen": "1", "threads": threads, "engine": engine}
     query = {key: value for key, value in parameters.items() if value}
-    pages = [f"{gateway}/?{urlencode({'client': name} | query)}#token={token}" for name in names]
     program = find_chromium()
     if shared := snap_folder(program):
         profile = Path(tempfile.mkdtemp(dir=_folder_of_this_process(shared)))
+        features = features and shared / _FEATURES_OF_SNAP
+    # A certificate is for the gateway's own name.
+    lasting = LastingDatabases(features) if features and urlsplit(gateway).scheme == "http" else None
+    origin = ORIGIN if lasting else gateway
+    pages = [f"{origin}/?{urlencode({'client': name} | query)}#token={token}" for name in names]
     return Command(
         name=names[0],
         env=_environment_of(program, profile),
         argv=(
             str(program),
             *FLAGS,
-            *network_flags(gateway),
+            *network_flags(gateway, origin),
             *_sandbox_flags(),
             f"--user-data-dir={profile}",
             "--window-size=1280,900",
             (profile / START_PAGE).as_uri(),
         ),
         log_path=log_path,
-        prepare=lambda: _create_profile(profile, gateway, pages),
+        prepare=lambda: _create_profile(profile, origin, pages, lasting),
+        release=lasting.take_back if lasting else None,
         is_client=True,
         check=functools.partial(until_joined, names[0], gateway, log_path),
     )
 
 
-def network_flags(gateway: str) -> tuple[str, ...]:
+def network_flags(gateway: str, origin: str | None = None) -> tuple[str, ...]:
     """Return flags that block Chromium's connections to all hosts except the gateway.
 
     Otherwise, Chromium contacts Google's servers at every start for updates, time and accounts, in spite of ``FLAGS``.
     A proxy would resolve these names in spite of the block, so Chromium uses none.
+
+    Args:
+        origin: the address under which pages reach the gateway, if it is not the gateway's own.
     """
-    host = urlsplit(gateway).hostname or ""
-    return (f"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE {host}", "--no-proxy-server")
+    url = urlsplit(gateway)
+    if origin in (None, gateway):
+        rules = f"MAP * ~NOTFOUND, EXCLUDE {url.hostname or ''}"
+    else:
+        rules = f"MAP {urlsplit(origin).netloc} {url.netloc}, MAP * ~NOTFOUND"
+    return (f"--host-resolver-rules={rules}", "--no-proxy-server")
 
 
 def _sandbox_flags() -> tuple[str, ...]:
@@ -245,27 +264,37 @@ def _sandbox_flags() -> tuple[str, ...]:
     return ("--no-sandbox",) if os.geteuid() == 0 else ()
 
 
-def _create_profile(profile: Path, gateway: str, pages: Sequence[str]) -> None:
+def _create_profile(profile: Path, origin: str, pages: Sequence[str], lasting: LastingDatabases | None) -> None:
     """Create a profile with a start page that opens these pages of the gateway.
 
     Of an earlier profile, only the databases of the gateway's page remain.
     """
-    url = urlsplit(gateway)
     earlier = profile.with_name(f"{profile.name}.earlier")
     if profile.exists():
         shutil.rmtree(earlier, ignore_errors=True)
         profile.rename(earlier)
-    databases = profile / "Default" / "IndexedDB"
-    databases.mkdir(parents=True, mode=0o700)
+    databases = profile / _DATABASES
+    databases.parent.mkdir(parents=True)
     profile.chmod(0o700)
-    # Chromium names the folders of a page's databases after its origin, with port 0 for the scheme's default.
-    for folder in (earlier / "Default" / "IndexedDB").glob(f"{url.scheme}_{url.hostname}_{url.port or 0}.indexeddb.*"):
-        folder.rename(databases / folder.name)
+    if lasting is None or not lasting.lend(databases):
+        _move_databases(earlier / _DATABASES, databases, origin)
     shutil.rmtree(earlier, ignore_errors=True)
     # Headless Chromium takes only one address. Further tabs get their own windows, so that none is in the background.
     addresses = json.dumps(pages).replace("<", "\\u003c")
     script = f"const [first, ...others] = {addresses}; for (const page of others) open(page, '', 'noopener,popup');"
     write_private(profile / START_PAGE, f"<!doctype html><script>{script} location.replace(first);</script>")
+
+
+def _move_databases(earlier: Path, databases: Path, origin: str) -> None:
+    """Create a profile's folder of databases, with those of an origin from an earlier profile."""
+    databases.mkdir(mode=0o700)
+    # A command that was killed has left its link to the lasting databases, which another browser may have now.
+    if earlier.is_symlink():
+        return
+    url = urlsplit(origin)
+    # Chromium names the folders of a page's databases after its origin, with port 0 for the scheme's default.
+    for folder in earlier.glob(f"{url.scheme}_{url.hostname}_{url.port or 0}.indexeddb.*"):
+        folder.rename(databases / folder.name)
 
 
 @functools.cache

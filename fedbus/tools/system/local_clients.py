@@ -24,6 +24,7 @@ def client_commands(
     prefix: str = "",
     engine: str = "",
     synthetic: bool = False,
+    keeps_features: bool = False,
 ) -> list[Command]:
     """Return the commands of the clients of ``mix``, named ``browser-1``, ``native-1`` and so on.
 
@@ -40,6 +41,8 @@ def client_commands(
         prefix: put before each client's name.
         engine: name of the training engine. By default, each client chooses one.
         synthetic: native clients answer at once without training, for load tests.
+        keeps_features: a browser keeps these results in the account's cache folder, as native clients do, and not in
+            ``store``. This is for a gateway of this machine whose store and port do not last.
 
     Raises:
         ChromiumMissingError, ChromiumUnusableError: ``mix`` has browser clients, but this machine cannot run them.
@@ -48,6 +51,8 @@ def client_commands(
     is_single = mix.browser + mix.native == 1
     # None lets the tab measure the fastest number of threads.
     default_tab_threads = None if is_single else 1
+    has_cache_folder = not cache_environment(store)
+    features = cache_folder() / "browser-features" if keeps_features and has_cache_folder else None
     tabs = [f"{prefix}browser-{index}" for index in range(1, mix.browser + 1)]
     for first in range(0, len(tabs), MOST_TABS):
         names = tabs[first : first + MOST_TABS]
@@ -60,6 +65,7 @@ def client_commands(
                 log_path=logs / f"{names[0]}.log",
                 threads=threads or default_tab_threads,
                 engine=engine,
+                features=features,
             )
         )
     environment = connection.env() | cache_environment(store)

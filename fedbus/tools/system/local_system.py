@@ -132,7 +132,11 @@ class System:
             needed: stop the system when all clients have failed. Otherwise it keeps serving other clients.
         """
         self.processes.needs_clients = needed
-        for command in client_commands(mix, self.connection, store=self.store, logs=self.logs, threads=threads):
+        # A server for other clients keeps its store and its port. Its browser would hold the lock for days.
+        commands = client_commands(
+            mix, self.connection, store=self.store, logs=self.logs, threads=threads, keeps_features=needed
+        )
+        for command in commands:
             self.processes.start(command)
 
 

@@ -68,6 +68,8 @@ class Command:
     """Whether everything else keeps running when the process has failed, although it is not a client."""
     check: Callable[[int], Coroutine[None, None, None]] | None = None
     """Runs beside each start, with the process ID. If it raises ``ProcessFailedError``, the process has failed."""
+    release: Callable[[], None] | None = None
+    """Called after every end, to give back what ``prepare`` has taken."""
 
 
 class Supervisor:
@@ -191,8 +193,15 @@ class Supervisor:
 
     async def _run_once(self, command: Command) -> int:
         """Run a command and return its exit code. Stop it and its children in any case, also on cancellation."""
-        if command.prepare is not None:
-            command.prepare()
+        try:
+            if command.prepare is not None:
+                command.prepare()
+            return await self._run_prepared(command)
+        finally:
+            if command.release is not None:
+                command.release()
+
+    async def _run_prepared(self, command: Command) -> int:
         process = await self.children.start(command.argv, {**os.environ, **command.env}, command.log_path)
         self._running[command.name] = process
         try:

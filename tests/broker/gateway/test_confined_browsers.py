@@ -53,7 +53,10 @@ def install_snap(folder: Path) -> Path:
 
 
 def command_for(url: str, token: str, folder: Path) -> Command:
-    return chromium.browser_clients(["tab"], url, token, profile=folder / "profile", log_path=folder / "log")
+    """Return the command of a demo's browser, which reaches the gateway under an origin that lasts."""
+    return chromium.browser_clients(
+        ["tab"], url, token, profile=folder / "profile", log_path=folder / "log", features=folder / "features"
+    )
 
 
 async def test_a_snap_joins(gateway: Gateway, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -66,6 +69,9 @@ async def test_a_snap_joins(gateway: Gateway, tmp_path: Path, monkeypatch: pytes
         processes.start(command)
         await wait_for(lambda: ask_for_clients(instance, token, is_fresh=True), within_s=60)
         await command.check(processes.pids()["tab"])
+        (link,) = (tmp_path / "snap/chromium/common").glob("*/*/Default/IndexedDB")
+        assert link.resolve().parent == tmp_path / "snap/chromium/common", "a snap cannot read the cache folder"
+    assert not link.is_symlink()
 
 
 def test_links_and_scripts_that_lead_to_a_snap_are_recognised(tmp_path: Path) -> None:
