@@ -14,6 +14,7 @@ from typing import Any
 import torch
 from transformers import AutoConfig, AutoModelForImageClassification, PreTrainedConfig, PreTrainedModel
 from transformers.core_model_loading import revert_weight_conversion
+from transformers.initialization import no_init_weights
 from transformers.models.auto.modeling_auto import MODEL_FOR_IMAGE_CLASSIFICATION_MAPPING
 
 from fedbus.artifacts.building.trained_parameters import head_parameters
@@ -238,19 +239,26 @@ def replace_head(base: ImageModel, classes: Sequence[str], *, seed: int) -> Imag
     config = type(base.model.config).from_dict(base.model.config.to_dict())
     config.update(class_settings(classes))
     use_plain_attention(config)
-    model = type(base.model)(config)
+    # Random numbers for all layers would take seconds, only to be replaced.
+    with no_init_weights():
+        model = type(base.model)(config)
     head = head_parameters(model)
     body = {name: values for name, values in base.model.state_dict().items() if name not in head}
     model.load_state_dict(body, strict=False)
     generator = torch.Generator().manual_seed(seed)
     with torch.no_grad():
+        # Some buffers are not part of a state dict.
+        for name, buffer in base.model.named_buffers():
+            model.get_buffer(name).copy_(buffer)
         for name in head:
             values = model.get_parameter(name)
-            # One-dimensional weights scale a norm and keep their initial value of one.
             if values.ndim > 1:
                 values.normal_(0.0, getattr(config, "initializer_range", 0.02), generator=generator)
             elif name.endswith("bias"):
                 values.zero_()
+            else:
+                # One-dimensional weights scale a norm.
+                values.fill_(1)
     if base.swaps_channels:
         _swap_channels(model)
     return replace(base, model=model, origin={**base.origin, "fresh_head": True})
