@@ -1,7 +1,8 @@
 """Measure the true accuracy of the main job: ``python -m benchmarks.scenario --shop FOLDER --others FOLDER``.
 
 Each run is a simulation with the defaults of ``fedbus demo``, except for what its row names. A seed deals the photos to
-other users. The tables have the last model and not the best one, so the held-out photos choose nothing.
+other users. The tables have the last model and not the best one, so the held-out photos choose nothing. The table
+``parts`` also has heads that need no federated training.
 
 The first call labels all photos and computes their frozen layers, which takes about an hour on two cores. Later calls
 find both in the cache.
@@ -10,74 +11,82 @@ find both in the cache.
 from __future__ import annotations
 
 import argparse
-import asyncio
 import tempfile
-from collections.abc import Callable, Mapping
+from collections import defaultdict
 from contextlib import closing
-from functools import cache, partial
+from functools import cache
 from pathlib import Path
 from statistics import fmean
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 from rich.console import Console
 from rich.table import Table
 
 from benchmarks.common import write
 from benchmarks.scenario import shop
-from benchmarks.scenario.judge import OTHERS_HELP, Classes, Floats, Judge, logistic_regression, reported_samples
-from fedbus.agents.core.schemas.run_config import CONVNEXT, SIGLIP
+from benchmarks.scenario.judge import OTHERS_HELP, Classes, Floats, Judge, reported_samples
+from benchmarks.scenario.simpler_heads import refitted, restricted, with_raised_biases
+from fedbus.agents.core.schemas.events import ImagesLabelled
+from fedbus.agents.core.schemas.run_config import CONVNEXT
 from fedbus.agents.core.schemas.setting_tables import Settings, tables_merged
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.labeller.label_images import label_images
-from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.data.dataset import Dataset, load_dataset
-from fedbus.data.formats.part_names import TEST
-from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL, LEARNING_RATE
+from fedbus.data.dataset import load_dataset
+from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.scenario.photos import example_photos
 from fedbus.tools.simulation.simulate import SimulationOptions, simulate
 from fedbus.tools.starting.preparer import RunPreparer
 from fedbus.tools.starting.request import DEMO, RunRequest
 
-_PLAIN = {"strategy": "fedavg", "training": {"learning_rate": LEARNING_RATE, "learning_rate_decay": 1}}
+_TWENTY_USERS = {"users": 20, "examples_per_user": 20}
+_FEDAVG = {"strategy": "fedavg"}
+_NO_COPIES = {"training": {"augmentations": 0}}
+PARTS = "parts"
+DEFAULTS = "the defaults"
 ROWS: dict[str, dict[str, Settings]] = {
+    PARTS: {
+        DEFAULTS: _TWENTY_USERS,
+        "no copies": _TWENTY_USERS | _NO_COPIES,
+        "fedavg": _TWENTY_USERS | _FEDAVG,
+        "fedavg, no copies": _TWENTY_USERS | _FEDAVG | _NO_COPIES,
+    },
     "shop": {
         "5 users": {"users": 5, "examples_per_user": 20},
-        "20 users": {"users": 20, "examples_per_user": 20},
         "100 users with 4 photos": {"users": 100, "examples_per_user": 4},
-        "20 users, plain averaging": {"users": 20, "examples_per_user": 20, **_PLAIN},
     },
     "example": {
         "5 users": {"users": 5, "examples_per_user": 20},
         "100 users": {"users": 100, "examples_per_user": 20},
     },
-    "own-classes": {
-        "defaults": {},
-        "88 users": {"users": 88, "examples_per_user": 20},
-        "fedavg": {"strategy": "fedavg"},
-        "pooled class sums": {"users": 1, "examples_per_user": 1_776},
-    },
 }
-"""The settings of each row of each table."""
+"""The settings of each simulated row of each table."""
+RAISED_BY = 3.0
+"""What a row adds to the biases of the users' classes. It was chosen after a look at the shop's test photos."""
 Figures = dict[str, float]
+Results = dict[str, list[Figures]]
+"""The figures of each row for each seed."""
 judge_of = cache(Judge)
 
 
 class Outcome(NamedTuple):
-    """A simulated run, with the heads of its base model and of its last one."""
+    """A simulated run: its figures, the heads of its base model and its last one, and the users' labelled photos."""
 
     prepared: PreparedRun
     figures: Figures
     base: Floats
     last: Floats
+    photos: list[NDArray[np.uint8]]
+    labels: Classes
 
 
 def simulated(preparer: RunPreparer, settings: Settings) -> Outcome:
     """Prepare and simulate a run."""
     prepared = preparer.prepare(RunRequest.from_settings(settings, DEMO))
     run = simulate("benchmark", prepared.config, prepared.sources, SimulationOptions(workers=1))
-    view = RunView.of(run.bus.log.without_envelopes())
+    events = list(run.bus.log.without_envelopes())
+    view = RunView.of(events)
     base, *trained = (view.scored[number].score.accuracy or 0.0 for number in sorted(view.scored))
     labeller = run.started.labeller_score
     newest = view.rounds[len(trained)].rules.published
@@ -88,29 +97,45 @@ def simulated(preparer: RunPreparer, settings: Settings) -> Outcome:
         "base model": base,
         "round 1": trained[0],
         "worst round": min(trained),
-        "last round": trained[-1],
+        "result": trained[-1],
     }
-    stored = run.bus.objects.contents
-    heads = (np.frombuffer(stored[model.sha256], np.float32) for model in (run.started.base_model, newest.model))
-    return Outcome(prepared, figures, *heads)
+    objects = run.bus.objects.contents
+    base_head = np.frombuffer(objects[run.started.base_model.sha256], np.float32)
+    last_head = np.frombuffer(objects[newest.model.sha256], np.float32)
+    photos = []
+    labels = []
+    for data in (stored.event.data for stored in events):
+        if isinstance(data, ImagesLabelled):
+            shard = judge_of(prepared.files.artifacts).photos_in(objects[data.shard.sha256])
+            photos += [photo for photo, label in zip(shard, data.labels, strict=True) if label is not None]
+            labels += [label for label in data.labels if label is not None]
+    return Outcome(prepared, figures, base_head, last_head, photos, np.array(labels))
 
 
-def forgetting(others: Path, outcome: Outcome) -> Figures:
-    """Return the accuracy before and after a run on the classes of ImageNet that its photos lack."""
-    files = outcome.prepared.files
-    classes, features = _samples(others, files.artifacts)
-    is_other = ~np.isin(classes, _classes_in(load_dataset(files.evaluated_on, verify=False)))
-    accuracy = partial(judge_of(files.artifacts).accuracy, features=features[is_other], classes=classes[is_other])
-    return {"others before": accuracy(outcome.base), "others after": accuracy(outcome.last)}
+def simpler_heads(outcome: Outcome) -> dict[str, Floats]:
+    """Return heads that need no federated training, from the same photos and labels as a run."""
+    features = judge_of(outcome.prepared.files.artifacts).features(outcome.photos)
+    return {
+        "base model": outcome.base,
+        "restricted": restricted(outcome.base, outcome.labels),
+        f"{RAISED_BY:g} added to biases": with_raised_biases(outcome.base, outcome.labels, RAISED_BY),
+        "biases alone, pooled": refitted(outcome.base, features, outcome.labels, fits_weights=False),
+        "whole head, pooled": refitted(outcome.base, features, outcome.labels, fits_weights=True),
+    }
 
 
-def without_training(outcome: Outcome) -> Figures:
-    """Return the accuracy of the base model if it may only choose among the classes of the held-out photos."""
+def figures_of(head: Floats, outcome: Outcome, others: Path) -> Figures:
+    """Return a head's accuracy on a run's held-out photos, and on the classes of ImageNet that these lack."""
     files = outcome.prepared.files
     judge = judge_of(files.artifacts)
     held_out = load_dataset(files.evaluated_on, verify=False)
-    features = judge.features(held_out.images)
-    return {"restricted": judge.restricted_accuracy(outcome.base, features, _classes_in(held_out))}
+    true_classes = np.array([held_out.classes.index(entry.label) for entry in held_out.manifest.entries])
+    classes, features = _samples(others, files.artifacts)
+    is_other = ~np.isin(classes, true_classes)
+    return {
+        "result": judge.accuracy(head, judge.features(held_out.images), true_classes),
+        "other classes": judge.accuracy(head, features[is_other], classes[is_other]),
+    }
 
 
 @cache
@@ -119,74 +144,46 @@ def _samples(others: Path, artifacts: Path) -> tuple[Classes, Floats]:
     return np.array(list(samples)), judge_of(artifacts).features_of_files(samples.values())
 
 
-def pooled_regression(prepared: PreparedRun) -> float:
-    """Return the true accuracy of a logistic regression on all photos of the users, with the same labels."""
-    judge = judge_of(prepared.files.artifacts)
-    users = load_dataset(prepared.files.users, verify=False)
-    held_out = load_dataset(prepared.files.evaluated_on, verify=False)
-    images = {str(number): image for number, image in enumerate(users.images)}
-    labels = asyncio.run(label_images(images, users.classes, prepared.config.labelling, LabellerSettings())).matched
-    classes = np.array([users.classes.index(name) for name in labels.values()])
-    head = logistic_regression(judge.features(images[name] for name in labels), classes, len(users.classes))
-    return judge.accuracy(head, judge.features(held_out.images), _classes_in(held_out))
+def rows_of(name: str, outcome: Outcome, others: Path) -> dict[str, Figures]:
+    """Return the figures of a simulated row. The defaults come with the rows of the simpler heads."""
+    rows = {}
+    if name == DEFAULTS:
+        rows = {row: figures_of(head, outcome, others) for row, head in simpler_heads(outcome).items()}
+    before = figures_of(outcome.base, outcome, others)
+    after = figures_of(outcome.last, outcome, others)
+    rows[name] = outcome.figures | {"others before": before["other classes"], "other classes": after["other classes"]}
+    return rows
 
 
-def _classes_in(dataset: Dataset) -> Classes:
-    return np.array([dataset.classes.index(entry.label) for entry in dataset.manifest.entries])
-
-
-def measure(
-    shared: Settings, rows: Mapping[str, Settings], seeds: int, further: Callable[[Outcome], Figures]
-) -> dict[str, list[Figures]]:
-    """Return the figures of each row for each seed."""
-    results: dict[str, list[Figures]] = {name: [] for name in rows}
-    for seed in range(seeds):
-        with closing(RunPreparer()) as preparer:
-            for name, settings in rows.items():
-                outcome = simulated(preparer, tables_merged(shared, {**settings, "seed": seed}))
-                figures = outcome.figures | further(outcome)
-                print(f"seed {seed}, {name}:", *map(_percent, figures.values()), flush=True)
-                results[name].append(figures)
-    return results
-
-
-def measure_table(name: str, arguments: argparse.Namespace, folder: Path) -> dict[str, list[Figures]]:
+def measure_table(table: str, arguments: argparse.Namespace, folder: Path) -> Results:
     """Lay out the photos of a table in a folder, and return its figures."""
-    if name != "own-classes":
-        photos = example_photos() if name == "example" else shop.lay_out(arguments.shop, folder, shop.imagenet_class)
-
-        def comparisons(outcome: Outcome) -> Figures:
-            return without_training(outcome) | forgetting(arguments.others, outcome)
-
-        return measure(_job(CONVNEXT, data=photos), ROWS[name], arguments.seeds, comparisons)
-    shop.lay_out(arguments.shop, folder, shop.coarse_class)
-    classes = sorted(path.name for path in (folder / TEST).iterdir())
-    pooled: Figures = {}
-
-    def pooled_once(outcome: Outcome) -> Figures:
-        if not pooled:
-            pooled["pooled regression"] = pooled_regression(outcome.prepared)
-        return pooled
-
-    return measure(_job(SIGLIP, data=folder, classes=classes), ROWS[name], arguments.seeds, pooled_once)
-
-
-def _job(labeller: str, **sources: Any) -> Settings:
-    return {"sources": {"model": DEFAULT_MODEL, **sources}, "labelling": {"provider": f"model:{labeller}"}}
+    photos = example_photos() if table == "example" else shop.lay_out(arguments.shop, folder, shop.imagenet_class)
+    job = {"sources": {"model": DEFAULT_MODEL, "data": photos}, "labelling": {"provider": f"model:{CONVNEXT}"}}
+    results: Results = defaultdict(list)
+    for seed in range(arguments.seeds):
+        with closing(RunPreparer()) as preparer:
+            for name, settings in ROWS[table].items():
+                outcome = simulated(preparer, tables_merged(job, {**settings, "seed": seed}))
+                for row, figures in rows_of(name, outcome, arguments.others).items():
+                    print(f"seed {seed}, {row}:", *map(_percent, figures.values()), flush=True)
+                    results[row].append(figures)
+    return results
 
 
 def _percent(share: float) -> str:
     return f"{100 * share:.1f}"
 
 
-def print_table(name: str, results: Mapping[str, list[Figures]]) -> None:
+def print_table(name: str, results: Results) -> None:
     """Print the means over the seeds. The worst round is the worst of any seed."""
-    columns = next(iter(results.values()))[0]
+    columns = max((of_seeds[0] for of_seeds in results.values()), key=len)
     table = Table(f"{name}, true accuracy in %", *columns)
     for row, of_seeds in results.items():
-        means = {column: fmean(figures[column] for figures in of_seeds) for column in columns}
-        means["worst round"] = min(figures["worst round"] for figures in of_seeds)
-        table.add_row(row, *map(_percent, means.values()))
+        cells = dict.fromkeys(columns, "")
+        for column in of_seeds[0]:
+            summarise = min if column == "worst round" else fmean
+            cells[column] = _percent(summarise([figures[column] for figures in of_seeds]))
+        table.add_row(row, *cells.values())
     Console().print(table)
 
 

@@ -1,4 +1,4 @@
-"""Score heads on photos that a run does not evaluate, and train the head with which its results are compared."""
+"""Score heads on photos that a run does not evaluate."""
 
 from __future__ import annotations
 
@@ -7,8 +7,6 @@ from pathlib import Path
 
 import numpy as np
 from numpy.typing import NDArray
-from scipy.optimize import minimize
-from scipy.special import log_softmax
 
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.runtime.engines import choose, open_remembering
@@ -32,6 +30,11 @@ class Judge:
         files = artifact_paths(manifest, artifacts)
         self._engine = open_remembering(manifest, files, choice=choose(offered=manifest.offered))
 
+    def photos_in(self, shard: bytes) -> NDArray[np.uint8]:
+        """Return the prepared images in the stored examples of a user."""
+        photos, _ = self._task_type.decode(shard)
+        return np.asarray(photos, np.uint8)
+
     def features(self, images: Iterable[NDArray[np.uint8]]) -> Floats:
         """Return the inputs of the head for prepared images."""
         return np.concatenate([self._engine.features(self._task_type.inputs(image[None])) for image in images])
@@ -44,12 +47,6 @@ class Judge:
         """Return the share of the photos whose class the model with this head predicts."""
         return float(np.mean(self._logits(head, features).argmax(1) == classes))
 
-    def restricted_accuracy(self, head: Floats, features: Floats, classes: Classes) -> float:
-        """Return the accuracy of a model that may only choose among the classes that these photos have."""
-        allowed = np.unique(classes)
-        predicted = allowed[self._logits(head, features)[:, allowed].argmax(1)]
-        return float(np.mean(predicted == classes))
-
     def _logits(self, head: Floats, features: Floats) -> Floats:
         self._engine.begin(head, None)
         return self._engine.predict(features)
@@ -61,18 +58,3 @@ def reported_samples(folder: Path) -> dict[int, Path]:
     if len(photos) != IMAGENET_CLASSES:
         raise SystemExit(f"{folder} does not have one photo of each class. Name {OTHERS_HELP}.")
     return {number: photo for number, photo in enumerate(photos) if number % 2}
-
-
-def logistic_regression(features: Floats, labels: Classes, classes: int) -> Floats:
-    """Return the head that minimises the cross-entropy plus half its squared norm, as its weights and then biases."""
-    inputs = np.column_stack([features, np.ones(len(features))])
-    targets = np.eye(classes)[labels]
-
-    def loss_and_gradient(flat: NDArray[np.float64]) -> tuple[float, NDArray[np.float64]]:
-        logs = log_softmax(inputs @ flat.reshape(classes, -1).T, axis=1)
-        gradient = (np.exp(logs) - targets).T @ inputs
-        return flat @ flat / 2 - np.sum(targets * logs), gradient.ravel() + flat
-
-    start = np.zeros(classes * inputs.shape[1])
-    head = minimize(loss_and_gradient, start, jac=True, method="L-BFGS-B").x.reshape(classes, -1)
-    return np.concatenate([head[:, :-1].ravel(), head[:, -1]], dtype=np.float32)

@@ -57,10 +57,11 @@ def _limits(comparison: Comparison, classes: Sequence[ClassCount]) -> Iterator[s
 
 def _scarce_classes(classes: Sequence[ClassCount]) -> Iterator[str]:
     advice = "add such photos, or describe the classes"
-    if unused := [count.name for count in classes if count.labels == 0]:
-        names = some_of(unused, NAMED_CLASSES)
-        yield f"the model has not learned {names}, which the labeller found in no user's photo; {advice}"
-    if rare := [f"{count.name} ({count.labels})" for count in classes if 0 < count.labels < FEW_LABELS]:
+    unused = [count.name for count in classes if count.labels == 0]
+    if unused:
+        yield f"no user's photo has the label {some_of(unused, NAMED_CLASSES)}; {advice}"
+    rare = [f"{count.name} ({count.labels})" for count in classes if 0 < count.labels < FEW_LABELS]
+    if rare:
         yield f"fewer than {FEW_LABELS} photos have the label {some_of(rare, NAMED_CLASSES)}; {advice}"
 
 

@@ -48,8 +48,7 @@ function scarceClasses(classes: readonly ClassCount[]): string[] {
   const doubts = [];
   const unused = classes.filter(({ labels }) => labels === 0).map(({ name }) => name);
   if (unused.length > 0) {
-    const names = shortList(unused, NAMED_CLASSES);
-    doubts.push(`the model has not learned ${names}, which the labeller found in no user's photo; ${advice}`);
+    doubts.push(`no user's photo has the label ${shortList(unused, NAMED_CLASSES)}; ${advice}`);
   }
   const rare = classes.filter(({ labels }) => labels > 0 && labels < FEW_LABELS);
   if (rare.length > 0) {
