@@ -2,7 +2,8 @@
 
 This script starts fedbus in a temporary folder, opens the dashboard in Chromium, and writes each view to docs/pictures
 as a PNG with 256 colours. ``make screenshots ARGS="NAME …"`` takes only the screenshots with these names.
-``ARGS=runs/NAME/report.html`` takes the picture of corrected photos from a report of ``make scenario``.
+``ARGS=runs/NAME/report.html`` takes the picture of corrected photos from a report of ``make scenario``, and
+``ARGS=labels/NAME.csv`` that of the review page from its labels.
 """
 
 from __future__ import annotations
@@ -42,6 +43,8 @@ from fedbus.agents.runtime.web import listening, serving
 from fedbus.data.dataset import load_dataset
 from fedbus.tools.cli.shared.redrawing import HOLD, SHOW
 from fedbus.tools.lesson.model_folder import default_folder
+from fedbus.tools.review.label_list import LabelList
+from fedbus.tools.review.server import review_page
 from fedbus.tools.sites.common_schema import merged_schema
 from fedbus.tools.sites.learner import SiteSetup
 from fedbus.tools.sites.summaries import summary_of
@@ -531,11 +534,26 @@ async def corrected(report: Path) -> None:
         await browser.close()
 
 
+async def review(file: Path) -> None:
+    """Take the picture of the review page with this list. It changes no label."""
+    async with async_playwright() as playwright, review_page(LabelList(file)) as address:
+        browser = await playwright.chromium.launch(executable_path=find_chromium(), args=["--no-sandbox"])
+        page = await browser.new_page(viewport={"width": 1280, "height": HEIGHT}, color_scheme="light")
+        await page.goto(address)
+        await page.locator(".tile").first.wait_for()
+        await expect(page.locator("canvas:not([data-state])")).to_have_count(0)
+        await page.screenshot(path=FOLDER / "review.jpg", quality=80)
+        await browser.close()
+
+
 async def main(names: list[str]) -> None:
     """Take the screenshots with these names, or all."""
     expect.set_options(timeout=120_000)
     if names and names[0].endswith(".html"):
         await corrected(Path(names[0]))
+        return
+    if names and names[0].endswith(".csv"):
+        await review(Path(names[0]))
         return
     for name in LEAKS:
         if not names or name in names:

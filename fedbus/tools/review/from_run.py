@@ -55,7 +55,8 @@ async def list_labels(bus: EventBus, started: RunStarted, note: Note) -> LabelLi
         return None
     labels, dataset = found
     # A simulation may be set in the future, and would then keep all real runs out of the list.
-    started_at = min(first.event.time.timestamp(), time.time())
+    now = time.time()
+    started_at = min(first.event.time.timestamp(), now) if first.event.time else now
     run = ListedRun(name=started.run, started_at=started_at, classes=dataset.classes)
     has_photos = await fill_list(labels, run, labelled_photos(bus, started, dataset), note)
     return labels if has_photos else None
