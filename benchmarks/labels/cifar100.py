@@ -39,9 +39,8 @@ USERS = 100
 ALPHA = 0.1
 SEEDS = 3
 RIDGE_PENALTY = 0.01
-"""That of both papers."""
 COVARIANCE_SHRINKAGE = 0.1
-"""FedCOF's value for a ViT."""
+"""The default of FedCOF's code for Fed3R, and the value in its instructions."""
 
 
 class Users(NamedTuple):
@@ -98,7 +97,8 @@ def fed_cof(users: Users) -> Floats:
 
 def _ridge(users: Users, gram: Floats) -> Floats:
     sums = np.eye(CLASSES)[users.labels].T @ users.features
-    return unit_rows(np.linalg.solve(gram + RIDGE_PENALTY * np.eye(len(gram)), sums.T).T)
+    weights = np.linalg.solve(gram + RIDGE_PENALTY * np.eye(len(gram)), sums.T).T
+    return unit_rows(weights.astype(np.float64))
 
 
 HEADS: dict[str, Callable[[Users], Floats]] = {

@@ -6,10 +6,12 @@ import base64
 
 import numpy as np
 
+from fedbus.agents.core.labels.weights import as_matrix
 from fedbus.agents.core.learning.class_sums import ClassSums
 
 CLASSES = 3
 LABELS = [2, 0, None, 2, 0]
+WEIGHTS = (((2, 6_000), (0, 2_192)), ((0, 1),), (), ((2, 8_192),), ((0, 40), (1, 3), (2, 9)))
 FEATURES = [[3, -4, 0, 0.1], [0, 0, 0, 0], [9, 9, 9, 9], [-1e-3, 2e-3, 7e-4, 0], [250, -0.3, 17, -88]]
 
 
@@ -22,4 +24,6 @@ def class_sum_cases() -> dict[str, object]:
     for with_gram in (False, True):
         integers = ClassSums.of(features, labels, CLASSES, with_gram=with_gram).integers()
         updates.append({"sums": len(integers), "bytes": base64.b64encode(integers.tobytes()).decode()})
-    return {"classes": CLASSES, "labels": LABELS, "features": FEATURES, "updates": updates}
+    weighted = ClassSums.weighted(features, as_matrix(WEIGHTS, CLASSES)[labelled], with_gram=True)
+    with_weights = {"weights": WEIGHTS, "values": weighted.values().round(9).tolist()}
+    return {"classes": CLASSES, "labels": LABELS, "features": FEATURES, "updates": updates, "weighted": with_weights}

@@ -56,7 +56,7 @@ def doubts_of(answers: Sequence[Answer], true_labels: Sequence[int | None], clas
 
 
 def _targets(probabilities: Floats, true_labels: Sequence[int | None]) -> Floats:
-    targets = probabilities / np.maximum(probabilities.sum(axis=1, keepdims=True), _LEAST_PROBABILITY)
+    targets: Floats = probabilities / np.maximum(probabilities.sum(axis=1, keepdims=True), _LEAST_PROBABILITY)
     for row, label in zip(targets, true_labels, strict=True):
         if label is not None:
             row[:] = 0

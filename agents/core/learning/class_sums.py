@@ -98,7 +98,7 @@ class ClassSums:
     @property
     def examples(self) -> int:
         """The number of examples. With weights, it is their sum, rounded up."""
-        return math.ceil(self.counts.sum())
+        return math.ceil(float(self.counts.sum()))
 
     def check(self, most_examples: int, *, has_weights: bool = False) -> None:
         """Raise ImpossibleSumsError unless up to ``most_examples`` examples can have these sums.
@@ -106,7 +106,7 @@ class ClassSums:
         This limits a hostile client. Each example has length 1, so it adds at most 1 to the length of its class's sum
         and to any value of the Gram matrix.
         """
-        smallest_count = 1 / WHOLE_WEIGHT if has_weights else 1
+        smallest_count = 1 / WHOLE_WEIGHT if has_weights else 1.0
         if (self.counts < 0).any() or (self.counts % smallest_count).any() or self.examples > most_examples:
             raise ImpossibleSumsError(f"the counts of the classes are not those of up to {most_examples} examples")
         if (lengths_of(self.by_class) > _ROUNDING * self.counts).any():

@@ -22,6 +22,7 @@ describe('the connection', () => {
         methods: true,
         protection: true,
         class_sums: true,
+        weights: true,
       },
     ]);
     expect(connection.state).toBe('open');

@@ -8,11 +8,12 @@ import type { TaskType } from '../../src/training/kind';
 import type { TaskInputs, TaskResult } from '../../src/training/task';
 import { bytes, vectors } from '../vectors';
 
-const { classes, labels, features, updates } = vectors<{
+const { classes, labels, features, updates, weighted } = vectors<{
   classes: number;
   labels: (number | null)[];
   features: number[][];
   updates: { sums: number; bytes: string }[];
+  weighted: { weights: Task['weights']; values: number[] };
 }>('class_sums');
 
 /** Do the task in parts of two examples, with a model that always predicts the first class. */
@@ -24,7 +25,7 @@ function run(sums: number, task: Partial<Task> = {}): Promise<TaskResult> {
   };
   const taskType: Partial<TaskType> = { predictBatchSize: 2, predictions: (_, count) => Array(count).fill(0) };
   const inputs = (start: number, end: number) => Float32Array.from(features.slice(start, end).flat());
-  const given = { task: { labels, ...task }, spec: { sums }, shard: { count: labels.length, inputs } };
+  const given = { task: { labels, weights: [], ...task }, spec: { sums }, shard: { count: labels.length, inputs } };
   return sumClasses(given as TaskInputs, taskType as TaskType, engine as Engine, () => undefined);
 }
 
@@ -37,6 +38,11 @@ test.each(updates)('an update of $sums sums has the same bytes as in Python', as
   expect(encodeSums(sums!)).toEqual(bytes(update.bytes));
   expect(await withoutMasks(sums!)).toEqual([...bytes(update.bytes), ...new Uint8Array(24)]);
   expect(metrics).toMatchObject({ examples: 4, trained_images: 4, mismatched_images: 2 });
+});
+
+test('an example counts in each class with its weight, as in Python', async () => {
+  const { sums } = await run(weighted.values.length, { weights: weighted.weights });
+  expect([...sums!]).toEqual(weighted.values.map((value) => expect.closeTo(value, 8)));
 });
 
 test('a task is refused if it does not fit the head, or asks a visitor for a Gram matrix', async () => {

@@ -36,7 +36,7 @@ def demo_arguments(words: Sequence[str]) -> list[str]:
         check_provider(labeller, LabellerSettings())
     if given.from_folder:
         classes = given_classes(given.classes, Path()).names if given.classes else _classes_of(given.model)
-        photos, size = own_photos(Path(given.from_folder), size, classes)
+        photos, size = own_photos(Path(given.from_folder), size, classes, are_own_classes=bool(given.classes))
     elif given.classes:
         raise WrongUsageError("your own classes need your own photos", hint="add PHOTOS=folder")
     else:

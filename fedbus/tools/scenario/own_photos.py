@@ -28,6 +28,7 @@ from fedbus.data.true_classes import classes_of_folders, spelling_hint
 from fedbus.data.wording import number_of, some_of
 from fedbus.tools.cli.shared.console import print_progress
 from fedbus.tools.run_control.data_defaults import DEFAULT_EXAMPLES, DEFAULT_USERS
+from fedbus.tools.starting.true_labels import labels_of_folders
 
 TRAINED_PER_HELD_OUT = 4
 """A fifth of the photos is held out."""
@@ -56,11 +57,14 @@ class JobSize(NamedTuple):
         return (self.users or DEFAULT_USERS) * math.ceil(self.examples / TRAINED_PER_HELD_OUT)
 
 
-def own_photos(folder: Path, size: JobSize, classes: Sequence[str] = ()) -> tuple[Path, JobSize]:
+def own_photos(
+    folder: Path, size: JobSize, classes: Sequence[str] = (), *, are_own_classes: bool = False
+) -> tuple[Path, JobSize]:
     """Return a folder with links to a random choice of the photos, and the size of the job for which they suffice.
 
     A division such as ``train/`` and ``test/`` is kept. Held-out photos always keep their folders. If some of these
-    name ``classes``, only those are held out, because the demo would score no others.
+    name ``classes``, only those are held out, because the demo would score no others. Training photos with
+    true labels are chosen first, and keep their folders too.
 
     Raises:
         PreparationError: the photos do not suffice for one user, or none can be held out.
@@ -70,9 +74,13 @@ def own_photos(folder: Path, size: JobSize, classes: Sequence[str] = ()) -> tupl
     parts = _by_part(photos)
     for_evaluation = parts[TEST] or parts[VALIDATION]
     is_divided = bool(parts[TRAIN] and for_evaluation)
+    notes: list[str] = []
+    candidates = parts[TRAIN] if is_divided else photos
+    labels = labels_of_folders(_listing(candidates, classes), notes.append, has_new_head=are_own_classes)
+    with_true_label = {candidates[index] for index in labels}
     if is_divided:
         held_out = _readable(root, _scored(for_evaluation, classes), size.held_out)
-        trained = _readable(root, parts[TRAIN], size.trained)
+        trained = _readable(root, sorted(candidates, key=lambda photo: photo not in with_true_label), size.trained)
     else:
         if (root / TRAIN).is_dir() and (root / TEST).is_dir():
             raise PreparationError(f"{folder} needs photos in both {TRAIN}/ and {TEST}/", hint="remove the empty one")
@@ -97,7 +105,13 @@ def own_photos(folder: Path, size: JobSize, classes: Sequence[str] = ()) -> tupl
         by_link = {photo: photo for photo in trained + held_out}
     else:
         # The demo might take the users' folders for owners, or for classes that the held-out photos lack.
-        by_link = {Path(TRAIN, name): photo for name, photo in _by_unique_name(trained).items()}
+        loose = [photo for photo in trained if photo not in with_true_label]
+        by_link = {Path(TRAIN, name): photo for name, photo in _by_unique_name(loose).items()}
+        for photo in sorted(with_true_label.intersection(trained)):
+            by_link[photo if photo.parts[0] == TRAIN else TRAIN / photo] = photo
+        if notes and not with_true_label:
+            # The demo no longer sees that all photos were sorted.
+            print_progress(notes[0])
         by_link |= {TEST / photo: photo for photo in held_out}
     return _linked(root, by_link), size
 
@@ -141,18 +155,21 @@ def _divide(root: Path, photos: list[Path], size: JobSize, classes: Sequence[str
 
 def _scored(photos: list[Path], classes: Sequence[str]) -> list[Path]:
     """Return the photos whose folders give their true class, or all if the folders do not name classes."""
-    # Nothing is decoded yet, so the manifest has only what is needed to judge the folders.
-    entries = tuple(ExampleEntry.model_construct(id=str(photo), source=photo.as_posix()) for photo in photos)
-    listing = DatasetManifest.model_construct(
-        name="", licence="", notice="", image=ImageFormat(size=1, channels=3), classes=tuple(classes), entries=entries
-    )
-    folders = classes_of_folders(listing)
+    folders = classes_of_folders(_listing(photos, classes))
     if not folders.labels:
         return photos
     if folders.others:
         hint = spelling_hint(folders.others, classes)
         print_progress(f"no photos are held out from folders that name no class: {some_of(folders.others)}{hint}")
     return [photo for photo in photos if str(photo) in folders.labels]
+
+
+def _listing(photos: Sequence[Path], classes: Sequence[str]) -> DatasetManifest:
+    """Return a manifest with only what is needed to judge the folders, because nothing is decoded yet."""
+    entries = tuple(ExampleEntry.model_construct(id=str(photo), source=photo.as_posix()) for photo in photos)
+    return DatasetManifest.model_construct(
+        name="", licence="", notice="", image=ImageFormat(size=1, channels=3), classes=tuple(classes), entries=entries
+    )
 
 
 def _readable(root: Path, photos: Iterable[Path], most: int) -> list[Path]:

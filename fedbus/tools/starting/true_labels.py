@@ -22,7 +22,7 @@ def with_true_labels(run: PreparedRun, note: Note) -> PreparedRun:
     if dataset.manifest.image is None:
         return run
     has_new_head = load_manifest(sources.artifacts, verify=False).has_new_head
-    from_folders = _from_folders(dataset.manifest, note, has_new_head=has_new_head)
+    from_folders = labels_of_folders(dataset.manifest, note, has_new_head=has_new_head)
     corrected = corrections_for(dataset, note)
     true_labels = tuple(
         TrueLabel(index, dataset.classes.index(name), is_reviewed=index not in from_folders)
@@ -31,7 +31,7 @@ def with_true_labels(run: PreparedRun, note: Note) -> PreparedRun:
     return replace(run, sources=replace(sources, true_labels=true_labels))
 
 
-def _from_folders(dataset: DatasetManifest, note: Note, *, has_new_head: bool) -> dict[int, str]:
+def labels_of_folders(dataset: DatasetManifest, note: Note, *, has_new_head: bool) -> dict[int, str]:
     """Return the classes of the photos in class folders, by index, if there are also loose photos."""
     # Among ImageNet's thousand classes, an album can match by chance. Among a person's own classes, it cannot.
     folders = classes_of_folders(dataset, is_one_enough=has_new_head)
@@ -41,8 +41,8 @@ def _from_folders(dataset: DatasetManifest, note: Note, *, has_new_head: bool) -
     has_loose_photos = bool(folders.others) if has_new_head else NO_FOLDER in folders.others
     if not has_loose_photos:
         note(
-            "all training photos are in folders, and the labeller labels them all the same; to train on the classes "
-            "of the folders, leave out `labelling.provider` and `sources.classes`"
+            "all training photos are in folders, so the labeller labels each of them; to learn the classes of the "
+            "folders instead, run fedbus demo without a labeller and without a list of classes"
         )
         return {}
     sorted_photos = number_of(len(folders.labels), "training photos")

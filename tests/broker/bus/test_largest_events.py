@@ -5,11 +5,14 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import Any
 
+import numpy as np
 import pytest
 
 from fedbus.agents.core.labels.labels import MAX_DATA_BYTES, MAX_DROPPED, fitting
+from fedbus.agents.core.labels.weights import as_weights
 from fedbus.agents.core.schemas import class_sums, events, fits, protection, results
 from fedbus.agents.core.schemas.attacks import MAX_ATTACKERS
+from fedbus.agents.core.schemas.photo_labels import MAX_WEIGHTS
 from fedbus.agents.core.schemas.real_users import DOUBTS
 from fedbus.agents.core.schemas.run_config import AugmentationSpec, LabellingSpec, RunConfig, TrainingSpec
 from fedbus.agents.core.schemas.run_dataset import MAX_FINDING_LENGTH
@@ -166,6 +169,7 @@ FIELDS: dict[str, Any] = {
     "classes": 10_000,
     "forked_from": events.ForkedFrom(run=NAME, round=10_000, earlier_rounds=1_000_000, server_state=REF),
     "epochs": 100,
+    "weights": (),
     "state": REF,
     "holder": NAME,
     "by": TEXT[:64],
@@ -222,6 +226,14 @@ async def test_the_largest_event_of_each_type_is_published(
     published = await bus.publish(data)
     assert published.event.data == data
     assert len(published.event.to_json()) < MAX_EVENT_BYTES
+
+
+@pytest.mark.parametrize("payload_class", [events.ImagesLabelled, events.TaskAssigned])
+def test_the_most_weights_fit_beside_the_labels(payload_class: type[Payload]) -> None:
+    weights = as_weights(np.tile([0.5, 0.5], (MAX_WEIGHTS, 1)))
+    largest_pairs = tuple(tuple((LABEL, weight) for _, weight in pairs) for pairs in weights)
+    changes = {"labels": (LABEL,) * MAX_WEIGHTS, "weights": largest_pairs}
+    assert len(largest(payload_class, NAME).model_copy(update=changes).model_dump_json().encode()) < MAX_DATA_BYTES
 
 
 @pytest.mark.parametrize("character", ["a", "é", "木", "🛩", "\x01"])

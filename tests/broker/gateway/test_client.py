@@ -104,7 +104,7 @@ async def test_a_client_joins_a_gateway_that_does_not_know_its_newest_fields_unl
     parse_now = gateway_core.parse_client_message
 
     def parse(text: str) -> ClientMessage:
-        if any(f'"{field}"' in text for field in ("class_sums", *unknown)):
+        if any(f'"{field}"' in text for field in ("weights", "class_sums", *unknown)):
             raise ProtocolError("bad_message", "there is no such field")
         return parse_now(text)
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import hashlib
 import json
+import sqlite3
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -192,3 +194,23 @@ def test_a_missing_package_or_model_is_reported_before_a_run(monkeypatch: pytest
     with pytest.raises(LabelModelError, match="needs the package torch") as raised:
         check_provider("model:no-such-model", LabellerSettings())
     assert "install" in raised.value.hint or "make setup-dev" in raised.value.hint
+
+
+async def test_probabilities_are_cached_and_added_to_the_labels_of_an_earlier_version(
+    model: Path, tmp_path: Path
+) -> None:
+    images = load_dataset(dataset(tmp_path / "data")).images
+    settings = LabellerSettings(cache=tmp_path / "cache.sqlite")
+    spec = LabellingSpec.model_validate({"provider": f"model:{model}"})
+
+    async def probabilities() -> list[dict[str, float]]:
+        async with providers.model_labeller((CLASSES[0], "other"), spec, settings) as labeller:
+            return [dict(raw_label.probabilities) for raw_label in await labeller.raw_labels(images)]
+
+    computed = await probabilities()
+    # The class for everything else has the probabilities of the model's other classes.
+    assert [sum(of_image.values()) for of_image in computed] == pytest.approx([1] * IMAGES, abs=1e-4)
+    assert await probabilities() == computed
+    with closing(sqlite3.connect(settings.cache)) as database:
+        database.execute("DROP TABLE probabilities")
+    assert await probabilities() == computed

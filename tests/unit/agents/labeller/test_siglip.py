@@ -80,6 +80,13 @@ def test_a_clear_glance_decides_and_an_unclear_one_is_followed_by_a_full_pass(at
     assert classifier.classify([np.zeros((4, 4, 3), np.uint8)]) == [expected]
 
 
+def test_the_class_for_everything_else_gets_the_photos_that_fit_no_caption():
+    classifier = ZeroShotClassifier(GivenLogits([-9, -9, -1]), ("leek", "other", "onion"), 0.4, {}, glance=(0, 1))
+    (raw_label,) = classifier.classify([np.zeros((4, 4, 3), np.uint8)])
+    assert raw_label == RawLabel("other", "")
+    assert dict(raw_label.probabilities) == pytest.approx({"other": 0.987, "leek": 0.007, "onion": 0.007}, abs=1e-3)
+
+
 def test_another_description_or_limit_outdates_the_cached_labels():
     settings = [(0.4, {}), (0.5, {}), (0.4, {"leek": "long and green"})]
     versions = {ZeroShotClassifier(GivenLogits(), ("leek", "onion"), *each, None).version for each in settings}

@@ -87,3 +87,10 @@ def test_a_small_job_finds_enough_photos_with_a_true_class(tmp_path: Path) -> No
 def test_too_few_photos_are_refused(tmp_path: Path, counts: dict[str, int]) -> None:
     with pytest.raises(PreparationError, match="photos"):
         own_photos(write(tmp_path, counts), JobSize(1))
+
+
+def test_photos_with_true_labels_are_chosen_first_and_keep_their_folders(tmp_path: Path) -> None:
+    write(tmp_path, {"train": 60, "train/Leek": 3, "test/apple": 5, "test/leek": 5})
+    links, _ = own_photos(tmp_path, JobSize(1), CLASSES, are_own_classes=True)
+    assert sizes(links)["train"] == 20
+    assert len(list(links.glob("train/Leek/*"))) == 3

@@ -14,6 +14,7 @@ import typer
 from PIL import Image
 
 import fedbus
+from fedbus.agents.core.schemas.events import ImagesLabelled
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.data.class_descriptions import DescribedClasses
 from fedbus.data.errors import ClassNamesError
@@ -101,6 +102,46 @@ def test_described_classes_are_learned_in_one_round(shop: Path, server: LabelSer
 
 
 @pytest.mark.large
+@pytest.mark.parametrize("masked", [False, True])
+def test_a_few_true_labels_outweigh_a_labeller_that_swaps_the_classes(
+    shop: Path, server: LabelServer, tmp_path: Path, masked: bool
+) -> None:
+    server.classes = ("leek", "apple")
+    for thing in ("apple", "leek"):
+        write_photos(tmp_path / "photos/train/unsorted", thing, range(0, 60, 6))
+        write_photos(tmp_path / "photos/train" / thing.title(), thing, range(2, 26, 6))
+        write_photos(tmp_path / "photos/test" / thing, thing, range(4, 28, 6))
+    # The first 24 of the 28 photos would leave out true labels.
+    run = fedbus.simulate(
+        data=tmp_path / "photos",
+        model=shop / "vit",
+        classes=shop / "classes.csv",
+        labelling=OPENAI,
+        users=6,
+        examples_per_user=4,
+        masked=masked,
+        workers=1,
+        updates=True,
+    )
+    labelled = [event.data for event in run.events() if isinstance(event.data, ImagesLabelled)]
+    assert sum(event.by_person for event in labelled) == 8
+    assert run.view.started.labeller_score.accuracy == 0
+    assert run.view.evaluations[1].updated.accuracy == 1
+    assert run.replay().differences == []
+
+
+@pytest.mark.large
+@pytest.mark.usefixtures("server")
+def test_the_start_says_that_a_labeller_labels_photos_that_are_all_sorted(shop: Path, tmp_path: Path) -> None:
+    for thing in ("apple", "leek"):
+        write_photos(tmp_path / "photos" / thing, thing, range(0, 60, 6))
+    notes: list[str] = []
+    preparer = RunPreparer(PreparationListener(notes.append), tmp_path / "out")
+    assert preparer.prepare(request(shop, {"data": tmp_path / "photos"})).files.true_labels == ()
+    assert any("all training photos are in folders" in note for note in notes)
+
+
+@pytest.mark.large
 @pytest.mark.usefixtures("server")
 @pytest.mark.parametrize(
     ("settings", "strategy"),
@@ -109,7 +150,7 @@ def test_described_classes_are_learned_in_one_round(shop: Path, server: LabelSer
         ({"rounds": 1}, "class-sums"),
         ({"masked": True}, "class-sums"),
         ({"strategy": "median"}, "median"),
-        ({"rounds": 2}, "fedavg"),
+        ({"rounds": 2}, "class-sums"),
         ({"training": {"epochs": 2}}, "fedavg"),
         ({"clip_to_median": 1}, "fedavg"),
         ({"protection": {"epsilon": 8}}, "fedavg"),
@@ -127,7 +168,7 @@ def test_class_sums_give_way_to_chosen_settings(
 @pytest.mark.large
 @pytest.mark.usefixtures("server")
 def test_a_compared_run_file_finds_the_model_and_the_classes_of_the_options(shop: Path, tmp_path: Path) -> None:
-    (tmp_path / "trained.toml").write_text("rounds = 2")
+    (tmp_path / "trained.toml").write_text("[training]\nepochs = 2")
     options = request(shop, {}).draft.as_tables()
     sides = both_sides(("class-sums", str(tmp_path / "trained.toml")), [0], folder=shop, options=options)
     assert [side.runs[0].config.strategy for side in sides] == ["class-sums", "fedavg"]
