@@ -9,7 +9,7 @@ from transformers import PreTrainedConfig, SiglipForImageClassification
 from transformers.modeling_outputs import ImageClassifierOutput
 
 
-class SiglipEmbeddingClassifier(SiglipForImageClassification):
+class SiglipEmbeddingClassifier(SiglipForImageClassification):  # type: ignore[misc]
     """A linear head on SigLIP's image embedding, which is the result of its attention pooling.
 
     SigLIP was trained to match this embedding with captions, and a labeller compares it with the class names. The

@@ -97,15 +97,15 @@ class Encoder:
             return functional.layer_norm(rows, (self.width,), *parameters, eps=self.epsilon)
 
         def by_head(projection: Affine, rows: Tensor) -> Tensor:
-            return linear(projection, rows).unflatten(2, (self.heads, -1)).transpose(1, 2)
+            return linear(projection, rows).view(*rows.shape[:2], self.heads, -1).transpose(1, 2)
 
         patches = functional.conv2d(inputs, self.patches, stride=self.patches.shape[2:]).flatten(2).transpose(1, 2)
         # A first row of zeros makes room for the class token.
         tokens = functional.pad(patches, (0, 0, int(self.has_class_token), 0)) + self.positions
         for layer in self.layers:
             normed = norm(layer.attention_norm, tokens)
-            projections = (by_head(projection, normed) for projection in (layer.queries, layer.keys, layer.values))
-            attended = functional.scaled_dot_product_attention(*projections).transpose(1, 2).flatten(2)
+            queries, keys, values = (by_head(part, normed) for part in (layer.queries, layer.keys, layer.values))
+            attended = functional.scaled_dot_product_attention(queries, keys, values).transpose(1, 2).flatten(2)
             if self.pooling == "attention" and layer is self.layers[-1]:
                 tokens = linear(layer.out, attended[:, :1])
             else:
