@@ -15,7 +15,6 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-import random
 import subprocess
 import tempfile
 import time
@@ -33,6 +32,7 @@ from rich.table import Table
 from transformers import AutoImageProcessor, ViTConfig, ViTForImageClassification
 
 from benchmarks.common import OUT, write
+from benchmarks.scenario.pass_page import BATCH, TAB, install_libraries, sample_photos
 from benchmarks.steps.browser import PROGRAMS, tab
 from fedbus.agents.core.schemas.run_config import CONVNEXT, LabellingSpec
 from fedbus.agents.labeller.providers import model_labeller
@@ -43,11 +43,8 @@ from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
 from fedbus.tools.scenario.photos import example_photos
 
-TAB = Path(__file__).parent / "tab"
 OURS = "fedbus vit-wasm"
 CONTENDERS = (OURS, "fedbus ort-wasm", "onnxruntime-web q8", "onnxruntime-web fp32", "transformers.js q8")
-BATCH = 6
-"""Photos at a time, as many as a photo has copies."""
 _LIMIT = """async () => {
   const { exports } = (await WebAssembly.instantiateStreaming(fetch('cases/limit.wasm'))).instance;
   const time = (run, started = performance.now()) => (run(1e6), performance.now() - started);
@@ -58,8 +55,7 @@ _LIMIT = """async () => {
 
 def write_files(folder: Path, model: ViTForImageClassification, photos: list[Path]) -> NDArray[np.int64]:
     """Write what the page loads for fedbus. Return the classes that torch predicts for the photos in float32."""
-    if not (TAB / "node_modules").exists():
-        subprocess.run(["npm", "ci", "--silent", "--ignore-scripts", "--no-audit", "--no-fund"], cwd=TAB, check=True)
+    install_libraries()
     options = ["-O3", "--runtime", "stub", "--enable", "simd,relaxed-simd", "-o", str(folder / "limit.wasm")]
     subprocess.run([PROGRAMS / "asc", "limit.as.ts", *options], cwd=TAB, check=True)
     (folder / "artifacts").symlink_to(build_pretrained(DEFAULT_MODEL, report=print))
@@ -96,7 +92,7 @@ def predict(page: Page, contender: str, threads: int, batch: int) -> tuple[float
     library, variant = contender.split()
     command = {"library": library, "variant": variant, "threads": threads, "batch": batch}
     answer = page.evaluate("([name, command]) => window.send(name, command)", [contender, command])
-    return answer["milliseconds"], np.reshape(answer["logits"], (BATCH, -1)).argmax(1)
+    return answer["milliseconds"], np.reshape(answer["outputs"], (BATCH, -1)).argmax(1)
 
 
 def predict_natively(folder: Path, batches: int) -> tuple[float, NDArray[np.int64]]:
@@ -125,12 +121,6 @@ async def find_labelled(folder: Path, photos: list[Path]) -> NDArray[np.bool_]:
     labelling = LabellingSpec(provider="model", model=CONVNEXT)
     async with model_labeller(manifest.model.classes, labelling, LabellerSettings()) as labeller:
         return np.array([not answer.failure for answer in await labeller.raw_labels(images)])
-
-
-def sample_photos(folder: Path, count: int) -> list[Path]:
-    """Return at most so many photos from a folder and those below it, and always the same ones."""
-    photos = sorted(path for path in folder.rglob("*") if path.suffix.lower() in Image.registered_extensions())
-    return random.Random(0).sample(photos, min(count, len(photos)))
 
 
 def take_turns(page: Page, contenders: list[str], threads: int, turns: int) -> dict[str, float]:

@@ -1,0 +1,25 @@
+"""Prepare the page in ``tab/``, which passes photos through a model, for ``passes.py`` and ``backbones.py``."""
+
+from __future__ import annotations
+
+import random
+import subprocess
+from pathlib import Path
+
+from PIL import Image
+
+TAB = Path(__file__).parent / "tab"
+BATCH = 6
+"""Photos at a time, as many as a photo has copies."""
+
+
+def install_libraries() -> None:
+    """Install the other libraries that the page imports, unless it has them."""
+    if not (TAB / "node_modules").exists():
+        subprocess.run(["npm", "ci", "--silent", "--ignore-scripts", "--no-audit", "--no-fund"], cwd=TAB, check=True)
+
+
+def sample_photos(folder: Path, count: int) -> list[Path]:
+    """Return at most so many photos from a folder and those below it, and always the same ones."""
+    photos = sorted(path for path in folder.rglob("*") if path.suffix.lower() in Image.registered_extensions())
+    return random.Random(0).sample(photos, min(count, len(photos)))
