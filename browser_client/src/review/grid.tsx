@@ -10,6 +10,8 @@ import { baseName, originOf, stateOf, titleOf } from './wording';
 
 /** Pixels above and below the screen that have tiles, so that their photos load before they are seen. */
 const OVERSCAN = 300;
+/** Pixels of scrolling after which the tiles are chosen again. Frames between need no script. */
+const SCROLL_STEP = 200;
 /** Pixels around the tiles, for the ring of the chosen one. */
 const PADDING = 4;
 const PAGE_LINES = 3;
@@ -34,7 +36,7 @@ export function Grid({ session, element, onEnlarge }: GridProps): JSX.Element {
     const top = position === 0 ? 0 : chosenRow.top;
     const bottom = chosenRow.top + chosenRow.height + 2 * PADDING;
     grid.scrollTop = Math.min(top, Math.max(grid.scrollTop, bottom - grid.clientHeight));
-    setScrolled(grid.scrollTop);
+    setScrolled(inSteps(grid.scrollTop));
   }, [position, layout, session.said]);
 
   const move = (event: KeyboardEvent): void => {
@@ -73,7 +75,7 @@ export function Grid({ session, element, onEnlarge }: GridProps): JSX.Element {
       aria-label={`Photos: ${titleOf(session.view)}`}
       aria-activedescendant={chosenRow && width > 0 ? tileId(position) : undefined}
       style={inPixels({ padding: PADDING })}
-      onScroll={(event) => setScrolled(event.currentTarget.scrollTop)}
+      onScroll={(event) => setScrolled(inSteps(event.currentTarget.scrollTop))}
       onKeyDown={move}
     >
       <div class="tiles" style={inPixels({ height: layout.height })}>
@@ -134,6 +136,7 @@ function Tile({ session, position, place, onEnlarge }: TileProps): JSX.Element {
   );
 }
 
+const inSteps = (scrollTop: number): number => SCROLL_STEP * Math.round(scrollTop / SCROLL_STEP);
 const tileId = (position: number): string => `photo-${position}`;
 const remPixels = (): number => parseFloat(getComputedStyle(document.documentElement).fontSize);
 const inPixels = (lengths: Readonly<Record<string, number>>): Record<string, string> =>
