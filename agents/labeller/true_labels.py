@@ -9,7 +9,7 @@ from pydantic import ValidationError
 from fedbus.agents.core.labels.combining import comparisons_of, labeller_weight, weighted, with_true_labels
 from fedbus.agents.core.labels.errors import LabellingError
 from fedbus.agents.core.labels.labels import UserLabels
-from fedbus.agents.core.labels.weights import weighs_labels
+from fedbus.agents.core.learning.label_weights import weighs_labels
 from fedbus.agents.core.schemas.photo_labels import UserPhotos
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard

@@ -15,8 +15,8 @@ from typing import Protocol, TypeVar, runtime_checkable
 
 from pydantic import BaseModel, ValidationError
 
-from fedbus.agents.core.labels.weights import weights_problem
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
+from fedbus.agents.core.learning.label_weights import weights_problem
 from fedbus.agents.core.learning.ranges import ranges_of
 from fedbus.agents.core.learning.task_types import traits_of
 from fedbus.agents.core.rounds.impossible_events import (

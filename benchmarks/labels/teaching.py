@@ -18,8 +18,8 @@ from fedbus.agents.core.heads.memory import HeadMemory
 from fedbus.agents.core.labels.combining import comparisons_of, labeller_weight, weighted, with_true_labels
 from fedbus.agents.core.labels.labels import RawLabel, UserLabels, settle
 from fedbus.agents.core.labels.matching import LabelMatcher
-from fedbus.agents.core.labels.weights import as_matrix
 from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape
+from fedbus.agents.core.learning.label_weights import as_matrix
 from fedbus.agents.core.schemas.photo_labels import UserPhotos
 from fedbus.agents.core.schemas.run_config import SIGLIP, LabellingSpec
 from fedbus.agents.labeller.providers import model_labeller

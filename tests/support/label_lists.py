@@ -32,7 +32,7 @@ def random_photos(count: int, classes: Sequence[str] = CLASSES, side: int = 32) 
     for number in range(count):
         label = number % len(classes)
         doubt = number / count
-        opinion = Opinion(guess=label, probability=1 - doubt, doubt=doubt)
+        opinion = Opinion(guess=label, probability=1 - doubt, doubt=doubt, runners_up=((label + 1) % len(classes),))
         photos.append(LabelledPhoto(f"train/{number:02}.jpg", random_pixels(number, side), label, False, opinion))
     return photos
 

@@ -19,6 +19,7 @@ from tests.upgrade.releases import RUN_S, TODAY, released
 pytestmark = [pytest.mark.upgrade, pytest.mark.timeout(600)]
 CLASSES = ("apple", "leek", "plum")
 DEMO = f"demo --model vit --data photos --classes {','.join(CLASSES)} --labeller openai --clients native:1 --users 2"
+START = "run start --name shop --model vit --data photos --labeller model:vit --users 2 --start-round"
 
 
 async def test_a_run_with_own_classes_replays_and_pays_for_no_label_again(shell: Shell, built_once: BuiltOnce) -> None:
@@ -48,11 +49,10 @@ async def test_a_released_client_takes_part_in_a_run_with_weights(shell: Shell, 
     write_photos(shell.folder / "photos")
     write_classifier(shell.folder / "vit", KNOWN)
     classes = ",".join(imagenet_like_names()[index].split(",")[0] for index in KNOWN.values())
-    start = "run start --name shop --model vit --data photos --labeller model:vit --users 2 --start-round".split()
     cache = {"XDG_CACHE_HOME": str(shell.folder / "cache")}
     await (await TODAY.start(shell, "up", "--port", "0", "--nats-port", "0", **cache)).says("Stop with Ctrl-C")
     await released("c3590a83f", built_once).start(shell, "client", "--native", "1", **cache)
-    starting = await TODAY.start(shell, *start, "--classes", classes, **cache)
+    starting = await TODAY.start(shell, *START.split(), "--classes", classes, **cache)
     assert await starting.ended(within_s=RUN_S) == 0, starting.said
     await TODAY.run(shell, "watch shop")
     await TODAY.run(shell, "record shop -o shop.jsonl.gz")

@@ -6,8 +6,8 @@ import base64
 
 import numpy as np
 
-from fedbus.agents.core.labels.weights import as_matrix
 from fedbus.agents.core.learning.class_sums import ClassSums
+from fedbus.agents.core.learning.label_weights import as_matrix
 
 CLASSES = 3
 LABELS = [2, 0, None, 2, 0]

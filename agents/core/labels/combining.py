@@ -14,7 +14,7 @@ from typing import NamedTuple
 import numpy as np
 
 from fedbus.agents.core.labels.labels import UserLabels
-from fedbus.agents.core.labels.weights import as_weights
+from fedbus.agents.core.learning.label_weights import as_weights
 from fedbus.agents.core.schemas.photo_labels import Answer, UserPhotos
 
 _EXPONENT = 3

@@ -7,6 +7,7 @@ label with a prediction that has not seen it is from Northcutt, Jiang and Chuang
 
 from __future__ import annotations
 
+import base64
 from collections.abc import Sequence
 
 import numpy as np
@@ -40,7 +41,7 @@ def doubts_of(answers: Sequence[Answer], true_labels: Sequence[int | None], clas
             row[label] = probability
     evidence = np.log(np.maximum(probabilities, _LEAST_PROBABILITY))
 
-    embeddings = [answers[index].vector for index in judged]
+    embeddings = [np.frombuffer(base64.b64decode(answers[index].embedding), "<f2") for index in judged]
     has_embeddings = len(embeddings[0]) > 0 and len(set(map(len, embeddings))) == 1
     if has_embeddings and len(judged) > classes:
         targets = _targets(probabilities, [true_labels[index] for index in judged])

@@ -12,7 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.labels.matching import LabelMatcher, Matched
-from fedbus.agents.core.labels.weights import MOST_CLASSES
+from fedbus.agents.core.learning.label_weights import MOST_CLASSES
 from fedbus.agents.core.schemas.events import ImagesLabelled, RunStarted
 from fedbus.agents.core.schemas.photo_labels import Answer, Weights
 from fedbus.agents.core.schemas.results import DroppedImage

@@ -16,11 +16,11 @@ from typing import Literal, NamedTuple, TypeVar
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.labels.weights import as_matrix, weights_problem
 from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape
 from fedbus.agents.core.learning.encodings import encode_state, encode_update
 from fedbus.agents.core.learning.features import UserFeatures
 from fedbus.agents.core.learning.interfaces import Batch, Engine, Predictor, Tensor
+from fedbus.agents.core.learning.label_weights import as_matrix, weights_problem
 from fedbus.agents.core.learning.local_method import (
     NO_VECTORS,
     LocalMethod,

@@ -9,8 +9,8 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator
 
-from fedbus.agents.core.labels.weights import weighs_labels
 from fedbus.agents.core.learning.class_sums import HeadShape
+from fedbus.agents.core.learning.label_weights import weighs_labels
 from fedbus.agents.core.rounds.protected_settings import with_one_participation
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.fits import MAX_SUMS

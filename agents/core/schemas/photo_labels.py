@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import base64
 from typing import Annotated, Self
 
-import numpy as np
-from numpy.typing import NDArray
 from pydantic import Field, model_validator
 
 from fedbus.bus.schemas.values import MAX_CLASSES, MAX_EXAMPLES_PER_USER, Frozen, optional
@@ -48,11 +45,6 @@ class Answer(Frozen):
     guess: ClassIndex | None = Field(description="its best class, also if it is unsure; null if it has named none")
     probabilities: tuple[tuple[ClassIndex, Share], ...] = optional((), "of its likeliest classes, if it has any")
     embedding: str = optional("", "of the photo, as little-endian float16 in base64, if it has one")
-
-    @property
-    def vector(self) -> NDArray[np.float16]:
-        """The values of the embedding."""
-        return np.frombuffer(base64.b64decode(self.embedding), "<f2")
 
 
 class Answers(Frozen):

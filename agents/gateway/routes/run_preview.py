@@ -15,7 +15,7 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, Response
 
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
-from fedbus.artifacts.manifest import STEP, STEP_HALF, STEP_VIT, TOKENIZER, TRAINABLE, ArtifactManifest
+from fedbus.artifacts.manifest import STEP, STEP_ENCODER, STEP_HALF, STEP_VIT, TOKENIZER, TRAINABLE, ArtifactManifest
 from fedbus.artifacts.model_specs import ImageSpec, VectorSpec
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.values import Frozen
@@ -41,7 +41,7 @@ def preview_of(manifest: ArtifactManifest, dashboard: Path) -> RunPreview:
     for_cpu = _sent_bytes(dashboard, (*SCRIPTS, *CPU_ENGINE))
     for_both = for_cpu + _sent_bytes(dashboard, GPU_ENGINE)
     # A model has a set of files for each engine. The largest that a device may choose counts.
-    cpu_model = max(_model_bytes(manifest, STEP), _model_bytes(manifest, STEP_VIT))
+    cpu_model = max(_model_bytes(manifest, files) for files in (STEP, STEP_VIT, STEP_ENCODER))
     gpu_model = max(cpu_model, _model_bytes(manifest, STEP_HALF))
     return RunPreview(input=_input_of(manifest), bytes=for_cpu + cpu_model, gpu_bytes=for_both + gpu_model)
 

@@ -4,7 +4,7 @@ import type { Corrections } from './views';
 
 export const KEYED_CHOICES = 9;
 /** The ranks of the reasons to offer a class early. */
-const RANK = { guess: 0, sameMistake: 1, sharedWord: 2, used: 3, other: 4 };
+const RANK = { guess: 0, runnerUp: 1, sameMistake: 2, sharedWord: 3, used: 4, other: 5 };
 
 const folded = (text: string): string => text.normalize('NFD').replace(/\p{M}/gu, '').toLowerCase();
 const wordsOf = (name: string): string[] => folded(name).match(/[\p{L}\p{N}]{3,}/gu) ?? [];
@@ -31,6 +31,7 @@ export class Choices {
       if (correction === undefined || correction === other.label) continue;
       offer(correction, (other.label ?? other.guess) === guess ? RANK.sameMistake : RANK.used);
     }
+    photo.runners_up.forEach((name, place) => offer(name, RANK.runnerUp + place / photo.runners_up.length));
     if (guess !== null) {
       offer(guess, RANK.guess);
       const guessed = this.#words.get(guess) ?? [];

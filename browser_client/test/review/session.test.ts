@@ -12,6 +12,7 @@ const photo = (id: string, label: string | null, doubt: number | null): ListedPh
   guess: label,
   probability: null,
   doubt,
+  runners_up: [],
   correction: null,
 });
 const reviewOf = (...photos: ListedPhoto[]): Review => ({
@@ -92,6 +93,8 @@ test('among many classes, an earlier correction of the same label gets an early 
   const photos = [photo('1', 'red apple', 0), photo('2', 'red apple', 0)];
   const offered = choices.for(photos[1]!, photos, new Map([['1', 'lime']]));
   expect(offered.slice(0, 4)).toEqual(['red apple', 'lime', 'green apple', 'a']);
+  const withRunnersUp = { ...photos[1]!, runners_up: ['j', 'c'] };
+  expect(choices.for(withRunnersUp, photos, new Map()).slice(0, 3)).toEqual(['red apple', 'j', 'c']);
 });
 
 test('unsaved corrections go only to a review server on this machine', () => {

@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from fedbus.agents.core.labels.weights import weighs_labels
+from fedbus.agents.core.learning.label_weights import weighs_labels
 from fedbus.agents.core.rounds.settings import check_settings
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import CENTRAL

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import time
 from collections.abc import AsyncIterable, Sequence
 from typing import NamedTuple
@@ -20,6 +21,8 @@ from fedbus.tools.review.store import Entry, ListedRun
 from fedbus.tools.run_control.run_labels import LabelledPhoto, labelled_photos
 from fedbus.tools.run_control.run_lookup import first_event
 
+_RUNNERS_UP = 5
+"""Classes after the labeller's best that the page offers first."""
 _BATCH = 200
 """Photos that are in memory at once."""
 
@@ -99,6 +102,7 @@ def _store_photos(labels: LabelList, photos: Sequence[LabelledPhoto], classes: S
             guess=named(photo.opinion.guess),
             probability=photo.opinion.probability,
             doubt=photo.opinion.doubt,
+            runners_up=json.dumps([classes[index] for index in photo.opinion.runners_up[:_RUNNERS_UP]]),
         )
         for id_, photo in by_id
     ]

@@ -24,6 +24,7 @@ class ListedPhoto(Frozen):
     guess: str | None = Field(description="the labeller's best class")
     probability: float | None = Field(description="of that class")
     doubt: float | None = Field(description="the higher, the likelier is a wrong label")
+    runners_up: tuple[str, ...] = Field(description="the labeller's next classes, the likeliest first")
     correction: str | None
 
 

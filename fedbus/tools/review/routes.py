@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from contextlib import suppress
 
 from starlette.requests import Request
@@ -74,6 +75,7 @@ def _review(labels: LabelList) -> Review:
             guess=entry.guess,
             probability=entry.probability,
             doubt=entry.doubt,
+            runners_up=json.loads(entry.runners_up),
             correction=usable_correction(entry.photo),
         )
         for entry in entries

@@ -20,7 +20,7 @@ CREATE TABLE IF NOT EXISTS photos (id TEXT PRIMARY KEY, file TEXT NOT NULL);
 CREATE TABLE IF NOT EXISTS thumbnails (photo TEXT PRIMARY KEY, jpeg BLOB NOT NULL);
 CREATE TABLE IF NOT EXISTS entries (
     file TEXT NOT NULL, photo TEXT NOT NULL, label TEXT, given_by TEXT NOT NULL,
-    guess TEXT, probability REAL, doubt REAL
+    guess TEXT, probability REAL, doubt REAL, runners_up TEXT NOT NULL
 );
 CREATE TABLE IF NOT EXISTS corrections (
     number INTEGER PRIMARY KEY, photo TEXT NOT NULL, label TEXT, made_at TEXT NOT NULL DEFAULT CURRENT_TIMESTAMP
@@ -39,6 +39,8 @@ class Entry(NamedTuple):
     guess: str | None
     probability: float | None
     doubt: float | None
+    runners_up: str
+    """JSON list with the labeller's next classes."""
 
 
 class Correction(NamedTuple):
@@ -84,7 +86,7 @@ class Store:
         """Replace the listed run. Earlier photos keep their thumbnails and corrections."""
         self._set_fact("run", run.model_dump_json())
         self._database.execute("DELETE FROM entries")
-        self._database.executemany("INSERT INTO entries VALUES (?, ?, ?, ?, ?, ?, ?)", entries)
+        self._database.executemany("INSERT INTO entries VALUES (?, ?, ?, ?, ?, ?, ?, ?)", entries)
         self._database.execute("INSERT OR REPLACE INTO photos SELECT photo, file FROM entries")
 
     def files(self) -> dict[str, str]:

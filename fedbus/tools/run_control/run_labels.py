@@ -29,6 +29,8 @@ class Opinion(NamedTuple):
     guess: int | None
     probability: float | None
     doubt: float | None
+    runners_up: tuple[int, ...] = ()
+    """Its other likely classes, the likeliest first."""
 
 
 class LabelledPhoto(NamedTuple):
@@ -71,7 +73,9 @@ async def labelled_photos(bus: EventBus, started: RunStarted, dataset: RunDatase
             answer = user.answers[index]
             probability = next((share for of_class, share in answer.probabilities if of_class == answer.guess), None)
             is_by_person = label is not None and label == user.photos.true_labels[index]
-            opinion = Opinion(answer.guess, probability, doubt)
+            ranked = sorted(answer.probabilities, key=lambda pair: pair[1], reverse=True)
+            runners_up = tuple(of_class for of_class, _ in ranked if of_class != answer.guess)
+            opinion = Opinion(answer.guess, probability, doubt, runners_up)
             yield LabelledPhoto(user.photos.files[index], images[index], label, is_by_person, opinion)
 
 

@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 from fedbus.agents.core.labels.labels import MAX_DATA_BYTES, MAX_DROPPED, fitting
-from fedbus.agents.core.labels.weights import as_weights
+from fedbus.agents.core.learning.label_weights import as_weights
 from fedbus.agents.core.schemas import class_sums, events, fits, protection, results
 from fedbus.agents.core.schemas.attacks import MAX_ATTACKERS
 from fedbus.agents.core.schemas.photo_labels import MAX_WEIGHTS

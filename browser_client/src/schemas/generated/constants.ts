@@ -38,7 +38,7 @@ export const VISITOR_ROUNDS = 3;
 /** Updates of a visitor in a round, for each example. */
 export const UPDATES_PER_EXAMPLE = 2;
 /** The weight of an example that counts once. */
-export const WHOLE_WEIGHT = 256;
+export const WHOLE_WEIGHT = 8192;
 /** The prediction of an example that the client has skipped. */
 export const NOT_PREDICTED = -1;
 /** What clients may save with each value of the setting `corrections`. */

@@ -151,7 +151,7 @@ export const ImagesLabelled = record({
   model: optional(text()),
   notice: withDefault(text(), ''),
   by_person: withDefault(integer(0), 0),
-  opinions: optional(Ref),
+  answers: optional(Ref),
   weights: withDefault(list(list(pair(integer(0)))), []),
 });
 export type ImagesLabelled = Checked<typeof ImagesLabelled>;

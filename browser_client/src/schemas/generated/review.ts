@@ -14,6 +14,7 @@ export const ListedPhoto = record({
   guess: optional(text()),
   probability: optional(real),
   doubt: optional(real),
+  runners_up: list(text()),
   correction: optional(text()),
 });
 export type ListedPhoto = Checked<typeof ListedPhoto>;

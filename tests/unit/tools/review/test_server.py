@@ -59,6 +59,7 @@ async def test_a_request_is_saved_whole_or_not_at_all(client: httpx.AsyncClient)
     assert await corrections(client) == [None, None, None]
     assert (await client.post("/labels", json={"corrections": [CORRECTION] * MAX_CORRECTIONS})).status_code == 200
     assert await corrections(client) == ["leek", None, None]
+    assert (await client.get("/labels")).json()["photos"][0]["runners_up"] == ["pear"]
     assert Image.open(io.BytesIO((await client.get(f"/labels/{FIRST}")).content)).size == (32, 32)
 
 

@@ -14,8 +14,8 @@ from fedbus.agents.core.labels.combining import Comparison, comparisons_of, labe
 from fedbus.agents.core.labels.doubt import doubts_of
 from fedbus.agents.core.labels.labels import RawLabel, likeliest, settle
 from fedbus.agents.core.labels.matching import LabelMatcher
-from fedbus.agents.core.labels.weights import as_matrix, as_weights, weights_problem
 from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape, ImpossibleSumsError, unit_rows
+from fedbus.agents.core.learning.label_weights import as_matrix, as_weights, weights_problem
 from fedbus.agents.core.rounds.task_labels import with_task_labels
 from fedbus.agents.core.schemas.photo_labels import MAX_WEIGHTS, WHOLE_WEIGHT, Answer, UserPhotos
 from fedbus.agents.core.schemas.run_config import RunConfig
