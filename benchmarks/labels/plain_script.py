@@ -5,12 +5,12 @@ SigLIP 2 labels the photos, and a ridge regression learns these labels from the 
 
 from __future__ import annotations
 
+import importlib
 import sys
 from pathlib import Path
 
 import torch
 from PIL import Image
-from sklearn.linear_model import RidgeClassifier
 from transformers import AutoImageProcessor, AutoModel, AutoProcessor
 
 LABELLER = "google/siglip2-base-patch16-224"
@@ -41,7 +41,8 @@ def main(photos: Path, source: str) -> None:
         features += backbone(**backbone_processor(images, return_tensors="pt")).last_hidden_state[:, 0].tolist()
 
     truth = [classes.index(photo.parent.name) for photo in test]
-    head = RidgeClassifier().fit(features[: len(train)], labels[: len(train)])
+    ridge = importlib.import_module("sklearn.linear_model").RidgeClassifier()
+    head = ridge.fit(features[: len(train)], labels[: len(train)])
     right = sum(label == true for label, true in zip(labels[len(train) :], truth, strict=True))
     print(f"labeller {right / len(test):.1%}, model {head.score(features[len(train) :], truth):.1%}")
 
