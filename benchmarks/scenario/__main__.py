@@ -115,9 +115,11 @@ def simulated(preparer: RunPreparer, settings: Settings) -> Outcome:
 def simpler_heads(outcome: Outcome) -> dict[str, Floats]:
     """Return heads that need no federated training, from the same photos and labels as a run."""
     features = judge_of(outcome.prepared.files.artifacts).features(outcome.photos)
+    true_classes = load_dataset(outcome.prepared.files.evaluated_on, verify=False).labels
     return {
         "base model": outcome.base,
         "restricted": restricted(outcome.base, outcome.labels),
+        "restricted to the true classes": restricted(outcome.base, true_classes),
         f"{RAISED_BY:g} added to biases": with_raised_biases(outcome.base, outcome.labels, RAISED_BY),
         "biases alone, pooled": refitted(outcome.base, features, outcome.labels, fits_weights=False),
         "whole head, pooled": refitted(outcome.base, features, outcome.labels, fits_weights=True),

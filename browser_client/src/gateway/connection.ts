@@ -167,8 +167,8 @@ export class Connection implements UploadChannel {
       methods: true,
       protection: true,
       class_sums: true,
-      weights: true,
-      ...(options.isVisitor && { visitor: true }),
+      // Only the labels of simulated users have weights.
+      ...(options.isVisitor ? { visitor: true } : { weights: true }),
     };
     // With a list of names, `stringify` writes only those fields.
     this.#transmit(JSON.stringify(hello, options.helloFields?.slice()));
