@@ -119,8 +119,11 @@ esac
 case $options in *--users* | *--examples* | *--images*) used=${found:-$used} ;; esac
 [ "${found:-$used}" -ge "$used" ] || used=$found
 
-echo "The main job: ViT-base learns ${classes:+your classes }from the photos of simulated users."
-printf '  downloads, once: PyTorch and other packages (1 GB, or 4 GB with CUDA), ViT-base (350 MB)'
+model=ViT-base model_size=" (350 MB)"
+case $options in *--model*) model="your model" model_size="" ;; esac
+
+echo "The main job: $model learns ${classes:+your classes }from the photos of simulated users."
+printf '  downloads, once: PyTorch and other packages (1 GB, or 4 GB with CUDA), %s' "$model$model_size"
 case $labeller in
 "") printf ', %s' "$default_labeller" ;;
 model:google/siglip2-base-patch16-224) printf ', SigLIP 2 (1.5 GB)' ;;

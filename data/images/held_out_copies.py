@@ -78,7 +78,7 @@ def finding_of_copies(names: Sequence[str], held_out: int) -> Finding:
     return Finding(
         kind=LEFT_OUT_COPIES,
         evidence=f"{evidence}: {some_of(names, _NAMED_COPIES)}",
-        advice="replace them by new photos",
+        advice="hold out new photos instead",
         doubtful=False,
     )
 

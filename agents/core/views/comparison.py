@@ -143,7 +143,9 @@ def _gains_of_new_head(comparison: Comparison) -> list[str]:
     sentences = [_added(comparison, comparison.over_labeller, comparison.labeller, "the labeller")]
     only_matches = comparison.over_labeller == "unclear"
     if only_matches and comparison.trained < LITTLE_LEFT and not has_weak_labeller(comparison):
-        sentences.append(f"The labeller is the limit. To get further, {comparison.advice_on_labels}.")
+        sentences.append(
+            f"The labeller may be the limit. To get further, add training photos, {comparison.advice_on_labels}."
+        )
     return sentences
 
 

@@ -114,7 +114,9 @@ function gainsOfNewHead(comparison: Comparison, percent: Percent): string[] {
   const sentences = [added(comparison, labeller, 'the labeller', percent)];
   const onlyMatches = verdictOver(comparison, labeller) === 'unclear';
   if (onlyMatches && trained < LITTLE_LEFT && !hasWeakLabeller(comparison)) {
-    sentences.push(`The labeller is the limit. To get further, ${adviceOnLabels(comparison)}.`);
+    sentences.push(
+      `The labeller may be the limit. To get further, add training photos, ${adviceOnLabels(comparison)}.`,
+    );
   }
   return sentences;
 }

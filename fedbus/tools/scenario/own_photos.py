@@ -108,12 +108,17 @@ def own_photos(
         loose = [photo for photo in trained if photo not in with_true_label]
         by_link = {Path(TRAIN, name): photo for name, photo in _by_unique_name(loose).items()}
         for photo in sorted(with_true_label.intersection(trained)):
-            by_link[photo if photo.parts[0] == TRAIN else TRAIN / photo] = photo
+            by_link[_below(TRAIN, photo)] = photo
         if notes and not with_true_label:
             # The demo no longer sees that all photos were sorted.
             print_progress(notes[0])
-        by_link |= {TEST / photo: photo for photo in held_out}
+        by_link |= {_below(TEST, photo): photo for photo in held_out}
     return _linked(root, by_link), size
+
+
+def _below(part: str, photo: Path) -> Path:
+    """Return a photo's path in a part. It stays the same if possible, because messages name it."""
+    return photo if photo.parts[0] == part else part / photo
 
 
 def _shuffled_photos(root: Path) -> list[Path]:

@@ -48,6 +48,6 @@ def labels_of_folders(dataset: DatasetManifest, note: Note, *, has_new_head: boo
     sorted_photos = number_of(len(folders.labels), "training photos")
     loose = len(dataset.entries) - len(folders.labels)
     hint = spelling_hint(folders.others, dataset.classes)
-    note(f"class folders give {sorted_photos} their true labels, and the labeller labels the other {loose:,}{hint}")
+    note(f"class folders give {sorted_photos} their true labels, and the other {loose:,} are loose{hint}")
     entries = enumerate(dataset.entries)
     return {index: folders.labels[entry.id] for index, entry in entries if entry.id in folders.labels}

@@ -164,7 +164,8 @@ def _serve_page(file: Path) -> None:
             await asyncio.Event().wait()
 
     asyncio.run(until_interrupted(serve()))
-    console.print(f"\nTo train with the corrections in {file}, run the same command again.", soft_wrap=True)
+    console.print()
+    console.print(f"To train with the corrections in {file}, run the same command again.", soft_wrap=True)
 
 
 def _settle(labels: LabelFile, id_: str, path: Path) -> None:
