@@ -15,6 +15,7 @@ from transformers import AutoImageProcessor, AutoModel, AutoProcessor
 
 LABELLER = "google/siglip2-base-patch16-224"
 BATCH = 16
+PENALTIES = (1, 100, 10_000)
 
 
 @torch.inference_mode()
@@ -41,7 +42,7 @@ def main(photos: Path, source: str) -> None:
         features += backbone(**backbone_processor(images, return_tensors="pt")).last_hidden_state[:, 0].tolist()
 
     truth = [classes.index(photo.parent.name) for photo in test]
-    ridge = importlib.import_module("sklearn.linear_model").RidgeClassifier()
+    ridge = importlib.import_module("sklearn.linear_model").RidgeClassifierCV(PENALTIES)
     head = ridge.fit(features[: len(train)], labels[: len(train)])
     right = sum(label == true for label, true in zip(labels[len(train) :], truth, strict=True))
     print(f"labeller {right / len(test):.1%}, model {head.score(features[len(train) :], truth):.1%}")

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import struct
 import zlib
-from typing import IO
+from typing import IO, NamedTuple
 
 _HEADER = bytes.fromhex("1f8b 08 00 00000000 00 ff")
 """The header of a gzip file that uses deflate, and has no name, time or operating system."""
@@ -21,6 +21,18 @@ _SAMPLES = 8
 _SAMPLE_BYTES = 1024
 _MAX_PACKED_SHARE = 0.5
 """Share of its size to which a sample must shrink. Base64 of random bytes reaches 0.75."""
+_HUGE_LINE = 1 << 20
+"""Length in bytes from which a line with repetitions is compressed quickly. Class sums have many, but short ones."""
+
+
+class _Method(NamedTuple):
+    level: int = zlib.Z_DEFAULT_COMPRESSION
+    strategy: int = zlib.Z_DEFAULT_STRATEGY
+
+
+_FULL = _Method()
+_QUICK = _Method(level=zlib.Z_BEST_SPEED)
+_HUFFMAN = _Method(strategy=zlib.Z_HUFFMAN_ONLY)
 
 
 class GzipLines:
@@ -30,16 +42,16 @@ class GzipLines:
         self._file = file
         self._checksum = 0
         self._size = 0
-        self._begin(zlib.Z_DEFAULT_STRATEGY)
+        self._begin(_FULL)
         file.write(_HEADER)
 
     def write(self, line: bytes) -> None:
         """Add a line."""
-        strategy = zlib.Z_DEFAULT_STRATEGY if len(line) < _LONG_LINE or _shrinks(line) else zlib.Z_HUFFMAN_ONLY
-        if strategy != self._strategy:
+        method = _method_for(line)
+        if method != self._method:
             # This ends the block at a whole byte, so another compressor can continue the stream.
             self._file.write(self._compressor.flush(zlib.Z_SYNC_FLUSH))
-            self._begin(strategy)
+            self._begin(method)
         self._file.write(self._compressor.compress(line))
         self._checksum = zlib.crc32(line, self._checksum)
         self._size += len(line)
@@ -48,10 +60,18 @@ class GzipLines:
         """Write the last block, the checksum and the size."""
         self._file.write(self._compressor.flush() + struct.pack("<II", self._checksum, self._size % 2**32))
 
-    def _begin(self, strategy: int) -> None:
+    def _begin(self, method: _Method) -> None:
         """Start a new compressor. With negative ``wbits``, it writes no header or trailer of its own."""
-        self._strategy = strategy
-        self._compressor = zlib.compressobj(wbits=-zlib.MAX_WBITS, strategy=strategy)
+        self._method = method
+        self._compressor = zlib.compressobj(method.level, wbits=-zlib.MAX_WBITS, strategy=method.strategy)
+
+
+def _method_for(line: bytes) -> _Method:
+    if len(line) < _LONG_LINE:
+        return _FULL
+    if not _shrinks(line):
+        return _HUFFMAN
+    return _FULL if len(line) < _HUGE_LINE else _QUICK
 
 
 def _shrinks(line: bytes) -> bool:

@@ -145,7 +145,9 @@ def demo(
         def announce(prepared: PreparedRun) -> None:
             print_defaults(prepared)
             print_notices(without_waiting(start_notices(prepared)))
-            if continues:
+            # An earlier run has left its labels and features in the caches, of which the estimate knows nothing.
+            follows_review = any(true.is_reviewed for true in prepared.files.true_labels)
+            if continues or follows_review:
                 return
             if expected := expected_time(prepared.config, prepared.files, mix, labels_held_out=labels_held_out):
                 _print(expected)

@@ -40,7 +40,7 @@ def test_too_many_rivals_are_not_kept(monkeypatch: pytest.MonkeyPatch, limit: in
         ("training loses", "17.6 points below the baseline"),
         ("restricting loses", "nothing clear to the base model"),
         ("weak labeller overcome", "added 30.0 points to the labeller"),
-        ("matches its labeller", "labeller is the limit"),
+        ("matches its labeller", "labeller may be the limit"),
     ],
 )
 def test_training_is_compared_with_the_best_free_result(case: str, said: str) -> None:
