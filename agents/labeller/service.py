@@ -295,7 +295,7 @@ class Labeller:
         return images
 
     async def _put_answers(self, labels: UserLabels) -> Ref:
-        """Store a user's answers. They reveal the photos, so they are no document, which every viewer could read."""
+        """Store a user's answers. They reveal the photos, so they avoid JSON's media type, which viewers may read."""
         return await self._bus.objects.put(Answers(photos=labels.answers).model_dump_json().encode())
 
     async def _publish(

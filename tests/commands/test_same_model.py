@@ -96,5 +96,7 @@ async def test_demo_dashboard_python_and_files_train_the_same_model(
 
     views = [run.view, *(fedbus.load_recording(path).view for path in tmp_path.rglob("*.jsonl.gz"))]
     assert [view.finished.final_model for view in views] == [run.view.finished.final_model] * 5
-    assert {view.started.dataset for view in views} == {run.view.started.dataset}
+    assert [view.evaluations[2].updated.accuracy for view in views] == [run.view.evaluations[2].updated.accuracy] * 5
+    # A dataset also names its files, and those of the upload are in an archive.
+    assert len({view.started.dataset for view in views[1:]}) == 1
     assert run.view.finished.final_model != run.view.started.base_model

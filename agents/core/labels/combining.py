@@ -48,7 +48,7 @@ def labeller_weight(comparisons: Sequence[Comparison], photos: int, classes: int
     """Return how much one of the labeller's labels counts beside a person's, in a run with so many photos."""
     if not 0 < len(comparisons) < photos:
         return 1.0
-    # Reviewed photos are no random sample, and would understate the accuracy. Their mistakes only limit it.
+    # Reviewed photos are not a random sample, and would understate the accuracy. They only give an upper limit.
     sample = [comparison.agrees for comparison in comparisons if not comparison.is_reviewed]
     in_sample = (sum(sample) + _ASSUMED_RIGHT) / (len(sample) + _ASSUMED_RIGHT)
     known_mistakes = sum(not comparison.agrees for comparison in comparisons)

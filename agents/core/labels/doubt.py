@@ -31,7 +31,7 @@ def doubts_of(answers: Sequence[Answer], true_labels: Sequence[int | None], clas
 
     Above 0.5, another class is likelier than the guess. True labels count among the similar photos.
     """
-    judged = [index for index, answer in enumerate(answers) if answer.probabilities and answer.guess is not None]
+    judged = [index for index, answer in enumerate(answers) if _can_be_judged(answer)]
     doubts: list[float | None] = [None] * len(answers)
     if not judged:
         return doubts
@@ -54,6 +54,10 @@ def doubts_of(answers: Sequence[Answer], true_labels: Sequence[int | None], clas
         # This is the logistic function of -lead, in a form that cannot overflow.
         doubts[index] = round(float(1 - np.tanh(lead / 2)) / 2, _DECIMALS)
     return doubts
+
+
+def _can_be_judged(answer: Answer) -> bool:
+    return bool(answer.probabilities) and answer.guess is not None
 
 
 def _targets(probabilities: Floats, true_labels: Sequence[int | None]) -> Floats:

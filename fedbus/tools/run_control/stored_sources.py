@@ -289,7 +289,7 @@ async def _put_photos(bus: EventBus, read: ReadData) -> Sequence[Ref | None]:
             true_labels=tuple(map(labels.get, indices)),
             reviewed=tuple(position for position, index in enumerate(indices) if index in reviewed),
         )
-        # Every viewer of the run could read a document.
+        # With JSON's media type, every viewer of the run could read the object.
         return await bus.objects.put(photos.model_dump_json().encode())
 
     return await in_parallel(put, read.owned)

@@ -108,12 +108,12 @@ async def test_an_upload_that_crashes_its_reader_is_refused_with_the_cause(page:
     assert problem["message"].startswith("cannot read keys.pkl as pickle: its reader crashed")
 
 
-def photos() -> bytes:
+def photos(first: int = 0) -> bytes:
     """Return a ZIP file with three images of each class of the default model, which then fits them."""
     archive, sample = io.BytesIO(), load_dataset(DEFAULT_USERS_DATA)
     with zipfile.ZipFile(archive, "w") as opened:
         for number, label in enumerate(sample.classes):
-            for index in np.flatnonzero(sample.labels == number)[:3].tolist():
+            for index in np.flatnonzero(sample.labels == number)[first : first + 3].tolist():
                 image = io.BytesIO()
                 Image.fromarray(sample.images[index, :, :, 0]).save(image, "PNG")
                 opened.writestr(f"photos/{label}/{index}.png", image.getvalue())

@@ -36,7 +36,9 @@ def test_runs_share_their_datasets_until_the_preparer_is_closed(archive: Path) -
 
 
 def test_held_out_examples_can_be_raw_too(archive: Path) -> None:
-    report = fedbus.simulate(data=archive, sources={"held_out": archive}, rounds=1, workers=1).report()
+    held_out = archive.with_name("others.zip")
+    held_out.write_bytes(photos(first=3))
+    report = fedbus.simulate(data=archive, sources={"held_out": held_out}, rounds=1, workers=1).report()
     assert report.held_out_images == 30
 
 
