@@ -1,7 +1,7 @@
 """Measure the accuracy with own classes on public photos: ``python -m benchmarks.labels CLONES``.
 
 ``CLONES`` is a folder with the repositories that ``sets.py`` names. Each seed draws nine tenths of a set's training
-photos. The first call labels all photos and computes their features, which takes about 50 minutes on two cores. Later
+photos. The first call labels all photos and computes their features, which takes about 45 minutes on two cores. Later
 calls find both in the cache.
 """
 
@@ -51,7 +51,7 @@ def rows_of(training: Training, features: Floats) -> dict[str, Floats]:
     sorted_photos = training.first_of_each_class(TRUE_LABELS_PER_CLASS)
     probabilities = training.weights(known=np.zeros(0, np.int64))
     return {
-        "best class (c3590a83f)": training.one_hot(training.labelled.labels),
+        "best class": training.one_hot(training.labelled.labels),
         "probabilities": probabilities,
         "with self-training": self_trained(features, probabilities),
         f"with {REVIEWED} reviewed": training.weights(most_doubtful(training), are_reviewed=True),
