@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Callable
-from functools import reduce
+from functools import partial, reduce
 from itertools import islice
 from operator import add
 from pathlib import Path
@@ -41,6 +41,8 @@ SEEDS = 3
 RIDGE_PENALTY = 0.01
 COVARIANCE_SHRINKAGE = 0.1
 """The default of FedCOF's code for Fed3R, and the value in its instructions."""
+PENALTIES = (RIDGE_PENALTY, 100, 10_000)
+"""That default is far too small for these features, so Fed3R also gets larger ones."""
 
 
 class Users(NamedTuple):
@@ -76,9 +78,9 @@ def fed_ncm(users: Users) -> Floats:
     return unit_rows(users.class_means())
 
 
-def fed_3r(users: Users) -> Floats:
+def fed_3r(users: Users, penalty: float) -> Floats:
     """Return the ridge regression on all images (Fanì et al. 2024, arXiv 2406.01116)."""
-    return _ridge(users, users.features.T @ users.features)
+    return _ridge(users, users.features.T @ users.features, penalty)
 
 
 def fed_cof(users: Users) -> Floats:
@@ -92,19 +94,19 @@ def fed_cof(users: Users) -> Floats:
         deviations = np.stack([np.sqrt(len(group)) * (group.mean(axis=0) - mean) for group in groups])
         covariance = deviations.T @ deviations / max(len(groups) - 1, 1) + COVARIANCE_SHRINKAGE * np.eye(size)
         gram += (sum(map(len, groups)) - 1) * covariance
-    return _ridge(users, gram)
+    return _ridge(users, gram, RIDGE_PENALTY)
 
 
-def _ridge(users: Users, gram: Floats) -> Floats:
+def _ridge(users: Users, gram: Floats, penalty: float) -> Floats:
     sums = np.eye(CLASSES)[users.labels].T @ users.features
-    weights = np.linalg.solve(gram + RIDGE_PENALTY * np.eye(len(gram)), sums.T).T
+    weights = np.linalg.solve(gram + penalty * np.eye(len(gram)), sums.T).T
     return unit_rows(weights.astype(np.float64))
 
 
 HEADS: dict[str, Callable[[Users], Floats]] = {
     "class-sums": class_sums,
     "FedNCM": fed_ncm,
-    "Fed3R": fed_3r,
+    **{f"Fed3R, penalty {penalty:g}": partial(fed_3r, penalty=penalty) for penalty in PENALTIES},
     "FedCOF": fed_cof,
 }
 
