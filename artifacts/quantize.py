@@ -61,13 +61,22 @@ def write_quantized(exact: Path, path: Path, stored: ReducedAs) -> None:
     scale at runtime, so an example does not depend on the others in its batch. Large tables of embeddings become bytes
     too, with a scale for each row.
     """
-    save_quantized(onnx.load(exact, load_external_data=False), path, stored, weights_folder=exact.parent)
+    onnx.save(quantized(onnx.load(exact, load_external_data=False), stored, weights_folder=exact.parent), path)
 
 
-def save_quantized(model: onnx.ModelProto, path: Path, stored: ReducedAs, *, weights_folder: Path) -> None:
-    """Change a model in place as `write_quantized` describes, and write it. It may refer to `weights_folder`."""
+def quantized(
+    model: onnx.ModelProto, stored: ReducedAs, *, weights_folder: Path = Path(), weights: _Arrays | None = None
+) -> onnx.ModelProto:
+    """Change a model in place as `write_quantized` describes, and return it.
+
+    Args:
+        weights_folder: has the files of weights to which the model refers.
+        weights: the values of those inputs of the model that become constants.
+    """
     graph = model.graph
-    constants = {tensor.name: _values_of(tensor, weights_folder) for tensor in graph.initializer}
+    weights = weights or {}
+    constants = {tensor.name: _values_of(tensor, weights_folder) for tensor in graph.initializer} | weights
+    replace_all(graph.input, [value for value in graph.input if value.name not in weights])
     nodes = list(graph.node)
     if stored == "int8":
         nodes = _convert_tables(_convert_to_int8(nodes, constants), constants)
@@ -75,7 +84,7 @@ def save_quantized(model: onnx.ModelProto, path: Path, stored: ReducedAs, *, wei
     constants = {name: value for name, value in constants.items() if name in used}
     replace_all(graph.node, [*_convert_to_float16(constants), *nodes])
     replace_all(graph.initializer, (numpy_helper.from_array(value, name) for name, value in constants.items()))
-    onnx.save(model, path)
+    return model
 
 
 def _values_of(tensor: TensorProto, folder: Path) -> NDArray[Any]:
@@ -115,15 +124,15 @@ def _convert_to_int8(nodes: list[Any], constants: _Arrays) -> list[Any]:
     constants |= _SHARED_CONSTANTS
     makers = {name: node.op_type for node in nodes for name in node.output}
     new_nodes: list[Any] = []
-    quantized: set[str] = set()
+    rounded: set[str] = set()
     for node in nodes:
         if node.op_type not in ("MatMul", "Gemm") or node.input[1] not in matrices:
             new_nodes.append(node)
             continue
         source = node.input[0]
         result = node.output[0]
-        if source not in quantized:
-            quantized.add(source)
+        if source not in rounded:
+            rounded.add(source)
             new_nodes += _quantize_rows(source, makers.get(source, ""), constants)
         # Gemm comes only from torch's linear layers, which set no attribute except transB.
         weights = matrices[node.input[1]]

@@ -4,13 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-NONE_IF_UNAVAILABLE = {
-    "_raise_exceptions_for_gated_repo": False,
-    "_raise_exceptions_for_missing_entries": False,
-    "_raise_exceptions_for_connection_errors": False,
-}
-"""Arguments with which `cached_file` returns None for a file that it cannot get."""
-
 
 def use_plain_attention(config: Any) -> None:
     """Make the model of this config compute its attention without a fused operator."""

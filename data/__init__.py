@@ -4,7 +4,7 @@ Start with `dataset.py`, the stored form. The other files follow the way from a 
 
 - Preparing: `preparing/` converts a source into examples. It uses the readers in `formats/`, and `tables/` and
   `images/`. `examples.py` holds the result, `splits.py` holds out a part of it, and `checks/` looks for faults.
-- Classes and tokens: `class_names.py`, `class_descriptions.py` and `tokens.py`.
+- Classes and tokens: `class_names.py`, `class_descriptions.py`, `catch_all.py` and `tokens.py`.
 - Simulated users: `partition.py` divides a dataset among them, and `user_dataset.py` encodes their shards.
 - Sites: `sites/` reads and summarises data that the server never gets.
 

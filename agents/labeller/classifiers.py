@@ -8,7 +8,6 @@ from typing import Protocol
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.labels.catch_all import catch_all_of
 from fedbus.agents.core.labels.errors import LabelModelError
 from fedbus.agents.core.labels.labels import RawLabel
 from fedbus.agents.labeller.image_classifier import ImageClassifier
@@ -18,6 +17,7 @@ from fedbus.agents.labeller.zero_shot import ZeroShotClassifier
 from fedbus.agents.runtime.feature_store import shared_features
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.sources.hub import fetch_json, loading
+from fedbus.data.catch_all import catch_all_of
 
 
 class Classifier(Protocol):

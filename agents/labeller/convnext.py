@@ -12,15 +12,17 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
+import onnx
+from huggingface_hub import hf_hub_download
 from numpy.typing import NDArray
 from PIL import Image
 from safetensors.numpy import load_file
-from transformers.utils import cached_file
 
 from fedbus.agents.core.schemas.run_config import CONVNEXT
 from fedbus.agents.labeller.convnext_graph import PIXELS, convnext_graph
 from fedbus.agents.labeller.int8_cache import int8_graph
 from fedbus.artifacts.engines.sessions import open_derived
+from fedbus.artifacts.quantize import quantized
 from fedbus.artifacts.sources.hub import fetch_json, loading
 
 NAMES_FROM = "microsoft/resnet-50"
@@ -67,15 +69,18 @@ class ConvNext:
 
 def float32_graph() -> bytes:
     """Return the ONNX model with the published weights."""
-    graph = convnext_graph(load_file(_weights_file()), SIDE)
-    return bytes(graph.SerializeToString())
+    return bytes(_float32_model().SerializeToString())
+
+
+def _float32_model() -> onnx.ModelProto:
+    return convnext_graph(load_file(_weights_file()), SIDE)
 
 
 def _weights_file() -> Path:
     """Return the file with the weights, which the hub's client downloads once. Its path includes their revision."""
-    return Path(str(cached_file(CONVNEXT, "model.safetensors")))
+    return Path(hf_hub_download(CONVNEXT, "model.safetensors"))
 
 
 def _int8_graph() -> bytes:
     key = hashlib.sha256(f"{_BUILD} {_weights_file()}".encode()).hexdigest()
-    return int8_graph(f"convnext-{key[:12]}", float32_graph)
+    return int8_graph(f"convnext-{key[:12]}", lambda: quantized(_float32_model(), "int8"))

@@ -17,7 +17,6 @@ from fedbus.agents.core.labels.scoring import score_labeller
 from fedbus.agents.core.labels.sources import Images, image_digest
 from fedbus.agents.core.schemas.run_config import OWN_LABELLER, LabellingSpec
 from fedbus.agents.labeller.command_context import FOR_DATA_LABELS
-from fedbus.agents.labeller.openai_provider import batch_labeller
 from fedbus.agents.labeller.providers import model_labeller, read_recorded
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.data.dataset import load_dataset, write_labels
@@ -70,6 +69,9 @@ async def _raw_labels(
     if spec.provider == "model":
         async with model_labeller(classes, spec, settings, on_labelled, descriptions=descriptions) as classifier:
             return await classifier.raw_labels(images)
+    # Imported here, because the client of the API takes a second to import.
+    from fedbus.agents.labeller.openai_provider import batch_labeller
+
     command = replace(FOR_DATA_LABELS, on_labelled=on_labelled)
     async with batch_labeller(classes, spec, settings, command, descriptions=descriptions) as labeller:
         return await labeller.raw_labels(images)

@@ -71,7 +71,7 @@ def _check_model(source: str) -> None:
                 f"the labeller 'model' needs the package {package}, which comes with fedbus[export]",
                 hint=install_command("fedbus[export]"),
             )
-    # Imported here, because it takes about a second.
+    # Imported here, because it needs the packages that were just checked.
     from fedbus.artifacts.sources.hub import check_exists
 
     try:

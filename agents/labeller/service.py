@@ -11,6 +11,7 @@ import contextlib
 import logging
 import random
 from collections.abc import AsyncIterator, Coroutine, Sequence
+from dataclasses import replace
 from functools import partial
 from importlib import import_module
 from itertools import islice
@@ -214,6 +215,7 @@ class Labeller:
         async with self._provider(started, dataset) as provider:
             await provider.check_cost(waiting)
             labeller = await WithTrueLabels.measured(provider, started.config, dataset, self._bus.objects)
+            described = replace(provider, notice=labeller.notice)
             if helps:
                 # The other labeller takes the users in order. A random order avoids labelling the same ones.
                 random.shuffle(waiting)
@@ -223,7 +225,7 @@ class Labeller:
                 if await self._has_ended(started.run):
                     return
                 labels = await gather_or_cancel(map(labeller.label, users))
-                await self._publish(started, provider, users, labels, cause)
+                await self._publish(started, described, users, labels, cause)
 
     @contextlib.asynccontextmanager
     async def _provider(self, started: RunStarted, dataset: RunDataset) -> AsyncIterator[Provider]:

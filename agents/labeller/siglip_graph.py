@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
+from typing import NamedTuple
 
 import numpy as np
 import onnx
@@ -39,20 +40,27 @@ class EncoderConfig(BaseModel):
     patch_size: int = 16
 
 
-def image_graph(weight: ReadWeight, config: EncoderConfig) -> onnx.ModelProto:
-    """Return the image encoder in float32."""
+class Encoder(NamedTuple):
+    """A graph in float32. Its large matrices are further inputs, because copying them into it would take seconds."""
+
+    model: onnx.ModelProto
+    matrices: dict[str, Floats]
+
+
+def image_graph(weight: ReadWeight, config: EncoderConfig) -> Encoder:
+    """Return the image encoder."""
     layers = _Layers(lambda name: weight(f"vision_model.{name}"), config)
     tokens = layers.norm("post_layernorm", layers.encoder(layers.patches()))
     inputs: dict[str, list[int | str]] = {PIXELS: ["n", 3, "side", "side"], POSITIONS: ["patches", config.hidden_size]}
-    return layers.graph.model(inputs, {"embeddings": layers.pooled(tokens)})
+    return layers.finished(inputs, layers.pooled(tokens))
 
 
-def text_graph(weight: ReadWeight, config: EncoderConfig) -> onnx.ModelProto:
-    """Return the text encoder in float32."""
+def text_graph(weight: ReadWeight, config: EncoderConfig) -> Encoder:
+    """Return the text encoder."""
     layers = _Layers(lambda name: weight(f"text_model.{name}"), config)
     tokens = layers.norm("final_layer_norm", layers.encoder(TOKENS))
     embeddings = layers.linear("head", layers.last(tokens))
-    return layers.graph.model({TOKENS: ["n", "length", config.hidden_size]}, {"embeddings": embeddings})
+    return layers.finished({TOKENS: ["n", "length", config.hidden_size]}, embeddings)
 
 
 class _Layers:
@@ -61,7 +69,13 @@ class _Layers:
     def __init__(self, weight: ReadWeight, config: EncoderConfig) -> None:
         self._weight = weight
         self._config = config
+        self._matrices: dict[str, Floats] = {}
         self.graph = GraphBuilder({}, _OPSET)
+
+    def finished(self, inputs: dict[str, list[int | str]], embeddings: str) -> Encoder:
+        """Return the encoder with these inputs and this output."""
+        shapes = {name: matrix.shape for name, matrix in self._matrices.items()}
+        return Encoder(self.graph.model({**inputs, **shapes}, {"embeddings": embeddings}), self._matrices)
 
     def patches(self) -> str:
         """Add the embedding of the patches and of their positions."""
@@ -121,7 +135,9 @@ class _Layers:
         return self.graph.reshape(self._transposed(mixed, [0, 2, 1, 3]), [0, 0, self._config.hidden_size])
 
     def _affine(self, rows: str, matrix: Floats, bias: Floats) -> str:
-        product = self.graph.add("MatMul", [rows, self.graph.constant(matrix.T)])
+        name = f"matrix_{len(self._matrices)}"
+        self._matrices[name] = matrix
+        product = self.graph.add("MatMul", [rows, self._transposed(name, [1, 0])])
         return self.graph.add("Add", [product, self.graph.constant(bias)])
 
     def _transposed(self, values: str, order: list[int]) -> str:

@@ -10,7 +10,7 @@ from fedbus.agents.core.labels.combining import comparisons_of, labeller_weight,
 from fedbus.agents.core.labels.errors import LabellingError
 from fedbus.agents.core.labels.labels import UserLabels
 from fedbus.agents.core.learning.label_weights import weighs_labels
-from fedbus.agents.core.schemas.photo_labels import UserPhotos
+from fedbus.agents.core.schemas.photo_labels import MAX_WEIGHTS, UserPhotos
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.labeller.providers import Provider
@@ -37,16 +37,26 @@ class WithTrueLabels:
     async def measured(
         cls, provider: Provider, config: RunConfig, dataset: RunDataset, objects: Objects
     ) -> WithTrueLabels:
-        """Read the true labels. If the run has weights, first label their users, because all weights depend on them.
+        """Read the true labels, and measure the labeller against them, because all weights depend on that.
 
         Raises:
             LabellingError: the true labels are malformed, or the provider fails.
         """
         photos = {user.user: await _photos_of(user, dataset, objects) for user in dataset.users if user.photos}
         labeller = cls(provider, config, len(dataset.classes), photos)
-        if weighs_labels(config):
-            await labeller._measure([user for user in dataset.users if labeller._has_true_labels(user)])
+        await labeller.measure(dataset.users)
         return labeller
+
+    @property
+    def notice(self) -> str:
+        """What the operator has to know about the labels, or an empty text."""
+        most = max((len(photos.files) for photos in self._photos.values()), default=0)
+        if self._provider.notice or not self._has_weights or most <= MAX_WEIGHTS:
+            return self._provider.notice
+        return (
+            f"a user has {most:,} photos, and only up to {MAX_WEIGHTS:,} can have probabilities and weights, so each "
+            "of its labels counts once; divide the photos among more users"
+        )
 
     async def label(self, user: UserShard) -> UserLabels:
         """Return a user's labels. Raise as ``Provider.label``."""
@@ -64,7 +74,11 @@ class WithTrueLabels:
         photos = self._photos.get(user.user)
         return photos is not None and any(label is not None for label in photos.true_labels)
 
-    async def _measure(self, users: Sequence[UserShard]) -> None:
+    async def measure(self, all_users: Sequence[UserShard]) -> None:
+        """Find the labeller's weight, if the run has weights. This labels the users that have true labels."""
+        if not self._has_weights:
+            return
+        users = [user for user in all_users if self._has_true_labels(user)]
         at_once = self._provider.users_at_once
         comparisons = []
         for start in range(0, len(users), at_once):

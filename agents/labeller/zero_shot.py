@@ -16,12 +16,12 @@ from numpy.typing import NDArray
 from PIL import Image
 from scipy.special import softmax
 
-from fedbus.agents.core.labels.catch_all import catch_all_of
 from fedbus.agents.core.labels.labels import RawLabel, likeliest
 from fedbus.agents.labeller.siglip import Siglip
 from fedbus.agents.labeller.siglip_graph import Floats
 from fedbus.agents.labeller.vision_model import as_picture
 from fedbus.artifacts.class_texts import texts_for
+from fedbus.data.catch_all import catch_all_of
 
 BROAD_NAMES = ("food", "fruit", "vegetables", "an animal", "a plant", "a person", "a place")
 NONE_LOGITS = (-6.0, -4.0)

@@ -1,6 +1,7 @@
 """Fetch the files of a Hugging Face model from a folder or the hub. Failures become an ExportError.
 
 A check that the model exists comes first, because transformers retries an unreachable hub for about half a minute.
+Fetching files does not import transformers, which takes seconds.
 """
 
 from __future__ import annotations
@@ -8,23 +9,21 @@ from __future__ import annotations
 import fnmatch
 import json
 import re
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
-import transformers
-from huggingface_hub import HfApi, hf_hub_download
-from huggingface_hub.errors import HfHubHTTPError, HFValidationError, RepositoryNotFoundError
+from huggingface_hub import HfApi, hf_hub_download, try_to_load_from_cache
+from huggingface_hub.errors import EntryNotFoundError, HfHubHTTPError, HFValidationError, RepositoryNotFoundError
+from huggingface_hub.utils.tqdm import disable_progress_bars
 from tqdm.std import tqdm
-from transformers.utils import cached_file
-from transformers.utils.logging import disable_progress_bar, get_verbosity, set_verbosity, set_verbosity_error
 
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.missing_packages import missing_package_error, timm_advice
 from fedbus.artifacts.progress import Stage, StageReporter, repeating
-from fedbus.artifacts.transformers_internals import NONE_IF_UNAVAILABLE
 from fedbus.data.encodings import read_text
 from fedbus.data.tokens import TOKENIZER_NAME, VOCABULARIES, convert_tokenizer
 from fedbus.data.wording import some_of
@@ -43,7 +42,7 @@ _WEIGHT_ENDINGS = ("", ".index.json")
 
 def check_exists(source: str) -> None:
     """Raise ExportError if `source` is neither a folder nor a downloaded model, and the hub does not answer for it."""
-    if not Path(source).is_dir() and not _is_cached(source, "config.json"):
+    if not Path(source).is_dir() and not _cached(source, "config.json"):
         _ask_hub(source)
 
 
@@ -57,16 +56,14 @@ def loading(source: str, stage: Stage | None = None) -> Iterator[None]:
     Raises ExportError before the block runs when `source` is neither a folder nor a downloaded model, and the hub does
     not have it or cannot be reached.
     """
-    disable_progress_bar()
+    disable_progress_bars()
     check_exists(source)
     if stage:
         download_weights(source, stage)
         stage(f"loading {source}")
-    verbosity = get_verbosity()
-    # Hide transformers' warning about missing weights, such as those of a head. The callers check what is missing.
-    set_verbosity_error()
     try:
-        yield
+        with _quiet_transformers():
+            yield
     except ExportError:
         raise
     except Exception as error:
@@ -78,20 +75,36 @@ def loading(source: str, stage: Stage | None = None) -> Iterator[None]:
             raise missing_package_error(error) from error
         # The libraries raise many unrelated exception types for damaged weights and configurations.
         raise ExportError(f"cannot load {source!r}: {' '.join(str(error).split())}", hint=_HINT) from error
+
+
+@contextmanager
+def _quiet_transformers() -> Iterator[None]:
+    """Hide transformers' progress bars, and its warning about missing weights. The callers check what is missing."""
+    transformers = sys.modules.get("transformers")
+    if transformers is None:
+        yield
+        return
+    transformers.logging.disable_progress_bar()
+    verbosity = transformers.logging.get_verbosity()
+    transformers.logging.set_verbosity_error()
+    try:
+        yield
     finally:
-        set_verbosity(verbosity)
+        transformers.logging.set_verbosity(verbosity)
 
 
 def download_weights(source: str, stage: Stage) -> None:
     """Download the weights of a model on the hub unless they are cached, and show the progress."""
     weights = [f"{name}{end}" for name in _WEIGHT_FILES.values() for end in _WEIGHT_ENDINGS]
-    if not Path(source).is_dir() and not any(_is_cached(source, name) for name in weights):
+    if not Path(source).is_dir() and not any(_cached(source, name) for name in weights):
         with repeating(stage) as progress:
             _download_weights(source, progress)
 
 
 def load_config(source: str) -> Any:
     """Return the configuration of a model, or None if it cannot be loaded. Loading the model then raises the error."""
+    import transformers
+
     with suppress(ExportError), loading(source):
         return transformers.AutoConfig.from_pretrained(source)
     return None
@@ -112,11 +125,12 @@ def load_pretrained(model_class: Any, source: str, *, optional: tuple[str, ...] 
     return model
 
 
-def _is_cached(source: str, name: str) -> bool:
+def _cached(source: str, name: str) -> Path | None:
     try:
-        return cached_file(source, name, local_files_only=True) is not None
-    except OSError:
-        return False
+        path = try_to_load_from_cache(source, name)
+    except (HFValidationError, OSError):
+        return None
+    return Path(path) if isinstance(path, str) else None
 
 
 def _ask_hub(source: str) -> None:
@@ -182,11 +196,25 @@ def fetch_file(source: str, name: str) -> Path | None:
     For a checkpoint of a Trainer, the file may also be in the folder above. Return None when the file does not exist or
     cannot be downloaded.
     """
+    if not Path(source).is_dir():
+        return _downloaded(source, name)
+    candidates = [Path(source) / name]
     folder = Path(source).resolve()
-    if CHECKPOINT.fullmatch(folder.name) and not (folder / name).exists() and (folder.parent / name).is_file():
-        return folder.parent / name
-    path = cached_file(source, name, **NONE_IF_UNAVAILABLE)
-    return Path(path) if path else None
+    if CHECKPOINT.fullmatch(folder.name):
+        candidates.append(folder.parent / name)
+    return next((file for file in candidates if file.is_file()), None)
+
+
+def _downloaded(source: str, name: str) -> Path | None:
+    try:
+        return Path(hf_hub_download(source, name))
+    except Exception as error:
+        # Network failures have many exception types. None of them should hide a file that is here already.
+        if cached := _cached(source, name):
+            return cached
+        if isinstance(error, EntryNotFoundError | HfHubHTTPError):
+            return None
+        raise
 
 
 def fetch_tokenizer(source: str) -> Path | None:

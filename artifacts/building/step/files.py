@@ -55,7 +55,7 @@ from fedbus.artifacts.graph_names import exported_name
 from fedbus.artifacts.graphs import IR_VERSION
 from fedbus.artifacts.manifest import StepSpec
 from fedbus.artifacts.options import STATE_ROWS, BuildOptions
-from fedbus.artifacts.quantize import save_quantized, write_quantized
+from fedbus.artifacts.quantize import quantized, write_quantized
 
 OPSET = 20
 # The model's frozen tensors are stored in the ONNX file up to this size, and larger ones in the weights file.
@@ -109,7 +109,7 @@ def write_step(
             write_quantized(path_of(folder, "exact_prefix"), path_of(folder, "prefix"), reduced)
         else:
             graph = encoder_graph(encoder, parts.example.shape[1:], OPSET)
-            save_quantized(graph, path_of(folder, "prefix"), reduced, weights_folder=folder)
+            path_of(folder, "prefix").write_bytes(quantized(graph, reduced).SerializeToString())
     else:
         _write_weights(folder, "weights", _frozen_weights(parts, parts.whole) | unused)
         if parts.prefix is not None:

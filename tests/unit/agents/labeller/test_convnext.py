@@ -103,10 +103,10 @@ def test_another_process_labels_the_pixels_that_the_dataset_will_have(tmp_path, 
     assert answer.text == "military uniform"
 
 
-def test_opening_it_does_not_import_torch():
+def test_opening_it_imports_neither_torch_nor_transformers():
     program = f"""
 import sys
 from fedbus.agents.labeller.image_classifier import open_model
-print(len(open_model({CONVNEXT!r}).classes), "torch" in sys.modules)
+print(len(open_model({CONVNEXT!r}).classes), "torch" in sys.modules or "transformers" in sys.modules)
 """
     assert subprocess.check_output([sys.executable, "-c", program], text=True).split() == ["1000", "False"]
