@@ -1,7 +1,7 @@
 """Find the held-out photos that are also training photos, even if they were resized or saved again.
 
-These are left out of the score, so the test is much stricter than that of `duplicates.py`, whose perceptual hashes also
-match different photos of plain surfaces. A *sketch* of 8 × 8 pixels finds a few candidates for each held-out photo.
+These are left out of the score, so the test must be strict. The perceptual hashes of `duplicates.py` would also match
+different photos of plain surfaces. A *sketch* of 8 × 8 pixels finds a few candidates for each held-out photo.
 Their files then have to agree everywhere, and share their fine detail.
 
 Crops, turned photos and changed colours are not found. A second shot of an unmoved thing from a fixed camera can count
@@ -40,7 +40,7 @@ _COARSE_SIDE = 96
 """Photos are compared at half their size, which evens out the noise of JPEG, but at most with this side."""
 _MEAN_DIFFERENCE = 3.5
 _LARGEST_DIFFERENCE = 14
-"""Limits for the root mean square, and for any one pixel. The second tells apart things with one small defect."""
+"""Limits for the root mean square, and for any one pixel. One small defect of a thing exceeds the second."""
 _FINE_SIDE = 256
 _SHARED_DETAIL = 0.35
 """Least cosine between the differences of adjacent pixels. Plain surfaces that look alike still have other grains."""

@@ -54,7 +54,7 @@ async def test_a_released_client_takes_part_in_a_run_with_weights(shell: Shell, 
     await released("c3590a83f", built_once).start(shell, "client", "--native", "1", **cache)
     starting = await TODAY.start(shell, *START.split(), "--classes", classes, **cache)
     assert await starting.ended(within_s=RUN_S) == 0, starting.said
-    await TODAY.run(shell, "watch shop")
+    assert "fedbus data labels review" in await TODAY.run(shell, "watch shop")
     await TODAY.run(shell, "record shop -o shop.jsonl.gz")
 
     recording = fedbus.load_recording(shell.folder / "shop.jsonl.gz")

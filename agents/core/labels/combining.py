@@ -94,7 +94,8 @@ def weighted(labels: UserLabels, photos: UserPhotos, *, weight: float, classes: 
             matrix[index, label] = weight
     labels = _with_labels(labels, guesses)
     counts_each_once = np.isin(matrix, (0, 1)).all()
-    return labels if counts_each_once else replace(labels, weights=as_weights(matrix))
+    weights = () if counts_each_once else as_weights(matrix)
+    return replace(labels, weights=weights, labeller_weight=weight) if weights else labels
 
 
 def answers_of(labels: UserLabels) -> tuple[Answer, ...]:

@@ -61,6 +61,7 @@ class UserLabels:
     completion_tokens: int = 0
     answers: tuple[Answer, ...] = field(default=(), compare=False, repr=False)
     by_person: int = 0
+    labeller_weight: float = 1.0
     weights: Weights = ()
 
 
@@ -189,6 +190,7 @@ def images_labelled(
         completion_tokens=labels.completion_tokens,
         notice=notice,
         by_person=labels.by_person,
+        labeller_weight=labels.labeller_weight,
         answers=answers,
         weights=labels.weights,
     )

@@ -88,7 +88,7 @@ class ClassSums:
         """Return the counts, the sums by class, the length, and the upper triangle of any Gram matrix, row by row."""
         parts = [self.counts, self.by_class.ravel(), np.array([self.length])]
         if self.gram is not None:
-            parts.append(self.gram[np.triu_indices(len(self.gram))])
+            parts.append(self.gram[_upper_triangle(len(self.gram))])
         return np.concatenate(parts)
 
     def integers(self) -> NDArray[np.int64]:
@@ -137,5 +137,12 @@ def unit_rows(rows: Floats) -> Floats:
 def _symmetric(triangle: Floats, size: int) -> Floats:
     """Return the symmetric matrix with this upper triangle."""
     matrix = np.zeros((size, size))
-    matrix[np.triu_indices(size)] = triangle
-    return matrix + np.triu(matrix, 1).T
+    upper = _upper_triangle(size)
+    matrix[upper] = triangle
+    matrix.T[upper] = triangle
+    return matrix
+
+
+def _upper_triangle(size: int) -> NDArray[np.bool_]:
+    """Return a mask of the diagonal and all above it. It selects several times as fast as ``np.triu_indices``."""
+    return ~np.tri(size, k=-1, dtype=np.bool_)

@@ -17,7 +17,7 @@ from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION
 from fedbus.agents.core.schemas.engine_kinds import EngineKind, kind_of
 from fedbus.agents.core.schemas.fits import MAX_SUMS, Calibration, FitAnswer, FitProgress, RowsDescription
 from fedbus.agents.core.schemas.manifest_files import ManifestFiles
-from fedbus.agents.core.schemas.photo_labels import Weights
+from fedbus.agents.core.schemas.photo_labels import Share, Weights
 from fedbus.agents.core.schemas.protection import MAX_BAD_SEALS, RoundPrivacy, RoundProtection, Seals, SignedStatement
 from fedbus.agents.core.schemas.real_users import DOUBTS, PROBLEMS, ColumnName, Doubt, Problem, SiteState, UserSums
 from fedbus.agents.core.schemas.results import (
@@ -184,6 +184,9 @@ class ImagesLabelled(Payload):
     completion_tokens: int = Field(default=0, ge=0, description="tokens that the model generated for this user")
     notice: ShortText = optional("", "for the operator, if the image classifier knows only some of the classes")
     by_person: Count = optional(0, "number of the labels that a person has given, in place of the labeller's")
+    labeller_weight: Share = optional(
+        1.0, "how much each of the labeller's labels counts beside one of a person; `weights` include it"
+    )
     answers: Annotated[Ref | None, BULK] = optional(
         None, "only for photos: JSON object (Answers) with the labeller's own guesses and probabilities"
     )

@@ -29,7 +29,7 @@ class UserPhotos(Frozen):
         max_length=MAX_EXAMPLES_PER_USER, description="the class that a person has given; null if there is none"
     )
     reviewed: tuple[int, ...] = Field(
-        default=(), description="indices of those true labels that come from a review, and so are no random sample"
+        default=(), description="indices of those true labels that come from a review, which is not a random sample"
     )
 
     @model_validator(mode="after")

@@ -27,8 +27,8 @@ ADVICE_ON_LABELS = (
     "correct labels on the review page, sort a few photos of each class into train/CLASS/, or try another labeller"
 )
 ADVICE_ON_OWN_CLASSES = (
-    "correct labels on the review page, sort a few photos of each class into train/CLASS/, describe the classes in a "
-    "CSV file with the columns name,description, or try another labeller"
+    "describe what each class looks like in a CSV file with the columns name,description, correct labels on the review "
+    "page, sort a few photos of each class into train/CLASS/, or try another labeller"
 )
 
 
@@ -163,7 +163,7 @@ def has_weak_labeller(comparison: Comparison) -> bool:
 
 
 def shortfall_of(comparison: Comparison | None) -> str:
-    """Return why a completed run is no plain success, as a clause that follows "but", or else an empty text."""
+    """Return what went badly in a completed run, as a clause to follow "but". It is empty for a success."""
     if comparison is None:
         return ""
     if has_weak_labeller(comparison):

@@ -19,7 +19,7 @@ FEW_LABELS = 5
 LOPSIDED_SHARE = 0.2
 """Labels are lopsided if at least this share of them clearly exceeds what the held-out photos suggest."""
 NAMED_CLASSES = 5
-ADVICE_ON_BACKBONE = f"its backbone limits it, so try a stronger one, such as --model {SIGLIP}"
+ADVICE_ON_BACKBONE = f"correct some labels, or try a stronger backbone, such as --model {SIGLIP}"
 
 
 class ClassCount(NamedTuple):
@@ -37,6 +37,7 @@ def label_doubts(comparison: Comparison, classes: Sequence[ClassCount]) -> tuple
     if comparison.has_new_head:
         doubts += _scarce_classes(classes)
         if comparison.labeller is not None:
+            doubts += _untested_classes(classes)
             doubts += _lopsided_labels(classes)
     return tuple(doubts)
 
@@ -45,11 +46,14 @@ def _limits(comparison: Comparison, classes: Sequence[ClassCount]) -> Iterator[s
     if comparison.labeller is None:
         return
     if has_weak_labeller(comparison):
-        evidence = f"it is right on only {ACCURACY.text(comparison.labeller)} of the held-out photos"
+        evidence = f"its labels are right for only {ACCURACY.text(comparison.labeller)} of the held-out photos"
         if classes:
             guess = max(count.held_out for count in classes) / comparison.images
-            evidence += f", and always guessing one class on {ACCURACY.text(guess)}"
-        yield f"the labeller limits the model: {evidence}; {comparison.advice_on_labels}"
+            evidence += f", and a constant guess for {ACCURACY.text(guess)}"
+        if comparison.over_labeller == "gain":
+            yield f"the model has passed a weak labeller: {evidence}; to get further, {comparison.advice_on_labels}"
+        else:
+            yield f"the labeller limits the model: {evidence}; {comparison.advice_on_labels}"
     if comparison.over_labeller == "loss":
         advice = ADVICE_ON_BACKBONE if comparison.has_new_head else "try more photos or rounds"
         yield f"the model is {comparison.points_from(comparison.labeller)} below the labeller; {advice}"
@@ -65,7 +69,16 @@ def _scarce_classes(classes: Sequence[ClassCount]) -> Iterator[str]:
         yield f"fewer than {FEW_LABELS} photos have the label {some_of(rare, NAMED_CLASSES)}; {advice}"
 
 
-def _lopsided_labels(classes: Sequence[ClassCount]) -> Iterator[str]:
+def _untested_classes(classes: Sequence[ClassCount]) -> Iterator[str]:
+    labelled = [count for count in classes if count.labels > 0]
+    untested = [count.name for count in labelled if count.held_out == 0]
+    if untested:
+        names = some_of(untested, NAMED_CLASSES)
+        yield f"no held-out photo tests the class {names}; add a folder with that name to the held-out photos"
+
+
+def _lopsided_labels(all_classes: Sequence[ClassCount]) -> Iterator[str]:
+    classes = [count for count in all_classes if count.held_out]
     labels = sum(count.labels for count in classes)
     held_out = sum(count.held_out for count in classes)
     if not (labels and held_out):
@@ -80,7 +93,8 @@ def _lopsided_labels(classes: Sequence[ClassCount]) -> Iterator[str]:
     if sum(excess(count) for count in classes if is_too_frequent(count)) < LOPSIDED_SHARE:
         return
     most = max(classes, key=excess)
+    counted = "them" if labels == sum(count.labels for count in all_classes) else "those for the tested classes"
     yield (
-        f"the labels are lopsided: {most.name} has {ACCURACY.text(most.labels / labels)} of them, but "
+        f"the labels are lopsided: {most.name} has {ACCURACY.text(most.labels / labels)} of {counted}, but "
         f"{ACCURACY.text(most.held_out / held_out)} of the held-out photos; check that class on the review page"
     )

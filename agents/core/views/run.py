@@ -87,6 +87,7 @@ class LabelsView:
     by_class: Counter[int] = field(default_factory=Counter)
     """The number of labels of each class that has any."""
     by_person: int = 0
+    labeller_weight: float = 1.0
     dropped: Counter[str] = field(default_factory=Counter)
     prompt_tokens: int = 0
     completion_tokens: int = 0
@@ -396,6 +397,7 @@ class RunView(RunPhase):
         labels.labelled_examples += sum(label is not None for label in data.labels)
         labels.by_class.update(label for label in data.labels if label is not None)
         labels.by_person += data.by_person
+        labels.labeller_weight = min(labels.labeller_weight, data.labeller_weight)
         labels.dropped.update(image.reason for image in data.dropped)
         labels.prompt_tokens += data.prompt_tokens
         labels.completion_tokens += data.completion_tokens

@@ -17,6 +17,8 @@ import { shownModel } from './result';
 export interface LabelCounts {
   readonly by_class: ReadonlyMap<number, number>;
   readonly by_person: number;
+  /** How much each of the labeller's labels counts beside one of a person. */
+  readonly labeller_weight: number;
 }
 
 /** The base model, restricted to the `classes` of the users' labels. */
@@ -41,16 +43,18 @@ export type Percent = (share: number) => string;
 export function labelCounts({ entries, view }: Playback): LabelCounts {
   const by_class = new Map<number, number>();
   let by_person = 0;
+  let labeller_weight = 1;
   const uncounted = new Set(view.labelled);
   for (const { event } of entries) {
     if (uncounted.size === 0) break;
     if (event?.type !== 'fedbus.images.labelled' || !uncounted.delete(event.data.user)) continue;
     by_person += event.data.by_person;
+    labeller_weight = Math.min(labeller_weight, event.data.labeller_weight);
     for (const label of event.data.labels) {
       if (label !== null) by_class.set(label, (by_class.get(label) ?? 0) + 1);
     }
   }
-  return { by_class, by_person };
+  return { by_class, by_person, labeller_weight };
 }
 
 /** Return the baseline from the details of round 0. */
@@ -137,7 +141,7 @@ function added(comparison: Comparison, free: number, name: string, percent: Perc
 export const hasWeakLabeller = ({ labeller, trained }: Comparison): boolean =>
   labeller !== null && Math.max(labeller, trained) < WEAK_ACCURACY;
 
-/** Return why a completed run is no plain success, as a clause that follows "but", or else an empty text. */
+/** Return what went badly in a completed run, as a clause to follow "but". It is empty for a success. */
 export function shortfallOf(comparison: Comparison | null): string {
   if (comparison === null || comparison.labeller === null) return '';
   if (hasWeakLabeller(comparison)) return 'its labeller is often wrong';

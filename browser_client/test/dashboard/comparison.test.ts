@@ -28,5 +28,8 @@ test.each(sentences)('the page words "$name" as the terminal does', ({ compariso
 
 test.each(baselines)('the baseline among the classes $labels is that of the terminal', ({ labels, accuracy }) => {
   const by_class = new Map(labels.map((label) => [label, 1]));
-  expect(baselineOf(ranked, { by_class, by_person: 0 })).toEqual({ classes: labels.length, accuracy });
+  expect(baselineOf(ranked, { by_class, by_person: 0, labeller_weight: 1 })).toEqual({
+    classes: labels.length,
+    accuracy,
+  });
 });

@@ -8,7 +8,10 @@ from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.views.best import REPORT_HALF, ScoredRound
 from fedbus.agents.core.views.metric import criterion_text, means_text, measures_text, metric_of
+from fedbus.artifacts.class_texts import class_descriptions
+from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.manual import with_package_pages
+from fedbus.data.catch_all import catch_all_of
 from fedbus.data.wording import first_of, markdown_text
 from fedbus.tools.analysis.run_model import RunModel
 
@@ -66,9 +69,24 @@ def score_in_words(model: RunModel) -> str:
         return pooled if model.scored_by else ""
     text = pooled if model.scored_by else _held_out_sentences(model.score, _metric(model))
     if model.labeller:
-        text += f" The training examples are model-labelled, so this model can repeat mistakes of {model.labeller}."
-        text += " It gives one of its classes also to an example that shows none of them."
+        text += " Unless a person has labelled them, the training examples are model-labelled."
+        text += f" So this model can repeat mistakes of {model.labeller}."
+        text += f" {_about_unknown_things(model)}"
     return f"{text} {_comparison_with_best(model, model.score, model.best)}"
+
+
+def _about_unknown_things(model: RunModel) -> str:
+    """Say what the model answers for an example of no class."""
+    manifest = model.manifest
+    catch_all = None
+    if isinstance(manifest, ArtifactManifest):
+        catch_all = catch_all_of(manifest.model.classes, class_descriptions(manifest))
+    if catch_all is None:
+        return "It gives one of its classes also to an example that shows none of them."
+    return (
+        f'Its class "{catch_all}" stands for everything else. The model knows this class only from its training '
+        "examples, so it can give another class to a thing that is unlike all of them."
+    )
 
 
 def _metric(model: RunModel) -> Measure:

@@ -30,6 +30,7 @@ interface LoadedTask {
 /** `assignment` is the task's event. `update` has the client's predictions, and is null while they are unknown. */
 export function TaskExamples(props: { run: OpenRun; assignment: Entry; update: UpdateSubmitted | null }): JSX.Element {
   const { run, assignment, update } = props;
+  const { has } = run.playback.view;
   const dashboard = useModel();
   const name = useRunName();
   const { value: manifest, problem: manifestProblem } = useManifest(run);
@@ -43,6 +44,7 @@ export function TaskExamples(props: { run: OpenRun; assignment: Entry; update: U
         run={name}
         isForbidden={run.feed !== null && dashboard.me !== null && !dashboard.hasRole('train')}
         isFromFile={run.feed === null}
+        hasLabelList={has.labeller && has.images}
         problem={manifestProblem || problem}
       />
     );
@@ -51,7 +53,6 @@ export function TaskExamples(props: { run: OpenRun; assignment: Entry; update: U
   // The update does not list the trained examples, so repeat the client's selection.
   const trained = new Set(update === null ? [] : selectExamples(predictions, task.labels, spec.select));
   const classes = manifest!.model.classes;
-  const { has } = run.playback.view;
   const isMasked = !has.user_figures;
   const isPredicted = hasUserPredictions(has);
   // Only a task without a batch size augments: each of its steps takes one image with its copies.
@@ -141,15 +142,22 @@ const NoExamples = (props: {
   run: string;
   isForbidden: boolean;
   isFromFile: boolean;
+  hasLabelList: boolean;
   problem: string;
 }): JSX.Element => (
   <Card title="Examples">
     <p class="lead">
       {props.isForbidden && "This token does not allow viewing users' data."}
-      {props.isFromFile && (
+      {props.isFromFile && props.hasLabelList && (
         <>
-          This recording does not contain the users' examples. To include them, record the run with{' '}
-          <code>fedbus record {titleOf(props.run)} --include all -o FILE.jsonl.gz</code>.
+          This recording does not contain the users' photos. To see them with their labels, run{' '}
+          <code>fedbus data labels review</code> with the run's list in the folder <code>labels</code>.
+        </>
+      )}
+      {props.isFromFile && !props.hasLabelList && (
+        <>
+          This recording does not contain the users' examples. While the run's broker has them, you can include them
+          with <code>fedbus record {titleOf(props.run)} --include all -o FILE.jsonl.gz</code>.
         </>
       )}
       {!props.isForbidden &&

@@ -19,7 +19,9 @@ export function labelDoubts(comparison: Comparison, classes: readonly ClassCount
   // A head that knows its classes keeps those without labels, and the users may well have only a few of them.
   if (comparison.base === null) {
     doubts.push(...scarceClasses(classes));
-    if (comparison.labeller !== null) doubts.push(...lopsidedLabels(classes));
+    if (comparison.labeller !== null) {
+      doubts.push(...untestedClasses(classes), ...lopsidedLabels(classes));
+    }
   }
   return doubts;
 }
@@ -29,12 +31,17 @@ function limits(comparison: Comparison, classes: readonly ClassCount[]): string[
   if (labeller === null) return [];
   const doubts = [];
   if (hasWeakLabeller(comparison)) {
-    let evidence = `it is right on only ${ACCURACY.text(labeller)} of the held-out photos`;
+    let evidence = `its labels are right for only ${ACCURACY.text(labeller)} of the held-out photos`;
     if (classes.length > 0) {
       const guess = Math.max(...classes.map(({ held_out }) => held_out)) / images;
-      evidence += `, and always guessing one class on ${ACCURACY.text(guess)}`;
+      evidence += `, and a constant guess for ${ACCURACY.text(guess)}`;
     }
-    doubts.push(`the labeller limits the model: ${evidence}; ${adviceOnLabels(comparison)}`);
+    const advice = adviceOnLabels(comparison);
+    if (verdictOver(comparison, labeller) === 'gain') {
+      doubts.push(`the model has passed a weak labeller: ${evidence}; to get further, ${advice}`);
+    } else {
+      doubts.push(`the labeller limits the model: ${evidence}; ${advice}`);
+    }
   }
   if (verdictOver(comparison, labeller) === 'loss') {
     const advice = base === null ? ADVICE_ON_BACKBONE : 'try more photos or rounds';
@@ -58,7 +65,15 @@ function scarceClasses(classes: readonly ClassCount[]): string[] {
   return doubts;
 }
 
-function lopsidedLabels(classes: readonly ClassCount[]): string[] {
+function untestedClasses(classes: readonly ClassCount[]): string[] {
+  const untested = classes.filter(({ labels, held_out }) => labels > 0 && held_out === 0).map(({ name }) => name);
+  if (untested.length === 0) return [];
+  const names = shortList(untested, NAMED_CLASSES);
+  return [`no held-out photo tests the class ${names}; add a folder with that name to the held-out photos`];
+}
+
+function lopsidedLabels(allClasses: readonly ClassCount[]): string[] {
+  const classes = allClasses.filter((count) => count.held_out > 0);
   const labels = sum(classes.map((count) => count.labels));
   const heldOut = sum(classes.map((count) => count.held_out));
   if (labels === 0 || heldOut === 0) return [];
@@ -69,6 +84,7 @@ function lopsidedLabels(classes: readonly ClassCount[]): string[] {
   const most = classes.reduce((largest, next) => (excess(next) > excess(largest) ? next : largest));
   const ofLabels = ACCURACY.text(most.labels / labels);
   const ofHeldOut = ACCURACY.text(most.held_out / heldOut);
-  const evidence = `${most.name} has ${ofLabels} of them, but ${ofHeldOut} of the held-out photos`;
+  const counted = labels === sum(allClasses.map((count) => count.labels)) ? 'them' : 'those for the tested classes';
+  const evidence = `${most.name} has ${ofLabels} of ${counted}, but ${ofHeldOut} of the held-out photos`;
   return [`the labels are lopsided: ${evidence}; check that class on the review page`];
 }

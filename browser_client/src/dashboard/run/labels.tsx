@@ -9,7 +9,7 @@ import type { OpenRun } from '../model';
 import { Card, ExternalText } from '../parts/elements';
 import { useRanked } from '../run_objects';
 
-/** Of more classes, the card shows this many at first. */
+/** The card shows this many classes at first. */
 const SHOWN_CLASSES = 40;
 
 interface Row {
@@ -48,6 +48,8 @@ export function LabelsByClass(props: { run: OpenRun; counts: LabelCounts; detail
       <p class="lead">
         The users have {quantity(sum(rows.map(({ labels }) => labels)), 'labels')}. A person has given{' '}
         {counts.by_person > 0 ? counted(counts.by_person) : 'none'} of them.
+        {counts.labeller_weight < 1 &&
+          ` A person's label has the weight 1, and one of the labeller ${counts.labeller_weight.toFixed(2)}.`}
       </p>
       <Bars rows={rows.slice(0, SHOWN_CLASSES)} most={most} />
       {further.length > 0 && (

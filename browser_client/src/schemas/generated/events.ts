@@ -151,6 +151,7 @@ export const ImagesLabelled = record({
   model: optional(text()),
   notice: withDefault(text(), ''),
   by_person: withDefault(integer(0), 0),
+  labeller_weight: withDefault(real, 1),
   answers: optional(Ref),
   weights: withDefault(list(list(pair(integer(0)))), []),
 });

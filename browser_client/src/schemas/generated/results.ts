@@ -31,9 +31,9 @@ export const NAMED_CLASSES = 5;
 /** What gives better labels. */
 export const ADVICE_ON_LABELS = 'correct labels on the review page, sort a few photos of each class into train/CLASS/, or try another labeller';
 /** What gives better labels for a new head. */
-export const ADVICE_ON_OWN_CLASSES = 'correct labels on the review page, sort a few photos of each class into train/CLASS/, describe the classes in a CSV file with the columns name,description, or try another labeller';
+export const ADVICE_ON_OWN_CLASSES = 'describe what each class looks like in a CSV file with the columns name,description, correct labels on the review page, sort a few photos of each class into train/CLASS/, or try another labeller';
 /** What helps a new head that stays below its labeller. */
-export const ADVICE_ON_BACKBONE = 'its backbone limits it, so try a stronger one, such as --model google/siglip2-base-patch16-224';
+export const ADVICE_ON_BACKBONE = 'correct some labels, or try a stronger backbone, such as --model google/siglip2-base-patch16-224';
 /** From this mean AUC on, probabilities tell classes apart. */
 export const USEFUL_AUC = 0.7;
 /** Up to this mean AUC, probabilities are hardly better than a guess. */

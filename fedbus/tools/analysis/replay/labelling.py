@@ -59,7 +59,7 @@ class LabellerReplay:
             outcome.differ(stored.sequence, "labeller", what, data, error.message)
             return
         # The provider is not called, so all else that comes from it is taken over.
-        labels = replace(labels, by_person=data.by_person, weights=data.weights)
+        labels = replace(labels, by_person=data.by_person, labeller_weight=data.labeller_weight, weights=data.weights)
         expected = images_labelled(
             self._started, user, labels, prompt_version=data.prompt_version, notice=data.notice, answers=data.answers
         )

@@ -11,7 +11,7 @@ from fedbus.agents.core.views.comparison import Baseline, gains_in_words
 from fedbus.data.labeller_score import LabellerScore
 from fedbus.data.wording import number_of
 from fedbus.tools.analysis.report.content import RunReport
-from fedbus.tools.analysis.report.label_text import labels_in_a_line
+from fedbus.tools.analysis.report.label_text import labels_in_a_line, weight_in_words
 
 _TITLES: dict[Group, str] = {
     "own": "users' photos",
@@ -73,8 +73,8 @@ def _gains(report: RunReport) -> list[str]:
 
 
 def _labels(report: RunReport) -> list[str]:
-    line = labels_in_a_line(report.labels) if report.labels else ""
-    return [line] if line else []
+    lines = [labels_in_a_line(report.labels), weight_in_words(report.labels)] if report.labels else []
+    return list(filter(None, lines))
 
 
 def _title_of(score: LabellerScore) -> str:

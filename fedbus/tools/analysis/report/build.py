@@ -283,6 +283,7 @@ def _labels(view: RunView, classes: Sequence[str]) -> LabelsReport | None:
         dropped=dict(sorted(labels.dropped.items())),
         by_class=by_name,
         by_person=labels.by_person,
+        labeller_weight=labels.labeller_weight,
         prompt_tokens=labels.prompt_tokens,
         completion_tokens=labels.completion_tokens,
     )

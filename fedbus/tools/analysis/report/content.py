@@ -149,6 +149,7 @@ class LabelsReport(Frozen):
     dropped: dict[str, int] = Field(description="images without a label, by reason")
     by_class: dict[str, int] = optional({}, "only with a labeller: number of labels of each class")
     by_person: int = optional(0, "number of the labels that a person has given")
+    labeller_weight: float = optional(1.0, "how much each of the labeller's labels counts beside one of a person")
     prompt_tokens: int
     completion_tokens: int
 

@@ -6,7 +6,7 @@ from fedbus.data.wording import number_of, printable
 from fedbus.tools.analysis.report.content import LabelsReport
 
 _SHOWN_CLASSES = 12
-"""Of more classes, the line has half this number from either end of the ranking. report.json has all."""
+"""With more classes, the line names only the most and the least frequent ones. report.json has all."""
 
 
 def labels_in_a_line(labels: LabelsReport) -> str:
@@ -22,3 +22,10 @@ def labels_in_a_line(labels: LabelsReport) -> str:
     total = number_of(sum(labels.by_class.values()), "labels")
     by_person = f"{labels.by_person:,}" if labels.by_person else "none"
     return f"{total}, {by_person} by a person: {', '.join(counts)}"
+
+
+def weight_in_words(labels: LabelsReport) -> str:
+    """Return a sentence on the weight of the labeller's labels, or "" if they count as much as a person's."""
+    if labels.labeller_weight == 1:
+        return ""
+    return f"A person's label has the weight 1, and one of the labeller {labels.labeller_weight:.2f}."

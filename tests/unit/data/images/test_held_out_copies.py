@@ -12,9 +12,12 @@ from PIL import Image
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.data.errors import PreparationError
 from fedbus.data.preparing.options import Preparation
+from fedbus.tools.cli.shared.terminal_listener import TerminalListener
 from fedbus.tools.run_control.data_findings import doubtful_findings
+from fedbus.tools.run_control.data_notices import data_notices
 from fedbus.tools.run_control.data_preparation import prepare_data
 from fedbus.tools.run_control.prepared_data import PreparedData
+from fedbus.tools.run_control.run_sources import RunSources
 from tests.vectors.run_views import config
 
 
@@ -64,6 +67,24 @@ def test_copies_are_left_out_and_named_in_every_run(photos: Path) -> None:
         settings = config().model_copy(update={"labelling": LabellingSpec(provider=provider)})
         (finding,) = doubtful_findings(settings, users, held_out)
         assert all(part in finding for part in ("4 of 7", "same.png", "small.jpg", "square.jpg", "again.jpg"))
+
+
+@pytest.mark.parametrize("has_labels", [True, False])
+def test_the_start_of_a_run_leaves_copies_to_its_result(
+    photos: Path, has_labels: bool, capsys: pytest.CaptureFixture[str]
+) -> None:
+    shutil.copy(photos / "train/scene/0.png", photos / "test/scene/same.png")
+    scene(9).save(photos / "test/scene/new.png")
+    (photos / "test/scene/worthless.png").write_text("no picture")
+    data = prepared(photos)
+    TerminalListener().prepared(Preparation(photos, photos.with_name("out")), data, has_labels=has_labels)
+    printed = capsys.readouterr().out
+    assert "worthless.png" in printed
+    assert "same.png" not in printed
+    settings = config().model_copy(update={"users": 2, "images_per_user": 4})
+    notices = " ".join(notice.text for notice in data_notices(settings, RunSources(users=data.folders[0])))
+    assert "skipped 1 of its images" in notices
+    assert "same.png" not in notices
 
 
 def test_a_photo_returns_to_the_score_when_its_original_is_gone(photos: Path) -> None:

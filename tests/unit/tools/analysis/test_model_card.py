@@ -13,6 +13,8 @@ import pytest
 import yaml
 from PIL import Image
 
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.views.best import ScoredRound
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.exported.image_prediction import InferenceModel
@@ -24,6 +26,7 @@ from fedbus.artifacts.model_specs import VectorSpec
 from fedbus.artifacts.weights import read_weights
 from fedbus.data.images.decoding import read_image
 from fedbus.data.tables.schema import Scaling
+from fedbus.tools.analysis.model_description import introduction
 from fedbus.tools.analysis.model_export import DEFAULT_FORMS, INFERENCE, possible_formats, write_model
 from fedbus.tools.analysis.run_model import ExportFormat, RunModel
 
@@ -95,6 +98,22 @@ def test_the_preprocessing_program_gives_the_same_pixels_as_data_prepare(
 
 def test_the_readme_of_an_adapter_has_only_the_preprocessing(bundled: ArtifactManifest) -> None:
     assert programs(usage_section(bundled, pretrained=False)) == programs(usage_section(bundled, pretrained=True))[:1]
+
+
+@pytest.mark.parametrize(
+    ("last", "descriptions", "has_catch_all"),
+    [("other", {}, True), ("junk", {"junk": "everything else"}, True), ("junk", {}, False)],
+)
+def test_the_readme_names_the_class_for_everything_else(
+    bundled: ArtifactManifest, last: str, descriptions: dict[str, str], has_catch_all: bool
+) -> None:
+    spec = bundled.model.model_copy(update={"classes": ("rose", last)})
+    manifest = bundled.model_copy(update={"model": spec, "base": {"descriptions": descriptions}})
+    score = Score(accuracy=0.9, loss=0.3)
+    model = RunModel("shop", 1, "0" * 64, manifest, {}, {}, b"", score=score, best=ScoredRound(1, score), labeller="m")
+    text = introduction(model)
+    assert (f'"{last}"' in text) == has_catch_all
+    assert ("shows none of them" in text) != has_catch_all
 
 
 def test_an_impossible_format_is_not_exported_and_leaves_no_files(bundled: ArtifactManifest, tmp_path: Path) -> None:

@@ -9,7 +9,6 @@ from hypothesis import strategies as st
 
 from fedbus.agents.core.heads.memory import HeadMemory
 from fedbus.agents.core.heads.parts import parts_of
-from fedbus.agents.core.labels.catch_all import catch_all_of
 from fedbus.agents.core.labels.combining import Comparison, comparisons_of, labeller_weight, weighted, with_true_labels
 from fedbus.agents.core.labels.doubt import doubts_of
 from fedbus.agents.core.labels.labels import RawLabel, likeliest, settle
@@ -19,6 +18,9 @@ from fedbus.agents.core.learning.label_weights import as_matrix, as_weights, wei
 from fedbus.agents.core.rounds.task_labels import with_task_labels
 from fedbus.agents.core.schemas.photo_labels import MAX_WEIGHTS, WHOLE_WEIGHT, Answer, UserPhotos
 from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.labeller.providers import Provider
+from fedbus.agents.labeller.true_labels import WithTrueLabels
+from fedbus.data.catch_all import catch_all_of
 from fedbus.data.partition import including
 from tests.support.builders import config, labelled, run_started
 
@@ -45,7 +47,7 @@ def test_each_photo_counts_by_its_probabilities_unless_it_shows_no_class_or_a_pe
     assert (final.labels, final.by_person) == ((0, 1, None, 2), 1)
     assert [image.index for image in final.dropped] == [2]
     assert as_matrix(final.weights, 3).tolist() == [[0.375, 0.125, 0], [0.125, 0.1875, 0.0625], [0, 0, 0], [0, 0, 1]]
-    assert final.answers[3].guess == 0
+    assert (final.answers[3].guess, final.labeller_weight) == (0, 0.5)
 
 
 @pytest.mark.parametrize(("weight", "expected"), [(1, ()), (0.25, (((1, WHOLE_WEIGHT // 4),), ()))])
@@ -82,8 +84,13 @@ def test_the_short_form_keeps_the_largest_weights_and_stays_within_one_example(s
 
 
 @pytest.mark.parametrize(("examples", "pairs"), [(MAX_WEIGHTS // 2, MAX_WEIGHTS), (MAX_WEIGHTS + 1, 0)])
-def test_a_user_with_many_photos_keeps_fewer_weights(examples, pairs):
+def test_a_user_with_many_photos_keeps_fewer_weights_and_the_labeller_says_if_none(examples, pairs):
     assert sum(map(len, as_weights(np.full((examples, 4), 0.25)))) == pairs
+    settings = RunConfig.model_validate(
+        {**dict(config()), "strategy": "class-sums", "labelling": {"provider": "openai"}}
+    )
+    labeller = WithTrueLabels(Provider(None, 1), settings, 4, {"u0": photos_with(*[None] * examples)})
+    assert ("divide the photos among more users" in labeller.notice) == (pairs == 0)
 
 
 @pytest.mark.parametrize(
