@@ -19,15 +19,18 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from fedbus.agents.core.rounds.protection_notices import Notice
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft
+from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.fits import FITS
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.sources_spec import SITE_SOURCES
 from fedbus.agents.core.strategies.registry import name_of
 from fedbus.agents.runtime.bundled_files import artifacts_folder
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.interface import EventBus
 from fedbus.bus.manual import with_local_pages
 from fedbus.bus.process.logs import escaped
 from fedbus.data.dataset import MANIFEST_NAME, USERS
+from fedbus.tools.review.from_run import list_if_possible
 from fedbus.tools.run_control.data_notices import DataNotice
 from fedbus.tools.run_control.parsing import config_names, parse_draft
 from fedbus.tools.run_control.resolving import PreparedRun
@@ -160,6 +163,12 @@ def log_doubts(lines: Iterable[str]) -> None:
     """Log each doubt as a warning."""
     for line in lines:
         _log(f"warning: {line}")
+
+
+async def write_label_list(bus: EventBus, started: RunStarted) -> None:
+    """Write the list of a run with a labeller, and log how to review it."""
+    if labels := await list_if_possible(bus, started, lambda line: log_doubts([line])):
+        _log(f"{labels.path} has the photos' labels; to correct them, run {labels.review_command}")
 
 
 def _log(line: str) -> None:

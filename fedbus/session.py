@@ -32,7 +32,7 @@ from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.bus.schemas.subjects import events_of, events_of_type, valid_token
 from fedbus.recordings import Recording, load_recording
 from fedbus.results import Event, Report, RunFailedError, public_event, report_of, study_html
-from fedbus.run_settings import Settings, config_or_settings, prepared_run, warn_of
+from fedbus.run_settings import Settings, config_or_settings, prepared_run, warn_of, write_label_list
 from fedbus.tools.analysis.report import read_details
 from fedbus.tools.analysis.report.details import note_fit_result
 from fedbus.tools.analysis.result_table import as_frame
@@ -252,6 +252,8 @@ class Run:
     async def wait(self) -> Literal["completed", "cancelled"]:
         """Wait until the run ends, and return its final status. Meanwhile, log each obstacle as a warning.
 
+        If a labeller has labelled photos, this then writes their list into the folder ``labels``, for a review.
+
         Raises:
             RunFailedError: The run failed.
         """
@@ -260,6 +262,8 @@ class Run:
             await self._until(lambda: self.view.finished is not None)
         end = self.view.finished
         assert end is not None
+        if self.view.started:
+            await write_label_list(self._bus, self.view.started)
         if end.status == "failed":
             raise RunFailedError(f"run {self.name} failed: {end.reason}", hint="its report shows how far it came")
         return end.status

@@ -18,7 +18,7 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import valid_token
 from fedbus.recordings import Recording
 from fedbus.results import Event, Report, RunFailedError, public_event, study_html
-from fedbus.run_settings import Settings, WrongArgumentError, log_doubts, prepared_run, warn_of
+from fedbus.run_settings import Settings, WrongArgumentError, log_doubts, prepared_run, warn_of, write_label_list
 from fedbus.tools.analysis.replay import Replay
 from fedbus.tools.analysis.result_table import as_frame
 from fedbus.tools.analysis.summary_recording import RecordedObjects, record_run
@@ -247,6 +247,7 @@ def simulate(
             )
         else:
             simulated = simulate_run(run, prepared.config, prepared.sources, options)
+    run_to_end(write_label_list(simulated.bus, simulated.started))
     simulation = Simulation(simulated, has_updates=updates)
     study = simulation.recording.view.study_result if prepared.config.is_study else None
     refusals = study.refusals if study else []

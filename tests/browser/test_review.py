@@ -24,7 +24,7 @@ from fedbus.tools.run_control.run_file import resolve_choices
 from fedbus.tools.run_control.run_setup import start_run
 from tests.browser.system import TOKEN, whole_system
 from tests.browser.test_dashboard import AXE, low_controls, problems_of
-from tests.support.label_lists import listed, random_photos
+from tests.support.label_lists import listed, random_photos, with_originals
 from tests.support.small_data import few_held_out
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
@@ -61,12 +61,13 @@ async def test_one_key_or_click_corrects_confirms_or_undoes(page: Page) -> None:
         await page.goto(address)
         await expect(tiles.locator(".file")).to_have_text([f"{number:02}.jpg" for number in range(11, -1, -1)])
         await expect(tiles.locator("canvas[data-state=drawn]")).to_have_count(12)
+        await expect(page.locator(".list [aria-current=true]")).to_have_text("Unchecked 12")
         assert "token" not in page.url
         await press(page, "1", "Enter", "3")
         await page.locator(".choices").get_by_role("button", name="pear").click()
         expected = {"train/11.jpg": "apple", "train/10.jpg": "pear", "train/09.jpg": "leek", "train/08.jpg": "pear"}
         assert await saved(page, labels) == expected
-        await expect(page.locator("#progress")).to_contain_text("4 checked, 3 changed")
+        await expect(page.locator("#progress")).to_contain_text("3 corrected, 1 confirmed")
         await expect(tiles.first).to_contain_text("11.jpg")
 
         await page.locator("#undo").click()
@@ -95,6 +96,35 @@ async def test_one_key_or_click_corrects_confirms_or_undoes(page: Page) -> None:
         assert await page.evaluate("document.documentElement.scrollWidth") == 390
 
 
+async def test_a_wide_photo_is_whole_and_a_phone_shows_all_classes(page: Page, tmp_path: Path) -> None:
+    classes = [f"kind of flower {number}" for number in range(6)]
+    photos = random_photos(2, classes)
+    labels = await listed(photos, classes)
+    with_originals(labels, tmp_path / "shop", photos, (900, 300))
+    async with review_page(labels) as address:
+        await page.goto(address)
+        await expect(page.locator(".tile canvas").first).to_have_attribute("height", "107")
+        await press(page, " ")
+        large = page.get_by_role("dialog").locator("canvas")
+        await expect(large).to_have_attribute("width", "900")
+        assert await large.evaluate("canvas => canvas.clientWidth / canvas.clientHeight") == pytest.approx(3, abs=0.02)
+        await page.keyboard.press("Escape")
+
+        await page.set_viewport_size({"width": 390, "height": 844})
+        for name in classes:
+            await expect(page.locator(".choices").get_by_role("button", name=name)).to_be_in_viewport(ratio=0.99)
+
+
+async def test_holding_the_keys_for_undo_takes_back_one_step(page: Page) -> None:
+    labels = await listed(random_photos(3))
+    async with review_page(labels) as address:
+        await page.goto(address)
+        await press(page, "1", "1")
+        for key in ("Control", "z", "z"):
+            await page.keyboard.down(key)
+        assert await saved(page, labels) == {"train/02.jpg": "apple"}
+
+
 async def test_a_long_list_has_few_tiles_and_typing_finds_a_class(page: Page) -> None:
     classes = [*(f"thing {number}" for number in range(999)), "<b>Äpfel</b>"]
     labels = await listed(random_photos(300, classes, side=8), classes)
@@ -106,6 +136,9 @@ async def test_a_long_list_has_few_tiles_and_typing_finds_a_class(page: Page) ->
         await page.keyboard.type("apf\n")
         await expect(page.locator(".tile[aria-selected=true] .label")).to_have_text(classes[-1])
         assert await saved(page, labels) == {"train/00.jpg": classes[-1]}
+        await page.set_viewport_size({"width": 390, "height": 844})
+        choices = page.locator(".choices")
+        assert await choices.evaluate("list => list.scrollWidth === list.clientWidth && list.clientHeight < 200")
 
 
 async def test_two_tabs_and_a_server_that_ends_lose_no_correction(page: Page) -> None:
@@ -119,7 +152,7 @@ async def test_two_tabs_and_a_server_that_ends_lose_no_correction(page: Page) ->
         await press(page, "2")
         assert len(await saved(page, labels)) == 2
         await page.evaluate("dispatchEvent(new Event('focus'))")
-        await expect(page.locator("#progress")).to_contain_text("2 checked")
+        await expect(page.locator("#progress")).to_contain_text("2 corrected")
     await press(page, "1")
     await expect(page.locator("#saving")).to_have_text("1 unsaved")
     await expect(page.locator("#lost code")).to_have_text(labels.review_command)
@@ -128,6 +161,13 @@ async def test_two_tabs_and_a_server_that_ends_lose_no_correction(page: Page) ->
         await page.get_by_role("button", name="Continue there").click()
         await page.wait_for_url(address.partition("#")[0])
         assert await saved(page, labels) == {"train/03.jpg": "pear", "train/02.jpg": "apple", "train/00.jpg": "pear"}
+
+
+async def test_unsaved_labels_of_another_list_stay_in_the_address(page: Page) -> None:
+    async with review_page(await listed(random_photos(2))) as address:
+        await page.goto(f"{address}&unsaved={json.dumps([{'photo': '0' * 16, 'label': 'pear'}])}")
+        await expect(page.get_by_role("alert")).to_contain_text("lacks the photos of your unsaved labels")
+        assert "pear" in page.url
 
 
 async def test_only_an_administrator_gets_there_from_the_page_of_a_run(
@@ -155,5 +195,5 @@ async def test_only_an_administrator_gets_there_from_the_page_of_a_run(
         await expect(review.locator(".section").first).to_have_text(f"bag{2 * file.config.images_per_user}")
         await expect(review.locator(".tile canvas").first).to_have_attribute("data-state", "drawn")
         await review.keyboard.type("coat\n")
-        await expect(review.locator("#progress")).to_contain_text("1 changed")
+        await expect(review.locator("#progress")).to_contain_text("1 corrected")
         assert [*(await saved(review, LabelList.of_folder(users.manifest.name))).values()] == ["coat"]

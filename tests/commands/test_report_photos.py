@@ -62,7 +62,7 @@ async def test_a_report_has_photos_only_on_request_and_within_limits(
 @pytest.mark.parametrize(
     ("options", "reason"),
     [
-        ("--users 2 --rounds 2", "keep them with --include all"),
+        ("--users 2 --rounds 2", "keeps them with --include all"),
         ("--users 10 --rounds 2 --protect --force --include all", "a protected run reports no predictions"),
     ],
 )

@@ -43,7 +43,7 @@ async def correct_one_and_undo_another(address: str, name: str) -> None:
             await page.get_by_label("Find a class").fill(name)
             await page.keyboard.press("Enter")
         await page.locator("#undo").click()
-        await expect(page.locator("#progress")).to_contain_text("1 checked, 1 changed", timeout=60_000)
+        await expect(page.locator("#progress")).to_contain_text("1 corrected, 0 confirmed", timeout=60_000)
         await expect(page.locator("#saving")).to_have_text("saved", timeout=60_000)
 
 

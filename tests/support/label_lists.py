@@ -52,6 +52,15 @@ async def listed(
     return labels
 
 
+def with_originals(labels: LabelList, folder: Path, photos: Iterable[LabelledPhoto], size: tuple[int, int]) -> None:
+    """Write the files from which a run has these photos, with this width and height."""
+    for photo in photos:
+        (folder / photo.file).parent.mkdir(parents=True, exist_ok=True)
+        Image.fromarray(photo.pixels).resize(size).save(folder / photo.file)
+    with labels.opened() as store:
+        store.set_folder(folder)
+
+
 def dataset_of(folder: Path, photos: Sequence[LabelledPhoto], classes: Sequence[str] = CLASSES) -> Dataset:
     """Write the users' dataset of a run with these photos."""
     image = ImageFormat(size=len(photos[0].pixels), channels=3)

@@ -8,14 +8,14 @@ import { Enlarged, Panel } from './panel';
 import { ServerLost } from './server_lost';
 import type { Session } from './session';
 import { type Thumbnails, ThumbnailSource } from './thumbnail';
-import type { View } from './views';
+import { hasDoubts, type View } from './views';
 import { titleOf } from './wording';
 
 const EMPTY_VIEWS: Readonly<Record<View['kind'], string>> = {
-  doubtful: 'You have checked every photo.',
+  unchecked: 'You have checked every photo.',
   all: 'The list has no photos.',
   unlabelled: 'Every photo has a label.',
-  checked: 'The photos that you confirm or change appear here.',
+  checked: 'The photos that you confirm or correct appear here.',
   class: 'No photo has this class.',
 };
 
@@ -106,7 +106,8 @@ export const Failure = ({ message }: { message: string }): JSX.Element => (
   </p>
 );
 
-function Summary({ session: { counts, review, view, shown } }: { session: Session }): JSX.Element {
+function Summary({ session: { corrections, counts, review, view, shown } }: { session: Session }): JSX.Element {
+  const order = hasDoubts(review.photos, corrections) ? 'The most doubtful photos come first. ' : '';
   return (
     <div class="summary">
       <h2>
@@ -116,14 +117,14 @@ function Summary({ session: { counts, review, view, shown } }: { session: Sessio
         <code>{review.file}</code> from <bdi>{review.run}</bdi>
       </small>
       <p class="lead" id="progress">
-        {counts.checked === 0 ? (
-          'Confirm or correct labels, and then run the same command again.'
+        {counts.corrected + counts.confirmed === 0 ? (
+          `${order}Confirm or correct labels, and the next run trains with them.`
         ) : (
           <>
             <b>
-              {counted(counts.checked)} checked, {counted(counts.changed)} changed.
+              {counted(counts.corrected)} corrected, {counted(counts.confirmed)} confirmed.
             </b>{' '}
-            Run the same command again to train with them.
+            Each new run on these photos trains with them.
           </>
         )}
       </p>
@@ -154,7 +155,9 @@ function actionOf(event: KeyboardEvent, session: Session, { grid, search, enlarg
   const { chosen, choices, review, corrections } = session;
   if (event.ctrlKey || event.metaKey) {
     const isUndo = key === 'z' && !(target instanceof HTMLInputElement);
-    return isUndo ? () => session.undo() : null;
+    if (!isUndo) return null;
+    // Undone steps cannot be restored, so holding the keys undoes only one.
+    return event.repeat ? () => {} : () => session.undo();
   }
   const isInGrid = target === grid || target === document.body;
   if (!isInGrid || event.altKey || chosen === null) return null;

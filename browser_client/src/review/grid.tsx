@@ -15,7 +15,7 @@ const SCROLL_STEP = 200;
 /** Pixels around the tiles, for the ring of the chosen one. */
 const PADDING = 4;
 const PAGE_LINES = 3;
-const MARKS = { changed: '✎', confirmed: '✓', folder: '✓', unlabelled: '', labeller: '' };
+const MARKS = { corrected: '✎', confirmed: '✓', folder: '✓', unlabelled: '', labeller: '' };
 
 interface GridProps {
   session: Session;

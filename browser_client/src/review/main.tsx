@@ -10,6 +10,9 @@ import { handedOver, Unsaved } from './unsaved';
 
 /** Milliseconds between attempts to reach a server that has failed. */
 const RETRY_MS = 3_000;
+const OTHER_LIST =
+  'This list lacks the photos of your unsaved labels. To save them, copy this address from "&unsaved" to its end, ' +
+  'and append that to the address of their list.';
 
 const root = document.getElementById('app')!;
 const run = new URLSearchParams(location.search).get('run');
@@ -39,13 +42,14 @@ async function start(): Promise<void> {
   const review = await server.load();
   const photos = new Set(review.photos.map(({ id }) => id));
   const unsaved = new Unsaved(localStorage, review.file, photos);
-  for (const correction of run === null ? handedOver(location.hash) : []) {
-    if (photos.has(correction.photo)) unsaved.add(correction);
-  }
+  const handed = run === null ? handedOver(location.hash) : [];
+  const known = handed.filter(({ photo }) => photos.has(photo));
+  if (handed.length > 0 && known.length === 0) throw new Error(OTHER_LIST);
+  for (const correction of known) unsaved.add(correction);
   // A copied link must not contain the token.
   history.replaceState(null, '', location.pathname + location.search);
 
-  const thumbnails = new Thumbnails((photo) => api.file(`${path}/${photo}`));
+  const thumbnails = new Thumbnails((photo, isLarge) => api.file(`${path}/${photo}${isLarge ? '?large' : ''}`));
   const draw = (): void => render(<App session={session} thumbnails={thumbnails} />, root);
   const session: Session = new Session(server, review, unsaved, draw);
   draw();

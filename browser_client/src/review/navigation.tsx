@@ -18,10 +18,10 @@ const MOST_EMPTY_CLASSES = 50;
 
 function offersOf({ counts, review, view }: Session): { general: Offer[]; classes: Offer[] } {
   const general: Offer[] = [
-    { view: { kind: 'doubtful' }, count: counts.open },
+    { view: { kind: 'unchecked' }, count: counts.open },
     { view: { kind: 'all' }, count: review.photos.length },
     { view: { kind: 'unlabelled' }, count: counts.byLabel.get(null) ?? 0 },
-    { view: { kind: 'checked' }, count: counts.checked },
+    { view: { kind: 'checked' }, count: counts.corrected + counts.confirmed },
   ];
   const all = review.classes.map((name): Offer => ({
     view: { kind: 'class', name },

@@ -124,7 +124,7 @@ export function Enlarged({ photo, onClose }: { photo: ListedPhoto; onClose: () =
       onClose={onClose}
       onClick={() => dialog.current!.close()}
     >
-      <Thumbnail photo={photo.id} />
+      <Thumbnail photo={photo.id} isLarge />
       <div class="tools">
         <bdi>{photo.file}</bdi>
         <button type="button" class="quiet">

@@ -17,8 +17,8 @@ export function ServerLost({ session, onLeave }: { session: Session; onLeave: ()
   };
   const state =
     unsaved.size === 0
-      ? 'All your corrections are saved.'
-      : `This browser keeps ${quantity(unsaved.size, 'unsaved corrections')}, and tries again.`;
+      ? 'All your labels are saved.'
+      : `This browser keeps ${quantity(unsaved.size, 'unsaved labels')}, and tries again.`;
   return (
     <form class="banner" data-kind="problem" id="lost" onSubmit={submit}>
       <p role="alert">

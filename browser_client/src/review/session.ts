@@ -2,7 +2,7 @@
 import { type ListedPhoto, MAX_CORRECTIONS, type NewCorrection, type Review } from '../schemas/generated/review';
 import { Choices } from './choices';
 import type { Unsaved } from './unsaved';
-import { countsOf, firstView, labelOf, type Section, sectionsOf, type View } from './views';
+import { confirms, countsOf, firstView, labelOf, type Section, sectionsOf, type View } from './views';
 
 export interface Server {
   load(): Promise<Review>;
@@ -14,6 +14,10 @@ interface Step {
   /** The photo's correction before the step. */
   readonly before: string | null;
 }
+
+/** What a later run replaces. It can have the same name and as many photos as the earlier one. */
+const contentOf = ({ run, classes, photos }: Review): string =>
+  JSON.stringify([run, classes, photos.map(({ id, file, label }) => [id, file, label])]);
 
 export class Session {
   review: Review;
@@ -73,9 +77,8 @@ export class Session {
   correct(label: string): void {
     const photo = this.chosen;
     if (photo === null) return;
-    const isConfirmed = label === labelOf(photo, this.corrections);
     if (label !== this.corrections.get(photo.id)) this.#step(photo, label);
-    this.said = `${photo.file}: ${isConfirmed ? 'confirmed as' : 'changed to'} ${label}`;
+    this.said = `${photo.file}: ${confirms(photo, label) ? 'confirmed as' : 'corrected to'} ${label}`;
     this.choose(this.position + 1);
   }
 
@@ -90,7 +93,7 @@ export class Session {
     const photo = this.chosen;
     if (photo === null || !this.corrections.has(photo.id)) return;
     this.#step(photo, null);
-    this.said = `${photo.file}: correction removed`;
+    this.said = `${photo.file}: your label was taken back`;
     this.onChange();
   }
 
@@ -138,9 +141,12 @@ export class Session {
     if (revision !== this.#revision) return;
     if (this.unsaved.size === 0) this.failure = null;
     this.problem = review.problem;
-    const hasOtherPhotos = review.run !== this.review.run || review.photos.length !== this.review.photos.length;
+    const hasOtherPhotos = contentOf(review) !== contentOf(this.review);
     this.#readCorrections(review);
     if (hasOtherPhotos) {
+      // Undo must not change a photo that the person can no longer see.
+      const listed = new Set(review.photos.map(({ id }) => id));
+      this.#steps = this.#steps.filter(({ photo }) => listed.has(photo.id));
       this.review = review;
       this.choices = new Choices(review.classes);
       this.view = firstView(review.photos, this.corrections);

@@ -13,7 +13,12 @@ export class Thumbnails {
   readonly #waiting: (() => void)[] = [];
   #requests = 0;
 
-  constructor(private readonly download: (photo: string) => Promise<Blob>) {}
+  constructor(private readonly download: (photo: string, isLarge: boolean) => Promise<Blob>) {}
+
+  /** A large photo is not kept, and does not wait behind the small ones. */
+  getLarge(photo: string): Promise<Blob> {
+    return this.download(photo, true);
+  }
 
   async get(photo: string, signal: AbortSignal): Promise<Blob> {
     const kept = this.#kept.get(photo);
@@ -22,7 +27,7 @@ export class Thumbnails {
     else await new Promise<void>((resolve) => this.#waiting.push(resolve));
     try {
       signal.throwIfAborted();
-      const jpeg = await this.download(photo);
+      const jpeg = await this.download(photo, false);
       if (this.#kept.size >= KEPT_PHOTOS) this.#kept.delete(this.#kept.keys().next().value!);
       this.#kept.set(photo, jpeg);
       return jpeg;
@@ -37,14 +42,15 @@ export class Thumbnails {
 /** `isOnline` lets photos that failed try again when the server is back. */
 export const ThumbnailSource = createContext<{ thumbnails: Thumbnails; isOnline: boolean } | null>(null);
 
-export function Thumbnail({ photo }: { photo: string }): JSX.Element {
+export function Thumbnail({ photo, isLarge = false }: { photo: string; isLarge?: boolean }): JSX.Element {
   const { thumbnails, isOnline } = useContext(ThumbnailSource)!;
   const canvas = useRef<HTMLCanvasElement>(null);
   useEffect(() => {
     const element = canvas.current!;
     const shown = new AbortController();
     const draw = async (): Promise<void> => {
-      const bitmap = await createImageBitmap(await thumbnails.get(photo, shown.signal));
+      const jpeg = isLarge ? thumbnails.getLarge(photo) : thumbnails.get(photo, shown.signal);
+      const bitmap = await createImageBitmap(await jpeg);
       element.width = bitmap.width;
       element.height = bitmap.height;
       // A canvas in main memory costs less than one on the GPU, if it is drawn only once.

@@ -1,11 +1,11 @@
 /** Chooses and orders the photos of each view. */
 import type { ListedPhoto } from '../schemas/generated/review';
 
-/** The corrected class of each checked photo, by its id. */
+/** The class that the person has given each checked photo, by its id. */
 export type Corrections = ReadonlyMap<string, string>;
 
 export type View =
-  { readonly kind: 'doubtful' | 'all' | 'unlabelled' | 'checked' } | { readonly kind: 'class'; readonly name: string };
+  { readonly kind: 'unchecked' | 'all' | 'unlabelled' | 'checked' } | { readonly kind: 'class'; readonly name: string };
 
 export interface Section {
   /** The heading. A view with one section needs none. */
@@ -22,9 +22,15 @@ export const labelOf = (photo: ListedPhoto, corrections: Corrections): string | 
 export const isByPerson = (photo: ListedPhoto, corrections: Corrections): boolean =>
   corrections.has(photo.id) || photo.is_from_folder;
 
-/** Return the first view. Without probabilities, the photos cannot be ordered by doubt. */
+/** Return whether a person who gives a photo this class agrees with its label, or else with the labeller's guess. */
+export const confirms = (photo: ListedPhoto, label: string): boolean => label === (photo.label ?? photo.guess);
+
+/** Without probabilities, the photos cannot be ordered by doubt. */
+export const hasDoubts = (photos: readonly ListedPhoto[], corrections: Corrections): boolean =>
+  photos.some((photo) => photo.doubt !== null && !isByPerson(photo, corrections));
+
 export const firstView = (photos: readonly ListedPhoto[], corrections: Corrections): View => ({
-  kind: photos.some((photo) => photo.doubt !== null && !isByPerson(photo, corrections)) ? 'doubtful' : 'all',
+  kind: hasDoubts(photos, corrections) ? 'unchecked' : 'all',
 });
 
 export function sectionsOf(
@@ -38,7 +44,7 @@ export function sectionsOf(
     { title: null, photos: ordered.filter(isShown) },
   ];
   switch (view.kind) {
-    case 'doubtful':
+    case 'unchecked':
       return only((photo) => !isByPerson(photo, corrections));
     case 'checked':
       return only((photo) => corrections.has(photo.id));
@@ -67,20 +73,20 @@ function doubtfulFirst(photos: readonly ListedPhoto[], corrections: Corrections)
 export interface Counts {
   /** Photos of each class. The key null has those without a label. */
   readonly byLabel: ReadonlyMap<string | null, number>;
-  readonly checked: number;
-  readonly changed: number;
+  readonly corrected: number;
+  readonly confirmed: number;
   /** Photos that no person has labelled. */
   readonly open: number;
 }
 
 export function countsOf(photos: readonly ListedPhoto[], corrections: Corrections): Counts {
   const byLabel = new Map<string | null, number>();
-  const counts = { byLabel, checked: 0, changed: 0, open: 0 };
+  const counts = { byLabel, corrected: 0, confirmed: 0, open: 0 };
   for (const photo of photos) {
     const label = labelOf(photo, corrections);
     byLabel.set(label, (byLabel.get(label) ?? 0) + 1);
-    if (corrections.has(photo.id)) counts.checked += 1;
-    if (label !== photo.label) counts.changed += 1;
+    const given = corrections.get(photo.id);
+    if (given !== undefined) counts[confirms(photo, given) ? 'confirmed' : 'corrected'] += 1;
     if (!isByPerson(photo, corrections)) counts.open += 1;
   }
   return counts;

@@ -1,13 +1,13 @@
 /** Words what is known about a photo. */
 import { percent } from '../dashboard/format';
 import type { ListedPhoto } from '../schemas/generated/review';
-import type { Corrections, View } from './views';
+import { confirms, type Corrections, type View } from './views';
 
-export type PhotoState = 'changed' | 'confirmed' | 'folder' | 'unlabelled' | 'labeller';
+export type PhotoState = 'corrected' | 'confirmed' | 'folder' | 'unlabelled' | 'labeller';
 
 export function stateOf(photo: ListedPhoto, corrections: Corrections): PhotoState {
   const correction = corrections.get(photo.id);
-  if (correction !== undefined) return correction === photo.label ? 'confirmed' : 'changed';
+  if (correction !== undefined) return confirms(photo, correction) ? 'confirmed' : 'corrected';
   if (photo.is_from_folder) return 'folder';
   return photo.label === null ? 'unlabelled' : 'labeller';
 }
@@ -16,8 +16,8 @@ export function stateOf(photo: ListedPhoto, corrections: Corrections): PhotoStat
 export function originOf(photo: ListedPhoto, corrections: Corrections): string {
   const probability = photo.probability === null ? '' : ` (${percent(photo.probability)})`;
   switch (stateOf(photo, corrections)) {
-    case 'changed':
-      return photo.label === null ? 'Labelled by you' : `Changed by you from ${photo.label}`;
+    case 'corrected':
+      return photo.label === null ? 'Labelled by you' : `Corrected by you from ${photo.label}`;
     case 'confirmed':
       return 'Confirmed by you';
     case 'folder':
@@ -32,5 +32,5 @@ export function originOf(photo: ListedPhoto, corrections: Corrections): string {
 
 export const baseName = (file: string): string => file.slice(file.lastIndexOf('/') + 1);
 
-const VIEW_TITLES = { doubtful: 'Most doubtful', all: 'All by class', unlabelled: 'No label', checked: 'Checked' };
+const VIEW_TITLES = { unchecked: 'Unchecked', all: 'All by class', unlabelled: 'No label', checked: 'Checked' };
 export const titleOf = (view: View): string => (view.kind === 'class' ? view.name : VIEW_TITLES[view.kind]);

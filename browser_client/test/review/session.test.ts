@@ -83,6 +83,27 @@ test('a list that was requested before a correction does not hide it', async () 
   expect(session.corrections.get('a')).toBe('pear');
 });
 
+test('keeping a label or accepting a guess is a confirmation', () => {
+  const guessed = { ...photo('c', null, 0), guess: 'pear' };
+  const { session } = opened(reviewOf(...REVIEW.photos, guessed));
+  session.correct('pear');
+  session.confirm();
+  session.confirm();
+  expect(session.counts).toMatchObject({ corrected: 1, confirmed: 2 });
+  expect(session.said).toContain('confirmed');
+});
+
+test('a later run with the same name replaces the photos, and undo leaves those that are gone', async () => {
+  const { session, saves, loads } = opened();
+  session.correct('pear');
+  await saves[0]!.end();
+  const refreshing = session.refresh();
+  loads[0]!(reviewOf(photo('c', 'apple', 0.9), photo('b', 'apple', 0.1)));
+  await refreshing;
+  expect(session.shown.map(({ id, label }) => `${id} ${label}`)).toEqual(['c apple', 'b apple']);
+  expect(session.canUndo).toBe(false);
+});
+
 test('without probabilities, the page begins with the photos that have no label', () => {
   const { session } = opened(reviewOf(photo('a', 'pear', null), photo('b', null, null), photo('c', 'apple', null)));
   expect(session.sections.map(({ title }) => title)).toEqual(['No label', 'apple', 'pear']);

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Mapping, Sequence
 from pathlib import PurePosixPath
 
 from fedbus.data.class_names import ClassLookup, FolderLookup
@@ -10,14 +11,14 @@ from fedbus.data.dataset import Dataset
 from fedbus.data.wording import Note, listed, number_of
 from fedbus.tools.review.label_list import LabelList
 from fedbus.tools.review.photos import Recogniser, photo_id
-from fedbus.tools.review.store import NO_CORRECTION, Store
+from fedbus.tools.review.store import NO_CORRECTION, Entry, Store
 
 
 def corrections_for(dataset: Dataset, note: Note) -> dict[int, str]:
     """Return the corrected class of photos, by their index in the users' dataset. Only its own classes occur.
 
-    Edits of the CSV file are taken in first. ``note`` gets the number of used corrections, and the unused ones. Without
-    a label list, nothing is noted or created.
+    Edits of the CSV file are taken in first. ``note`` gets the number of used labels, and the unused ones. Without a
+    label list, nothing is noted or created.
 
     Raises LabelListError for a mistake in the CSV file, such as a misspelt class.
     """
@@ -36,6 +37,7 @@ def corrections_for(dataset: Dataset, note: Note) -> dict[int, str]:
         labels.update_file(store, lambda sentence: None, dataset.classes)
         corrected = {photo: newest.label for photo, newest in store.corrections().items() if newest.label}
         files = store.files()
+        entries = store.entries()
 
     lookup = ClassLookup(dataset.classes)
     used = {}
@@ -49,7 +51,7 @@ def corrections_for(dataset: Dataset, note: Note) -> dict[int, str]:
         else:
             without_class.append(corrected[photo])
     if used:
-        note(f"using {number_of(len(used), 'corrections')} from {labels.path}")
+        note(f"using {_by_kind(used, dataset, photos, entries)} from {labels.path}")
     if without_class:
         classes = listed(sorted(set(without_class)))
         note(f"{_not_used(len(without_class), labels)} for classes that this run lacks: {classes}")
@@ -59,8 +61,29 @@ def corrections_for(dataset: Dataset, note: Note) -> dict[int, str]:
     return used
 
 
+def _by_kind(used: Mapping[int, str], dataset: Dataset, photos: Sequence[str], entries: Sequence[Entry]) -> str:
+    """Return a text such as "3 corrections and 1 confirmation"."""
+    lookup = ClassLookup(dataset.classes)
+    by_photo = {entry.photo: entry for entry in entries}
+    # A photo that was prepared for another model has another id.
+    by_file = {entry.file: entry for entry in entries}
+
+    def kind_of(index: int) -> str:
+        entry = by_photo.get(photos[index]) or by_file.get(dataset.manifest.entries[index].source)
+        if entry is None:
+            # The listed run lacks the photo, so the label that the person saw is unknown.
+            return "earlier labels"
+        seen = entry.label or entry.guess
+        return "confirmations" if seen and used[index] in lookup.find(seen) else "corrections"
+
+    counts = Counter(map(kind_of, used))
+    kinds = (kind for kind in ("corrections", "confirmations", "earlier labels") if counts[kind])
+    *first, last = (number_of(counts[kind], kind) for kind in kinds)
+    return f"{', '.join(first)} and {last}" if first else last
+
+
 def _not_used(count: int, labels: LabelList) -> str:
-    return f"not used, but kept in {labels.store_path}: {number_of(count, 'corrections')}"
+    return f"not used, but kept in {labels.store_path}: {count:,} of your labels"
 
 
 def _carry_over(store: Store, dataset: Dataset, photos: Sequence[str]) -> set[str]:
@@ -100,5 +123,5 @@ def _follow_moves(store: Store, dataset: Dataset, photos: Sequence[str], note: N
         named = lookup.find(folder)
         if named and label not in named and folder != PurePosixPath(files[photo]).parent.name:
             store.correct(photo, None)
-            note(f"{source} was moved after its correction to {label!r}, so its folder now gives its class")
+            note(f"{source} was moved after you gave it the class {label!r}, so its folder now gives its class")
         store.set_file(photo, source)

@@ -27,7 +27,7 @@ COLUMNS = ("file", "label", "probability", "given_by", "label_before", "id")
 ROW_ID = re.compile(rf"p([0-9a-f]{{{ID_DIGITS}}})-([0-9]{{1,12}})-([0-9a-f]{{8}})")
 """It begins with a letter, so that no spreadsheet takes it for a number."""
 _SEPARATORS = ",;\t|"
-_AGAIN = "save it as CSV with its first row, or delete it: fedbus writes it again, with your earlier corrections"
+_AGAIN = "save it as CSV with its first row, or delete it: fedbus writes it again, with your earlier labels"
 
 
 class Row(NamedTuple):

@@ -44,11 +44,11 @@ def take_in(path: Path, rows: Sequence[Row], store: Store, classes: Sequence[str
             store.add_edit(edit.row.id.lower(), edit.label)
     if finder.stale:
         note(
-            f"{path} was saved from a copy that lacks {number_of(finder.stale, 'later corrections')}. "
+            f"{path} was saved from a copy that lacks {finder.stale:,} of your later labels. "
             "Those are kept; to change one, open the file again"
         )
     if emptied:
-        note(f"{path} has {number_of(emptied, 'emptied labels')}; such a photo is labelled as if it had no correction")
+        note(f"{path} has {number_of(emptied, 'emptied labels')}; the labeller or the folder labels such a photo again")
 
 
 class _EditFinder:
@@ -87,7 +87,7 @@ class _EditFinder:
         return None
 
     def _edit_by_file(self, row: Row) -> _Edit | None:
-        """Return the edit in a row that a person has added, or whose id was deleted."""
+        """Return the edit in a row without an id. A person may have added the row, or deleted its id."""
         entry = self._entries.get(row.file) or self._entries.get(row.file.replace("\\", "/"))
         if entry is None:
             message = f"{self._path}, row {row.number}: the list has no photo {quoted(row.file)}"

@@ -11,6 +11,7 @@ from typing import NamedTuple
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.contents import contents_of
+from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.recording.documents import read_document
 from fedbus.data.wording import Note
@@ -46,7 +47,7 @@ async def list_of_run(bus: EventBus, started: RunStarted) -> RunList | None:
 
 
 async def list_labels(bus: EventBus, started: RunStarted, note: Note) -> LabelList | None:
-    """Write the labels that a run has so far into its list, and return the list. Return None if there are none.
+    """Write the labels that a run has so far into its list, and return the list. Without labels, return None.
 
     Raises:
         ObjectMissingError: the photos were deleted, or are not in the recording.
@@ -65,19 +66,36 @@ async def list_labels(bus: EventBus, started: RunStarted, note: Note) -> LabelLi
     return labels if has_photos else None
 
 
+async def list_if_possible(bus: EventBus, started: RunStarted, note: Note) -> LabelList | None:
+    """Call ``list_labels`` beside other work, for which its failure is only a note."""
+    try:
+        return await list_labels(bus, started, note)
+    except ObjectMissingError:
+        # Most recordings lack the photos. The list is from the run itself then.
+        return None
+    except (FedbusError, OSError) as error:
+        reason = error.with_hint if isinstance(error, FedbusError) else error
+        note(f"the list of labels was not written: {reason}")
+        return None
+
+
 async def fill_list(labels: LabelList, run: ListedRun, photos: AsyncIterable[LabelledPhoto], note: Note) -> bool:
-    """Let a list show these photos, unless it shows a later run. Return False and create nothing if there are none."""
+    """Let a list show these photos, unless it shows a later run. Without photos, create nothing and return False."""
     entries: list[Entry] = []
     batch: list[LabelledPhoto] = []
+    in_class_folders: set[str] = set()
     async for photo in photos:
         batch.append(photo)
+        if photo.is_in_class_folder:
+            in_class_folders.add(photo.file)
         if len(batch) == _BATCH:
             entries += await asyncio.to_thread(_store_photos, labels, batch, run.classes)
             batch = []
     if batch:
         entries += await asyncio.to_thread(_store_photos, labels, batch, run.classes)
     if entries:
-        await asyncio.to_thread(_store_run, labels, run, entries, note)
+        in_folders = [entry for entry in entries if entry.file in in_class_folders]
+        await asyncio.to_thread(_store_run, labels, run, entries, in_folders, note)
     return bool(entries)
 
 
@@ -108,7 +126,9 @@ def _store_photos(labels: LabelList, photos: Sequence[LabelledPhoto], classes: S
     ]
 
 
-def _store_run(labels: LabelList, run: ListedRun, entries: Sequence[Entry], note: Note) -> None:
+def _store_run(
+    labels: LabelList, run: ListedRun, entries: Sequence[Entry], in_folders: Sequence[Entry], note: Note
+) -> None:
     with labels.opened() as store:
         earlier = store.run()
         if earlier.started_at > run.started_at and earlier.name != run.name:
@@ -116,13 +136,19 @@ def _store_run(labels: LabelList, run: ListedRun, entries: Sequence[Entry], note
             return
         with store.locked():
             corrected = store.all_corrected_labels()
-            from_folders = {entry.file: entry.label for entry in store.entries() if entry.given_by == "folder"}
+            from_folders = _folder_labels(in_folders, store.entries())
             store.list_run(run, [_uncorrected(entry, corrected, from_folders) for entry in entries])
         try:
             # Edits that were made during the run may name classes of the earlier one.
             labels.update_file(store, note, earlier.classes)
         except LabelListError as error:
             note(f"the CSV file keeps your edits, and lacks this run's labels: {error.with_hint}")
+
+
+def _folder_labels(in_folders: Sequence[Entry], earlier: Sequence[Entry]) -> dict[str, str | None]:
+    """Return the class of each file's folder. A correction hides it from the run, but the earlier list has it."""
+    known = {entry.file: entry.label for entry in earlier if entry.given_by == "folder"}
+    return {entry.file: known.get(entry.file, entry.label) for entry in in_folders}
 
 
 def _uncorrected(entry: Entry, corrected: set[tuple[str, str | None]], from_folders: dict[str, str | None]) -> Entry:

@@ -89,7 +89,7 @@ class LabelList:
                 write_atomically(self.path, content)
             except OSError as error:
                 # On Windows, a spreadsheet locks the file that it shows.
-                note(f"{self.path} is not up to date ({error.strerror}); the corrections are safe in {self.store_path}")
+                note(f"{self.path} is not up to date ({error.strerror}); your labels are safe in {self.store_path}")
             else:
                 store.set_written_digest(_digest(content))
 

@@ -13,8 +13,8 @@ from fedbus.agents.core.labels.sources import image_digest
 
 Pixels = NDArray[np.uint8]
 ID_DIGITS = 16
-_THUMBNAIL_SIDE = 320
-"""Longest side. Photos for the usual models are smaller, so the page's large view has all their pixels."""
+THUMBNAIL_SIDE = 320
+"""Longest side. It fills a tile of the page on a dense screen."""
 _JPEG_QUALITY = 85
 _SKETCH_SIDE = 64
 _COMPARED_SIDE = 12
@@ -42,10 +42,24 @@ def photo_id(pixels: Pixels) -> str:
 def thumbnail_of(pixels: Pixels) -> bytes:
     """Return a photo as JPEG."""
     image = _image(pixels)
-    image.thumbnail((_THUMBNAIL_SIDE, _THUMBNAIL_SIDE))
+    image.thumbnail((THUMBNAIL_SIDE, THUMBNAIL_SIDE))
+    return as_jpeg(image)
+
+
+def as_jpeg(image: Image.Image) -> bytes:
+    """Return an image as JPEG."""
     jpeg = io.BytesIO()
     image.save(jpeg, "JPEG", quality=_JPEG_QUALITY)
     return jpeg.getvalue()
+
+
+def is_made_from(thumbnail: bytes, original: Image.Image) -> bool:
+    """Return whether a thumbnail looks like this image, or like its centre."""
+    small = Image.open(io.BytesIO(thumbnail))
+    # The thumbnail of a small model has lost detail and colour, so the original has to lose the same.
+    reduced = original.resize(small.size, Image.Resampling.BILINEAR).convert(small.mode)
+    alignments = _alignments(_sketch(small), _sketch(Image.open(io.BytesIO(as_jpeg(reduced)))))
+    return any(difference <= _MOST_DIFFERENCE for difference, _, _ in alignments)
 
 
 class Recogniser:

@@ -15,6 +15,8 @@ from fedbus.data.class_names import ClassLookup
 from fedbus.tools.review.errors import LabelListError
 from fedbus.tools.review.label_list import LabelList
 from fedbus.tools.review.messages import ListedPhoto, NewCorrections, Review, Saved
+from fedbus.tools.review.originals import LARGE_SIDE, from_original
+from fedbus.tools.review.photos import THUMBNAIL_SIDE
 from fedbus.tools.review.store import NO_CORRECTION, Store
 
 MAX_PHOTOS = 100_000
@@ -37,16 +39,21 @@ async def post_corrections(labels: LabelList, request: Request) -> Response:
 
 
 async def get_thumbnail(labels: LabelList, request: Request) -> Response:
-    """Respond with the photo whose id is the path's parameter ``photo``."""
-
-    def read() -> bytes | None:
-        with labels.opened() as store:
-            return store.thumbnail(request.path_params["photo"])
-
-    jpeg = await asyncio.to_thread(read)
+    """Respond with the photo whose id is the path's parameter ``photo``. With ``?large``, it has more pixels."""
+    side = LARGE_SIDE if "large" in request.query_params else THUMBNAIL_SIDE
+    jpeg = await asyncio.to_thread(_photo, labels, request.path_params["photo"], side)
     if jpeg is None:
         return PlainTextResponse("the list has no such photo\n", 404)
     return Response(jpeg, media_type="image/jpeg", headers={"Cache-Control": "no-store"})
+
+
+def _photo(labels: LabelList, photo: str, side: int) -> bytes | None:
+    with labels.opened() as store:
+        thumbnail = store.thumbnail(photo)
+        original = store.original(photo)
+    if thumbnail is None or original is None:
+        return thumbnail
+    return from_original(*original, thumbnail, side) or thumbnail
 
 
 def _review(labels: LabelList) -> Review:

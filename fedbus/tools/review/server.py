@@ -76,7 +76,7 @@ async def review_page(labels: LabelList) -> AsyncIterator[str]:
         raise LabelListError(f"{labels.path} is not the list of a run's labels", hint=hint)
     if not labels.store_path.is_file():
         message = f"the photos of {labels.path} are in {labels.store_path}, which does not exist"
-        raise LabelListError(message, hint="run the command again that wrote the list; it keeps your corrections")
+        raise LabelListError(message, hint="run the command again that wrote the list; it keeps your labels")
     if not (PAGE / REVIEW_PAGE).is_file():
         raise LabelListError("the review page is not built", hint=f"{missing_page_hint()}, or edit {labels.path}")
     token = secrets.token_urlsafe(16)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import sqlite3
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager
@@ -75,7 +76,7 @@ class Store:
             yield
 
     def run(self) -> ListedRun:
-        """Return the listed run. It has no name if there is none yet."""
+        """Return the listed run. Before the first one, the name is empty."""
         return ListedRun.model_validate_json(self._fact("run") or "{}")
 
     def entries(self) -> list[Entry]:
@@ -96,6 +97,17 @@ class Store:
     def set_file(self, photo: str, file: str) -> None:
         """Remember where a photo is now."""
         self._database.execute("INSERT OR REPLACE INTO photos VALUES (?, ?)", (photo, file))
+
+    def original(self, photo: str) -> tuple[Path, str] | None:
+        """Return the folder of the person's photos and a photo's path below it, or None if either is unknown."""
+        folder = self._fact("folder")
+        row = self._database.execute("SELECT file FROM photos WHERE id = ?", (photo,)).fetchone()
+        return (Path(json.loads(folder)), row[0]) if folder and row else None
+
+    def set_folder(self, folder: Path) -> None:
+        """Remember the folder of the person's photos."""
+        # JSON also takes a name that is not valid Unicode.
+        self._set_fact("folder", json.dumps(str(folder.absolute())))
 
     def thumbnail(self, photo: str) -> bytes | None:
         """Return a photo as JPEG, or None if it was never listed."""
@@ -159,5 +171,5 @@ def opened_store(path: Path) -> Iterator[Store]:
         hint = "check the folder's permissions and free space"
         raise LabelListError(f"cannot use {path}: {error}", hint=hint) from error
     except sqlite3.DatabaseError as error:
-        hint = "move it away; the corrections are then read from the CSV file beside it"
+        hint = "move it away; your labels are then read from the CSV file beside it"
         raise LabelListError(f"{path} is damaged: {error}", hint=hint) from error

@@ -5,11 +5,18 @@ from __future__ import annotations
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import MAX_FINDING_LENGTH
 from fedbus.data.dataset import DatasetManifest
-from fedbus.data.findings import LEFT_OUT_COPIES
+from fedbus.data.findings import COPY_OF, LEFT_OUT_COPIES
 from fedbus.data.wording import one_line, short
 
 _ABOUT_THE_SPLIT = ("copies", LEFT_OUT_COPIES, "persons", "users", "time")
 """Kinds of findings that concern the division into training examples and held-out ones."""
+
+
+def without_copies(manifest: DatasetManifest) -> DatasetManifest:
+    """Return a manifest that does not mention left-out copies, for the start of a run. Its result names them."""
+    findings = tuple(finding for finding in manifest.findings if finding.kind != LEFT_OUT_COPIES)
+    skipped = tuple(entry for entry in manifest.skipped if not entry.reason.startswith(COPY_OF))
+    return manifest.model_copy(update={"findings": findings, "skipped": skipped})
 
 
 def doubtful_findings(config: RunConfig, users: DatasetManifest, held_out: DatasetManifest) -> tuple[str, ...]:

@@ -22,6 +22,7 @@ from fedbus.data.wording import listed, number_of
 from fedbus.tools.own_code.source import Source
 from fedbus.tools.run_control.code_notices import code_notices
 from fedbus.tools.run_control.data_defaults import PartitionChoice
+from fedbus.tools.run_control.data_findings import without_copies
 from fedbus.tools.run_control.manifest_cache import manifest_in
 from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.run_control.unused_examples import unused_in
@@ -116,11 +117,13 @@ def stored_data_notices(config: RunConfig, dataset: RunDataset) -> list[Notice]:
 def _skipped_in(sources: RunSources) -> str:
     """Return a sentence on the rows and files that gave no example, or an empty text if there are none."""
     folders = dict.fromkeys(folder for folder in (sources.users, sources.evaluated_on) if folder.is_dir())
-    skipped = [entry for folder in folders for entry in manifest_in(folder).skipped]
+    skipped = [entry for folder in folders for entry in without_copies(manifest_in(folder)).skipped]
     if not skipped:
         return ""
+    users = manifest_in(sources.users)
+    things = "rows or files" if users.image is None else "images"
     return (
-        f"Preparing {manifest_in(sources.users).name} skipped {len(skipped):,} of its rows or files, such as "
+        f"Preparing {users.name} skipped {len(skipped):,} of its {things}, such as "
         f"{skipped[0].source} ({skipped[0].reason})."
     )
 

@@ -17,7 +17,7 @@ from fedbus.data.class_names import labels_in, unknown_classes_error
 from fedbus.data.dataset import MANIFEST_NAME, MAX_SOURCE, Dataset, DatasetManifest, SkippedEntry, write_manifest
 from fedbus.data.errors import ImageFileError, PreparationError
 from fedbus.data.examples import Examples
-from fedbus.data.findings import MAX_FINDINGS
+from fedbus.data.findings import COPY_OF, MAX_FINDINGS
 from fedbus.data.image_format import GreyRange, ImageFormat, Resizing
 from fedbus.data.images.choosing_format import is_larger, oblong_format, photo_format
 from fedbus.data.images.decoding import read_image
@@ -151,7 +151,7 @@ def _selected(sources: Sequence[ImageSource], indices: Iterable[int]) -> Sequenc
 
 
 def _without_copies(held_out: Sequence[ImageSource], copies: Mapping[str, str]) -> Sequence[ImageSource]:
-    """Return the held-out images that are no copies. Raise PreparationError if there are none."""
+    """Remove the copies of training images from the held-out ones. Raise PreparationError if no image remains."""
     kept = [source for source in held_out if source.name not in copies]
     if copies and not kept:
         copy, original = next(iter(copies.items()))
@@ -221,8 +221,7 @@ def _write_images(
 def _listing_copies(held_out: DatasetManifest, copies: Mapping[str, str]) -> DatasetManifest:
     """Return the manifest with all copies among its skipped files."""
     skipped = [
-        SkippedEntry(source=copy[:MAX_SOURCE], reason=f"a copy of the training photo {original}")
-        for copy, original in copies.items()
+        SkippedEntry(source=copy[:MAX_SOURCE], reason=f"{COPY_OF} {original}") for copy, original in copies.items()
     ]
     return held_out.model_copy(update={"skipped": (*held_out.skipped, *skipped)})
 

@@ -86,7 +86,7 @@ async def read_photos(bus: EventBus, started: RunStarted) -> Photos:
     except ObjectMissingError:
         return Photos(
             missing="the run's examples were not recorded, or were deleted. "
-            "fedbus record and fedbus simulate keep them with --include all"
+            "fedbus simulate keeps them with --include all, and so does fedbus record while the broker has them"
         )
 
 

@@ -106,6 +106,11 @@ def build_pretrained(
     return _for_whole_photos(folder) if whole_photos else folder
 
 
+def has_backbone(model: str) -> bool:
+    """Return whether this account has built the frozen layers of an image model, for any classes."""
+    return bool(_earlier_builds(model))
+
+
 def all_pretrained() -> list[Path]:
     """Return the folders with all artifacts that this account has built in this way."""
     return sorted(path.parent for path in (cache_folder() / "models").glob(f"*/{MANIFEST_NAME}"))

@@ -107,6 +107,7 @@ def _resolve(draft: Draft, folder: Path) -> PreparedRun:
     """Do the work of ``resolve``, which turns the errors of the validation into messages for users."""
     files = sources_in(draft, folder)
     objects = draft.written(STORED_OBJECTS)
+    has_training_settings = bool(draft.table(fields.TRAINING))
     note = ""
 
     # Statistical fits and the models of the user's own code have no artifacts. Their drafts have both settings already.
@@ -125,7 +126,7 @@ def _resolve(draft: Draft, folder: Path) -> PreparedRun:
     config = with_defaults(config, sample=not has_other_data and is_sample(files.users))
     if config.has_class_sums:
         config = with_one_pass(config)
-        note = "class sums count each example once, so no setting of training applies"
+        note = "class sums take no training steps, so no setting of training applies" if has_training_settings else ""
     config = config.model_copy(update={"labelling": with_absolute_model(config.labelling, folder)})
     return PreparedRun(config, files if objects is None else RunObjects.model_validate(objects), note)
 

@@ -41,6 +41,7 @@ class LabelledPhoto(NamedTuple):
         pixels: as the model and the labeller have seen it, [height, width, channels].
         label: the index of its class in the run, or None if it has no label.
         is_by_person: whether that label is from a class folder or a correction.
+        is_in_class_folder: whether a folder gives it a true label, which a correction may have replaced.
     """
 
     file: str
@@ -48,6 +49,7 @@ class LabelledPhoto(NamedTuple):
     label: int | None
     is_by_person: bool
     opinion: Opinion
+    is_in_class_folder: bool = False
 
 
 class _LabelledUser(NamedTuple):
@@ -68,6 +70,7 @@ async def labelled_photos(bus: EventBus, started: RunStarted, dataset: RunDatase
     doubts = iter(await asyncio.to_thread(doubts_of, answers, true_labels, len(dataset.classes)))
     for user in users:
         images, _ = decode_examples(await bus.objects.get(user.event.shard))
+        reviewed = set(user.photos.reviewed)
         for index, doubt in enumerate(islice(doubts, len(images))):
             label = user.event.labels[index]
             answer = user.answers[index]
@@ -76,7 +79,8 @@ async def labelled_photos(bus: EventBus, started: RunStarted, dataset: RunDatase
             ranked = sorted(answer.probabilities, key=lambda pair: pair[1], reverse=True)
             runners_up = tuple(of_class for of_class, _ in ranked if of_class != answer.guess)
             opinion = Opinion(answer.guess, probability, doubt, runners_up)
-            yield LabelledPhoto(user.photos.files[index], images[index], label, is_by_person, opinion)
+            in_class_folder = is_by_person and index not in reviewed
+            yield LabelledPhoto(user.photos.files[index], images[index], label, is_by_person, opinion, in_class_folder)
 
 
 async def _labelled_users(bus: EventBus, started: RunStarted, dataset: RunDataset) -> AsyncIterator[_LabelledUser]:

@@ -1,4 +1,4 @@
-"""Label photos while the demo builds the trained model, which leaves the other cores idle for up to a minute.
+"""Label photos while the demo builds the trained model and starts, which leaves cores idle for up to a minute.
 
 A second process does this, because the build holds Python's global lock. It only fills caches. If it fails or is
 late, the run's labeller does the work, and reports any error.
@@ -7,6 +7,7 @@ late, the run's labeller does the work, and reports any error.
 from __future__ import annotations
 
 import asyncio
+import os
 import subprocess
 import sys
 import tempfile
@@ -26,10 +27,14 @@ from fedbus.artifacts.model_input import ModelInput, read_model_input
 from fedbus.bus.process.children import die_with_parent
 from fedbus.bus.schemas.values import Frozen
 from fedbus.data.errors import ImageFileError
+from fedbus.data.formats.part_names import TEST
 from fedbus.data.image_format import Resizing
 from fedbus.data.image_processors import FILE_NAME
 from fedbus.data.images.decoding import read_image
 from fedbus.data.images.recognising import image_suffixes
+
+_NICENESS = 10
+"""The second process should take only the time that the demo leaves."""
 
 
 class LabellingAhead(Frozen):
@@ -45,6 +50,8 @@ class LabellingAhead(Frozen):
 @contextmanager
 def labelling_ahead(job: LabellingAhead) -> Iterator[None]:
     """Run the second process until the block ends."""
+    # Otherwise, the idle threads of torch in the build would spin, and take the time of that process.
+    os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")
     command = [sys.executable, "-P", "-m", __name__]
     quiet = subprocess.DEVNULL
     with tempfile.TemporaryFile() as file:
@@ -79,11 +86,13 @@ def _input_of(model: str) -> ModelInput:
 
 def _images(folder: Path, expected: ModelInput) -> Iterator[NDArray[np.uint8]]:
     """Yield the photos with the pixels that the datasets will have, by which the cache finds their labels."""
-    for path in sorted(folder.rglob("*")):
+    # The demo itself labels the held-out photos, so they come last.
+    for path in sorted(folder.rglob("*"), key=lambda path: (path.is_relative_to(folder / TEST), path)):
         if path.suffix.lower() in image_suffixes() and path.is_file():
             with suppress(ImageFileError):
                 yield read_image(path, expected.image, Resizing())
 
 
 if __name__ == "__main__":
+    os.nice(_NICENESS)
     asyncio.run(_label(LabellingAhead.model_validate_json(sys.stdin.buffer.read())))

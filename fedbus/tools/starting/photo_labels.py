@@ -11,14 +11,18 @@ from pathlib import Path
 
 from fedbus.agents.core.labels.image_size import small_images_warning
 from fedbus.agents.core.schemas.run_config import CONVNEXT, OWN_LABELLER, SIGLIP, LabellingSpec
+from fedbus.agents.labeller.label_images import label_dataset, measure_labeller, why_unlabelled
 from fedbus.agents.labeller.providers import check_provider
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.data.class_names import labels_in
 from fedbus.data.dataset import DatasetManifest, load_dataset, write_labels
 from fedbus.data.errors import PreparationError
 from fedbus.data.true_classes import FolderClasses, classes_of_folders, spelling_hint
-from fedbus.data.wording import some_of
+from fedbus.data.wording import Note, some_of
+from fedbus.tools.run_control.manifest_cache import manifest_in
 from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL
+from fedbus.tools.run_control.resolving import PreparedRun
+from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.starting.listener import PreparationListener
 
 _SHOWN_FOLDERS = 10
@@ -38,6 +42,18 @@ def check_labels(dataset: DatasetManifest, labelling: LabellingSpec) -> None:
             hint=f"use a folder for each class, or both `sources.model={DEFAULT_MODEL}` and "
             f"`labelling.provider=model:{CONVNEXT}`; for classes that ImageNet lacks, add `sources.classes`, and use "
             f"`labelling.provider=model:{SIGLIP}`",
+        )
+
+
+def note_crop(run: PreparedRun, note: Note) -> None:
+    """Say if a labeller will see only a part of each photo, because the dataset has the model's crop."""
+    if run.config.labelling.provider == "truth" or not isinstance(run.sources, RunSources):
+        return
+    dataset = manifest_in(run.sources.users)
+    if dataset.resizing.shortest_edge is not None:
+        note(
+            f"{dataset.name} has only the centre of each photo, so the labeller misses what lies near the edges; "
+            "to keep the whole photos, start from their folder and the model's name"
         )
 
 
@@ -67,9 +83,6 @@ def label_held_out(
     if labelling.provider == OWN_LABELLER:
         _label_by_folders(folder, listener)
         return
-    # Imported here, because the client of the API takes seconds to import.
-    from fedbus.agents.labeller.label_images import label_dataset, measure_labeller, why_unlabelled
-
     download_labeller(labelling, listener)
     settings = LabellerSettings()
     manifest = load_dataset(folder, verify=False).manifest

@@ -15,6 +15,7 @@ from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.starting.code_run import read_code, with_code
 from fedbus.tools.starting.fit_run import names_fit, with_task_type
 from fedbus.tools.starting.own_classes import check_own_classes, with_strategy
+from fedbus.tools.starting.photo_labels import note_crop
 from fedbus.tools.starting.raw_sources import is_raw
 from fedbus.tools.starting.recommended import recommended_settings
 from fedbus.tools.starting.request import RunRequest
@@ -57,7 +58,10 @@ class RunOnServer(RunKind):
 
         resolver = resolve_and_check if request.conventions.stores_defaults else resolve
         run = resolver(request.draft, request.folder, request.origin)
-        return with_code(run, code) if code else with_true_labels(run, self._workspace.note_once)
+        if code:
+            return with_code(run, code)
+        note_crop(run, self._workspace.note_once)
+        return with_true_labels(run, self._workspace.note_once)
 
     def label(self, run: PreparedRun) -> None:
         """Label the held-out examples as the run's settings say, if ``prepare`` has converted them without labels."""

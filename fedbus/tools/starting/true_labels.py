@@ -7,7 +7,7 @@ from dataclasses import replace
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.data.dataset import DatasetManifest, load_dataset
 from fedbus.data.true_classes import NO_FOLDER, classes_of_folders, spelling_hint
-from fedbus.data.wording import Note, number_of
+from fedbus.data.wording import Note, number_of, some_of
 from fedbus.tools.review.corrections import corrections_for
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_sources import RunSources, TrueLabel
@@ -48,6 +48,8 @@ def labels_of_folders(dataset: DatasetManifest, note: Note, *, has_new_head: boo
     sorted_photos = number_of(len(folders.labels), "training photos")
     loose = len(dataset.entries) - len(folders.labels)
     hint = spelling_hint(folders.others, dataset.classes)
-    note(f"class folders give {sorted_photos} their true labels, and the other {loose:,} are loose{hint}")
+    other_folders = [name for name in folders.others if name != NO_FOLDER]
+    where = f", also those in folders that name no class ({some_of(other_folders)})" if other_folders else ""
+    note(f"class folders give true labels to {sorted_photos}, and the other {loose:,} are loose{where}{hint}")
     entries = enumerate(dataset.entries)
     return {index: folders.labels[entry.id] for index, entry in entries if entry.id in folders.labels}

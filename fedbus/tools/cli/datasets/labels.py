@@ -160,12 +160,15 @@ def _serve_page(file: Path) -> None:
     async def serve() -> None:
         async with review_page(LabelList(file)) as address:
             console.print(f"Review the labels at {address}", soft_wrap=True)
-            console.print("Each correction is saved at once. Press Ctrl-C when you are done.", soft_wrap=True)
+            console.print(
+                "Each label that you correct or confirm is saved at once. Press Ctrl-C when you are done.",
+                soft_wrap=True,
+            )
             await asyncio.Event().wait()
 
     asyncio.run(until_interrupted(serve()))
     console.print()
-    console.print(f"To train with the corrections in {file}, run the same command again.", soft_wrap=True)
+    console.print(f"To train with your labels in {file}, run the same command again.", soft_wrap=True)
 
 
 def _settle(labels: LabelFile, id_: str, path: Path) -> None:

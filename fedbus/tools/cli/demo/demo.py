@@ -7,6 +7,7 @@ folder keeps the broker's data, and the same command continues the run.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
 from pathlib import Path
 from typing import Annotated, Any
@@ -52,6 +53,7 @@ from fedbus.tools.cli.shared.run_options import check_labeller, print_defaults, 
 from fedbus.tools.cli.shared.shared_options import Threads
 from fedbus.tools.cli.shared.terminal_listener import TerminalListener
 from fedbus.tools.cli.watching.watch import follow_to_the_end, run_display
+from fedbus.tools.run_control.pretrained_artifacts import has_backbone
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_data import read_sources
 from fedbus.tools.run_control.run_lookup import CONNECT_S, RECORDING
@@ -132,7 +134,7 @@ def demo(
     # Building and storing a model allocates many arrays of some megabytes.
     keep_freed_memory()
     check_provider(labelling.provider, LabellerSettings(), model=labelling.model)
-    with demo_folder(out, request.draft.as_tables()) as (run, out, continues):
+    with demo_folder(out, request.draft.as_tables()) as (run, out, continues), ExitStack() as until_start:
         check_report_outputs(out)
         check_recording_output(out / RECORDING)
         check_model_outputs(out)
@@ -153,13 +155,12 @@ def demo(
                 _print(expected)
 
         def before_labels(prepared: PreparedRun) -> None:
-            during_build.close()
             announce(prepared)
             if model and labelling.provider == _REMOTE_LABELLER:
                 during_labels.enter_context(computing_features(prepared.files))
 
-        with ExitStack() as during_build, ExitStack() as during_labels:
-            during_build.enter_context(_labelling_ahead(request, labelling))
+        until_start.enter_context(_labelling_ahead(request, labelling))
+        with ExitStack() as during_labels:
             prepared = RunPreparer(TerminalListener(), out / DATA_FOLDER).prepare(request, before_labels)
         config = prepared.config
         sources = prepared.files
@@ -168,7 +169,16 @@ def demo(
         if not continues:
             remove_earlier_logs(out)
         work = _demo(
-            run, config, sources, mix, out, threads=threads, port=port, photos=photos, is_pretrained=bool(model)
+            run,
+            config,
+            sources,
+            mix,
+            out,
+            threads=threads,
+            port=port,
+            photos=photos,
+            is_pretrained=bool(model),
+            on_started=until_start.close,
         )
         status = asyncio.run(until_interrupted(work))
         if status is None:
@@ -183,10 +193,12 @@ def demo(
 
 
 def _labelling_ahead(request: RunRequest, labelling: LabellingSpec) -> AbstractContextManager[None]:
-    """Label photos during a block, if the request has a labeller that starts quickly."""
+    """Label photos during a block, if the request needs a build, and has a labeller that starts quickly."""
     photos = request.source(fields.DATA)
     model = request.pretrained_model
     if photos is None or model is None or labelling.provider != "model" or traits_of(labelling.model).needs_torch:
+        return nullcontext()
+    if has_backbone(model):
         return nullcontext()
     download_labeller(labelling, TerminalListener())
     classes = own_classes(request) or DescribedClasses(())
@@ -218,6 +230,7 @@ async def _demo(
     port: int,
     photos: bool,
     is_pretrained: bool,
+    on_started: Callable[[], None],
 ) -> str:
     """Run the demo and return the run's final status."""
     logs = out / LOG_FOLDER
@@ -230,6 +243,7 @@ async def _demo(
         started_clients = StartedClients(mix, logs, none_started=NO_CLIENT)
         async with Bus.connect(system.connection.settings(), name="demo", wait_s=CONNECT_S) as bus:
             started = await _start_once(bus, run, config, sources)
+            on_started()
             # Erase the live display at the end, so that the summary stands out.
             with run_display(run, stays=False) as display:
                 async with background(started_clients.report_failures(print_notice)):

@@ -1,28 +1,34 @@
-"""Write the label list of a run at the end of a command, and word the lines about it."""
+"""Let a command fill the label list of its run, and word the lines about it."""
 
 from __future__ import annotations
 
+from contextlib import suppress
+from pathlib import Path
+
 from fedbus.agents.core.schemas.events import RunStarted
-from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.interface import EventBus
+from fedbus.data.dataset import DatasetManifest
 from fedbus.tools.cli.shared.console import print_notice
-from fedbus.tools.review.from_run import list_labels
+from fedbus.tools.review.errors import LabelListError
+from fedbus.tools.review.from_run import list_if_possible
+from fedbus.tools.review.label_list import LabelList
+
+
+def remember_originals(folder: Path, prepared: DatasetManifest) -> None:
+    """Store the folder of a dataset's photos in its label list. Runs lack this path, because people share them."""
+    if prepared.image is None or not folder.is_dir():
+        return
+    # If the list cannot be written, `listed_labels` reports that.
+    with suppress(LabelListError), LabelList.of_folder(prepared.name).opened() as store:
+        store.set_folder(folder)
 
 
 async def listed_labels(bus: EventBus, started: RunStarted) -> list[str]:
     """Write the list if the run has a labeller, and return the lines to print. A failure is only a notice."""
-    try:
-        labels = await list_labels(bus, started, print_notice)
-    except ObjectMissingError:
-        # Most recordings lack the photos. The list is from the run itself then.
-        return []
-    except (FedbusError, OSError) as error:
-        reason = error.with_hint if isinstance(error, FedbusError) else error
-        print_notice(f"the list of labels was not written: {reason}")
-        return []
+    labels = await list_if_possible(bus, started, print_notice)
     if labels is None:
         return []
     return [
-        f"{labels.path}: the photos' labels. Correct them there or on a page, then run the same command again:",
+        f"{labels.path}: the photos' labels. Correct them there or on a page, and the next run uses your labels:",
         f"  {labels.review_command}",
     ]

@@ -26,8 +26,10 @@ from fedbus.tools.cli.shared.console import errors, print_notice, print_warnings
 from fedbus.tools.cli.shared.data_messages import print_line, print_prepared, print_summary
 from fedbus.tools.cli.shared.data_suggestions import prepare_command
 from fedbus.tools.cli.shared.interruption import INTERRUPTED, until_interrupted
+from fedbus.tools.cli.shared.listed_labels import remember_originals
 from fedbus.tools.cli.shared.preparation_progress import progress_of_steps
 from fedbus.tools.cli.shared.progress_bar import build_progress
+from fedbus.tools.run_control.data_findings import without_copies
 from fedbus.tools.run_control.prepared_data import PreparedData
 from fedbus.tools.starting.listener import PreparationListener
 
@@ -67,8 +69,12 @@ class TerminalListener(PreparationListener):
     def prepared(self, preparation: Preparation, data: PreparedData, *, has_labels: bool) -> None:
         """Print the new datasets, and the command by hand if a warning or a note on the split suggests an option.
 
-        ``has_labels`` is false if a labeller still has to label the examples. Nothing about labels is printed then.
+        ``has_labels`` is false if a labeller still has to label the examples. Nothing about labels is printed then,
+        and the folder of the photos is stored for the review page.
         """
+        if not has_labels and isinstance(preparation.source, Path):
+            remember_originals(preparation.source, data.manifests[0])
+        data = replace(data, manifests=tuple(map(without_copies, data.manifests)))
         # Notes are plain sentences, so those on the split are recognised by the options that they mention.
         notes = [note for note in data.notes if re.search("--split|--user ", note)]
         # The first manifest is that of the training data. Its findings are warnings, with ``options`` that mend them.

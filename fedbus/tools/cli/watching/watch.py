@@ -18,6 +18,7 @@ from rich.live import Live
 
 from fedbus.agents.core.schemas.events import Progress, RunFinished
 from fedbus.agents.core.schemas.obstacles import Obstacle
+from fedbus.agents.core.views.comparison import comparison_of, gains_in_words
 from fedbus.agents.core.views.doubts import run_doubts
 from fedbus.agents.core.views.run import RunView
 from fedbus.bus.client import Bus, CaughtUp
@@ -31,6 +32,7 @@ from fedbus.tools.cli.results.report import print_estimates, print_rare_classes,
 from fedbus.tools.cli.shared.async_commands import asynchronous
 from fedbus.tools.cli.shared.bus_commands import reached
 from fedbus.tools.cli.shared.console import console, print_notice, print_warnings
+from fedbus.tools.cli.shared.listed_labels import listed_labels
 from fedbus.tools.cli.shared.redrawing import keep_drawing
 from fedbus.tools.cli.shared.shared_options import RunArgument
 from fedbus.tools.cli.shared.token_options import for_researchers
@@ -93,6 +95,11 @@ async def watch(
                 print_estimates(display.view.fit_result)
             else:
                 print_rare_classes(display.view)
+            if comparison := comparison_of(display.view):
+                console.print(*gains_in_words(comparison), soft_wrap=True)
+            if display.view.started:
+                for line in await listed_labels(bus, display.view.started):
+                    console.print(line, soft_wrap=True)
     raise typer.Exit(0 if status == "completed" else 1)
 
 

@@ -88,6 +88,19 @@ async def test_an_edited_label_becomes_a_persons(next_run: NextRun) -> None:
     assert rows_of(labels)[3]["label"] == "apple"
 
 
+async def test_confirmations_are_counted_apart_also_after_a_run_with_them(next_run: NextRun) -> None:
+    only_guessed = PHOTOS[2]._replace(label=None)
+    labels = await listed([*PHOTOS[:2], only_guessed])
+    given = {0: "pear", 1: "pear", 2: "leek"}
+    for number, label in given.items():
+        correct_on_page(labels, PHOTOS[number], label)
+    assert next_run() == given
+    assert "1 correction and 2 confirmations from" in next_run.notes
+    await listed([photo._replace(label=CLASSES.index("pear"), is_by_person=True) for photo in PHOTOS[:2]], run=2)
+    assert next_run() == given
+    assert "1 correction, 1 confirmation and 1 earlier label from" in next_run.notes
+
+
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "cp1252", "utf-16"])
 @pytest.mark.parametrize("separator", [",", ";", "\t"])
 async def test_the_file_survives_a_spreadsheet(next_run: NextRun, separator: str, encoding: str) -> None:
@@ -127,7 +140,7 @@ async def test_a_stale_copy_undoes_no_later_correction(next_run: NextRun) -> Non
     still_open[2]["label"] = "pear"
     save(labels, still_open)
     assert next_run() == {0: "leek", 1: "apple", 2: "pear"}
-    assert "1 later correction" in next_run.notes
+    assert "1 of your later labels" in next_run.notes
 
 
 @pytest.mark.parametrize(
@@ -202,7 +215,7 @@ async def test_corrections_outlast_a_run_with_fewer_photos_and_other_classes(nex
 
 
 async def test_a_run_with_a_correction_keeps_the_label_that_taking_it_back_restores() -> None:
-    in_folder = PHOTOS[1]._replace(file="train/pear/1.jpg", is_by_person=True)
+    in_folder = PHOTOS[1]._replace(file="train/pear/1.jpg", is_by_person=True, is_in_class_folder=True)
     labels = await listed([PHOTOS[0], in_folder])
     corrected = [photo._replace(label=2, is_by_person=True) for photo in (PHOTOS[0], in_folder)]
     for photo in corrected:
@@ -211,6 +224,15 @@ async def test_a_run_with_a_correction_keeps_the_label_that_taking_it_back_resto
     for photo in corrected:
         correct_on_page(labels, photo, None)
     assert [(row["label"], row["given_by"]) for row in rows_of(labels)] == [("apple", "labeller"), ("pear", "folder")]
+
+
+async def test_a_photo_that_was_moved_to_the_class_of_its_correction_keeps_that_class_without_it() -> None:
+    labels = await listed(PHOTOS[:1])
+    correct_on_page(labels, PHOTOS[0], "leek")
+    moved = PHOTOS[0]._replace(file="train/leek/0.jpg", label=2, is_by_person=True, is_in_class_folder=True)
+    await listed([moved], run=2)
+    correct_on_page(labels, moved, None)
+    assert [(row["label"], row["given_by"]) for row in rows_of(labels)] == [("leek", "folder")]
 
 
 async def test_an_earlier_run_does_not_replace_the_list() -> None:
@@ -238,7 +260,7 @@ async def test_a_correction_follows_its_photo_to_another_model_and_back(
     correct_on_page(labels, PHOTOS[1], "leek")
     others = [for_other_model(number) for number in range(len(PHOTOS))]
     assert next_run(others) == {1: "leek"}
-    assert "not used" not in next_run.notes
+    assert next_run.notes == f"using 1 correction from {labels.path}"
     await listed(others, run=2)
     correct_on_page(labels, others[1], "apple")
     assert next_run() == {1: "apple"}

@@ -17,16 +17,20 @@ import fedbus
 from fedbus.agents.core.schemas.events import ImagesLabelled
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.data.class_descriptions import DescribedClasses
+from fedbus.data.dataset import MANIFEST_NAME, write_manifest
 from fedbus.data.errors import ClassNamesError
+from fedbus.data.image_format import Resizing
 from fedbus.data.preparing.folder_layout import Roles, roles_for_classes
 from fedbus.data.preparing.options import Preparation, SourceOptions
 from fedbus.data.preparing.sources import read_sources
 from fedbus.tools.cli.demo.demo_folder import STATE_FOLDER, demo_folder
 from fedbus.tools.experiments.sides import both_sides
+from fedbus.tools.review.label_list import LabelList
 from fedbus.tools.run_control.data_defaults import partition_of_all
 from fedbus.tools.run_control.manifest_cache import manifest_in
 from fedbus.tools.starting.listener import PreparationListener
 from fedbus.tools.starting.own_classes import checked_for_labeller
+from fedbus.tools.starting.photo_labels import note_crop
 from fedbus.tools.starting.preparer import RunPreparer
 from fedbus.tools.starting.raw_sources import prepare_raw
 from fedbus.tools.starting.request import RUN_FILE, RunRequest
@@ -125,9 +129,23 @@ def test_a_few_true_labels_outweigh_a_labeller_that_swaps_the_classes(
     )
     labelled = [event.data for event in run.events() if isinstance(event.data, ImagesLabelled)]
     assert sum(event.by_person for event in labelled) == 8
+    assert run.report().labels.labeller_weight == pytest.approx(1 / 16), "it makes up for a ninth true label"
+    assert LabelList.of_folder("photos").path.read_text("utf-8-sig").count(",folder,") == 8
     assert run.view.started.labeller_score.accuracy == 0
     assert run.view.evaluations[1].updated.accuracy == 1
     assert run.replay().differences == []
+
+
+@pytest.mark.large
+@pytest.mark.usefixtures("server")
+def test_the_start_says_that_a_labeller_sees_only_the_crop_of_a_prepared_dataset(shop: Path, tmp_path: Path) -> None:
+    notes: list[str] = []
+    run = RunPreparer(PreparationListener(notes.append), tmp_path / "out").prepare(request(shop, {}))
+    assert not any("only the centre" in note for note in notes)
+    cropped = manifest_in(run.files.users).model_copy(update={"resizing": Resizing(shortest_edge=40)})
+    write_manifest(run.files.users / MANIFEST_NAME, cropped)
+    note_crop(run, notes.append)
+    assert "only the centre of each photo" in notes[-1]
 
 
 @pytest.mark.large
