@@ -12,6 +12,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from importlib.util import find_spec
 from pathlib import Path
 
 from huggingface_hub.constants import HF_HOME
@@ -62,6 +63,8 @@ def main() -> None:
     parser.add_argument("--model", default="facebook/dinov2-small")
     parser.add_argument("--clients", default="native:2")
     arguments = parser.parse_args()
+    if find_spec("sklearn") is None:
+        raise SystemExit("The plain script needs scikit-learn. Install it with pip.")
     train, test = SETS["trash"]._replace(trained=TRAINED, tested=TESTED).photos(arguments.clones)
     classes = ",".join(sorted(set(test.values())))
     demo = ["fedbus", "demo", "--data", "photos", "--classes", classes, "--labeller", f"model:{SIGLIP}"]
