@@ -422,6 +422,10 @@ async def problems_of(page: Page, also: Sequence[str] = ("region", "empty-table-
     """Return the accessibility problems that axe finds: serious and critical ones, and those of the rules ``also``."""
     problems = await page.evaluate(
         """async (also) => {
+            // Colours in the middle of a transition may have any contrast.
+            for (const animation of document.getAnimations()) {
+                if (animation instanceof CSSTransition) animation.finish();
+            }
             const { violations } = await axe.run(document, { resultTypes: ['violations'] });
             return violations
                 .filter(({ id, impact }) => ['serious', 'critical'].includes(impact) || also.includes(id))
