@@ -113,6 +113,10 @@ async def test_a_wide_photo_is_whole_and_a_phone_shows_all_classes(page: Page, t
         await page.set_viewport_size({"width": 390, "height": 844})
         for name in classes:
             await expect(page.locator(".choices").get_by_role("button", name=name)).to_be_in_viewport(ratio=0.99)
+        # These names differ only at their ends.
+        is_whole = "label => label.scrollHeight <= label.clientHeight && label.scrollWidth <= label.clientWidth"
+        await page.wait_for_function("() => document.querySelector('.tile').clientWidth < 130")
+        assert await page.locator(".tile .label").first.evaluate(is_whole)
 
 
 async def test_holding_the_keys_for_undo_takes_back_one_step(page: Page) -> None:

@@ -27,7 +27,9 @@ export function Grid({ session, element, onEnlarge }: GridProps): JSX.Element {
   const { sections, position } = session;
   const { width, height } = useSize(element);
   const [scrolled, setScrolled] = useState(0);
-  const layout = useMemo(() => layoutOf(sections, Math.max(1, width - 2 * PADDING), remPixels()), [sections, width]);
+  const { classes } = session.review;
+  const innerWidth = Math.max(1, width - 2 * PADDING);
+  const layout = useMemo(() => layoutOf(sections, classes, innerWidth, remPixels()), [sections, classes, innerWidth]);
   const chosenRow = rowOf(layout, position);
 
   useLayoutEffect(() => {
@@ -78,7 +80,7 @@ export function Grid({ session, element, onEnlarge }: GridProps): JSX.Element {
       onScroll={(event) => setScrolled(inSteps(event.currentTarget.scrollTop))}
       onKeyDown={move}
     >
-      <div class="tiles" style={inPixels({ height: layout.height })}>
+      <div class="tiles" style={{ height: `${layout.height}px`, '--label-lines': layout.labelLines }}>
         {rows.flatMap((row) => (row.heading ? <Heading key={row.top} row={row} /> : tilesOf(row)))}
       </div>
     </div>

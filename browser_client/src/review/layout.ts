@@ -6,8 +6,16 @@ const GAP = 10;
 const NARROWEST_TILE = { phone: 104, desktop: 132 };
 const PHONE_WIDTH = 480;
 /** Heights in rem, so that they follow the browser's font size. */
-const CAPTION_REM = 2.75;
+const CAPTION_REM = 1.6;
+const LABEL_LINE_REM = 1.15;
 const HEADING_REM = 2.25;
+/** Widths in rem: the padding beside a label, and a little more than its average letter. */
+const LABEL_PADDING_REM = 1;
+const LETTER_REM = 0.47;
+/** Long names of classes often differ only at their ends, so a label may wrap. */
+const MOST_LABEL_LINES = 3;
+/** Share of the classes whose names should fit. One long name among many should not make every tile higher. */
+const FITTING_SHARE = 0.9;
 
 /** A heading, or a line with the `count` photos from the position `first` on. */
 export interface Row {
@@ -22,15 +30,18 @@ export interface Layout {
   readonly rows: readonly Row[];
   readonly height: number;
   readonly tileWidth: number;
+  readonly labelLines: number;
   /** From the left edge of one tile to that of the next. */
   readonly pitch: number;
 }
 
-export function layoutOf(sections: readonly Section[], width: number, rem: number): Layout {
+export function layoutOf(sections: readonly Section[], classes: readonly string[], width: number, rem: number): Layout {
   const narrowest = width < PHONE_WIDTH ? NARROWEST_TILE.phone : NARROWEST_TILE.desktop;
   const columns = Math.max(1, Math.floor((width + GAP) / (narrowest + GAP)));
   const pitch = (width + GAP) / columns;
   const tileWidth = pitch - GAP;
+  const labelLines = labelLinesOf(classes, tileWidth / rem);
+  const tileHeight = tileWidth + (labelLines * LABEL_LINE_REM + CAPTION_REM) * rem;
   const rows: Row[] = [];
   let top = 0;
   let first = 0;
@@ -42,10 +53,17 @@ export function layoutOf(sections: readonly Section[], width: number, rem: numbe
   for (const section of sections) {
     if (section.title !== null) add(HEADING_REM * rem, section, 0);
     for (let left = section.photos.length; left > 0; left -= columns) {
-      add(tileWidth + CAPTION_REM * rem, null, Math.min(left, columns));
+      add(tileHeight, null, Math.min(left, columns));
     }
   }
-  return { rows, height: top, tileWidth, pitch };
+  return { rows, height: top, tileWidth, labelLines, pitch };
+}
+
+function labelLinesOf(classes: readonly string[], tileRem: number): number {
+  const lengths = classes.map((name) => name.length).sort((a, b) => a - b);
+  const usualLength = lengths[Math.floor(FITTING_SHARE * lengths.length)] ?? 1;
+  const lettersInLine = Math.max(1, (tileRem - LABEL_PADDING_REM) / LETTER_REM);
+  return Math.min(Math.ceil(usualLength / lettersInLine), MOST_LABEL_LINES);
 }
 
 export const rowOf = ({ rows }: Layout, position: number): Row | undefined =>
