@@ -191,7 +191,7 @@ class Bus:
         It is also ``None`` if the newest matching message is not a valid event. The request goes to the stream's
         leader, because a replica may be behind.
         """
-        stored = event_in(await self.connection.last_message(EVENT_STREAM, filter))
+        stored = event_in(self.connection, await self.connection.last_message(EVENT_STREAM, filter))
         return stored if stored and await self.checks.is_possible(stored) else None
 
     async def send_to_dlq(self, stored: Stored, reason: str, *, by: str) -> bool:
@@ -200,7 +200,7 @@ class Bus:
         Returns:
             False if it is a dead letter of this consumer already.
         """
-        event = stored.event
+        event = self.connection.private_fields.encrypt(stored.event)
         return await send_to_dlq(
             self.connection, stored.sequence, event_subject(event.data), reason, event.to_json(), consumer=by
         )

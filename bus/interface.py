@@ -16,6 +16,7 @@ from typing import Protocol
 from pydantic import BaseModel
 
 from fedbus.bus.errors import ConflictingEventError, FedbusError
+from fedbus.bus.schemas.buckets import SHARED
 from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref, RefWithin
@@ -69,15 +70,19 @@ class Objects(Protocol):
 
     Reading raises ObjectMissingError if an object does not exist, and ObjectCorruptError if its bytes have another size
     or digest than the reference states.
+
+    ``bucket`` decides which logins of a broker may read an object (``fedbus.bus.schemas.buckets``). Memory has one.
     """
 
-    async def put(self, data: bytes | memoryview, *, media_type: str = ..., sha256: str | None = None) -> Ref:
+    async def put(
+        self, data: bytes | memoryview, *, media_type: str = ..., sha256: str | None = None, bucket: str = ...
+    ) -> Ref:
         """Store an object unless it exists. Raise ObjectCorruptError if it does not have the digest ``sha256``."""
 
-    async def put_all(self, contents: Sequence[bytes], *, media_type: str = ...) -> list[Ref]:
+    async def put_all(self, contents: Sequence[bytes], *, media_type: str = ..., bucket: str = ...) -> list[Ref]:
         """Store many small objects."""
 
-    async def put_file(self, path: Path, media_type: str = ..., *, sha256: str | None = None) -> Ref:
+    async def put_file(self, path: Path, media_type: str = ..., *, sha256: str | None = None, bucket: str = ...) -> Ref:
         """Store the bytes of a file. Raise ObjectCorruptError if they do not have the digest ``sha256``."""
 
     async def get(self, ref: Ref | str) -> bytes:
@@ -177,14 +182,14 @@ async def stored_events(
                 yield item
 
 
-async def put_document(objects: Objects, document: BaseModel) -> Ref:
+async def put_document(objects: Objects, document: BaseModel, bucket: str = SHARED) -> Ref:
     """Store a document as JSON."""
-    return await objects.put(document.model_dump_json().encode(), media_type=JSON_TYPE)
+    return await objects.put(document.model_dump_json().encode(), media_type=JSON_TYPE, bucket=bucket)
 
 
-def reference_to(digest: str, size: int, media_type: str) -> Ref:
+def reference_to(digest: str, size: int, media_type: str, bucket: str = SHARED) -> Ref:
     """Return the reference to the object with this SHA-256."""
-    return Ref(name=f"sha256-{digest}", size=size, sha256=digest, media_type=media_type)
+    return Ref(bucket=bucket, name=f"sha256-{digest}", size=size, sha256=digest, media_type=media_type)
 
 
 def part_of(content: bytes, ref: Ref) -> bytes | None:

@@ -29,10 +29,9 @@ from fedbus.agents.core.client_protocol.reputation import FIRST_SLOTS
 from fedbus.agents.core.learning.augment import augment, mix
 from fedbus.agents.core.learning.encodings import BLOCK, encode_update
 from fedbus.agents.core.learning.limits import LARGEST_VALUE
-from fedbus.agents.core.privacy.masks import blank_metrics
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.protection import SignedStatement, Statement, TaskProtection
-from fedbus.agents.core.schemas.results import UpdateMetrics
+from fedbus.agents.core.schemas.results import UpdateMetrics, blank_metrics
 from fedbus.agents.core.schemas.run_config import AugmentationSpec
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.gateway.settings import GatewaySettings

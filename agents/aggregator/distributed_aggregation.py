@@ -19,6 +19,7 @@ from fedbus.agents.core.rounds.aggregation import RoundAggregation
 from fedbus.agents.core.rounds.partial_sums import Merge, SplitRound, select_aggregators
 from fedbus.agents.core.rounds.submissions import PendingUpdate
 from fedbus.agents.core.schemas.events import AGGREGATOR, Heartbeat, PartialSumReady
+from fedbus.agents.core.schemas.storage import bucket_of_updates
 from fedbus.agents.runtime.process import HEARTBEAT_S, own_id
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import BrokerUnavailableError, FedbusError
@@ -123,7 +124,8 @@ class DistributedAggregation:
             return "add"
         if step == "store_sum":
             # The next report refers to the stored sum, so that the aggregator that merges can fetch it.
-            split.sum_stored(await self._bus.objects.put(aggregation.sum.total()))
+            bucket = bucket_of_updates(aggregation.config)
+            split.sum_stored(await self._bus.objects.put(aggregation.sum.total(), bucket=bucket))
             crash_point("aggregator.sum_put")
             return "add"
         return step

@@ -19,7 +19,7 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from fedbus.agents.core.schemas.events import ROLES
 from fedbus.agents.runtime.settings import SiteSettings, variable
-from fedbus.bus.broker.permissions import new_passwords
+from fedbus.bus.broker.accounts import new_passwords
 from fedbus.bus.broker.settings import DEFAULT_BROKER_PORT, DEFAULT_URL, BusSettings
 from fedbus.bus.process.files import write_private
 from fedbus.bus.process.logs import without_login

@@ -34,6 +34,7 @@ from fedbus.agents.core.rounds.task_specs import task_spec
 from fedbus.agents.core.rounds.unmasking import UnusableSumError
 from fedbus.agents.core.schemas.events import ModelPublished, TaskAssigned
 from fedbus.agents.core.schemas.fits import FitProgress, StudyEnd
+from fedbus.agents.core.schemas.storage import bucket_of_models, bucket_of_server_state
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.strategies.strategy import StrategyBrokenError
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError
@@ -108,17 +109,17 @@ class Driver(ABC):
         """
         return await put_document(self.objects, spec)
 
-    async def store_result(self, result: Frozen) -> Ref:
+    async def store_result(self, result: Frozen, bucket: str) -> Ref:
         """Store the result of a fit or of a study once it has ended."""
-        return await put_document(self.objects, result)
+        return await put_document(self.objects, result, bucket)
 
-    async def store(self, content: NDArray[np.float32] | bytes, media_type: str) -> Ref:
+    async def store(self, content: NDArray[np.float32] | bytes, media_type: str, bucket: str) -> Ref:
         """Store a model or a server state."""
         if not isinstance(content, np.memmap):
-            return await self.objects.put(bytes_of(content), media_type=media_type)
+            return await self.objects.put(bytes_of(content), media_type=media_type, bucket=bucket)
         assert content.filename is not None
         # No flush is needed: reading the file returns what was written to its mapping.
-        return await self.objects.put_file(Path(content.filename), media_type)
+        return await self.objects.put_file(Path(content.filename), media_type, bucket=bucket)
 
     def reached(self, point: str) -> None:  # noqa: B027
         """Mark a point at which a test can kill a live agent. It does nothing unless a subclass overrides it."""
@@ -261,19 +262,22 @@ class Driver(ABC):
         if made is None:
             # No update has a weight above 0, so nothing changes.
             return aggregation.published(plan.base_model, plan.server_state)
-        model = await self.store(made.model, plan.base_model.media_type)
+        bucket = bucket_of_models(aggregation.config)
+        model = await self.store(made.model, plan.base_model.media_type, bucket)
         self.reached("aggregator.model_put")
         if isinstance(made, Solved):
-            return aggregation.published(model, None, fit=await self._store_progress(made))
-        state = None if made.server_state is None else await self.store(made.server_state, DEFAULT_TYPE)
+            return aggregation.published(model, None, fit=await self._store_progress(made, bucket))
+        state = None
+        if made.server_state is not None:
+            state = await self.store(made.server_state, DEFAULT_TYPE, bucket_of_server_state(aggregation.config))
         return aggregation.published(model, state, made.negative_variances, head=made.head)
 
-    async def _store_progress(self, solved: Solved) -> FitProgress:
+    async def _store_progress(self, solved: Solved, bucket: str) -> FitProgress:
         if study := solved.study:
-            stored = await self.store_result(study.result)
+            stored = await self.store_result(study.result, bucket)
             end = StudyEnd(result=stored, analyses=study.analyses, refused=study.refused)
             return FitProgress(sums=0, study=end)
-        result = await self.store_result(solved.result) if solved.result else None
+        result = await self.store_result(solved.result, bucket) if solved.result else None
         return FitProgress(sums=solved.sums, result=result, begins_again=solved.begins_again)
 
     def _fail(self, aggregation: RoundAggregation, error: RoundError) -> None:

@@ -7,16 +7,34 @@ from __future__ import annotations
 
 import contextlib
 import logging
+from dataclasses import dataclass
+from datetime import datetime
 
 from nats.js.errors import NotFoundError
 from pydantic import ValidationError
 
 from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.direct_get import REPLY_HEADER, read_at_leader
+from fedbus.bus.broker.stream_contents import stream_state
 from fedbus.bus.errors import BrokerOutdatedError
-from fedbus.bus.schemas.audit import ALL_AUDIT_ENTRIES, AUDIT_STREAM, Action, AuditEntry, audit_filter
+from fedbus.bus.schemas.audit import ALL_AUDIT_ENTRIES, AUDIT_STREAM, KEPT_ENTRIES, Action, AuditEntry, audit_filter
 
 log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True)
+class TrailExtent:
+    """The state of the trail's stream.
+
+    Attributes:
+        created: when the stream was created.
+        removed: entries that it has stored and no longer has.
+        has_reached_limit: whether ``KEPT_ENTRIES`` can be the reason for that.
+    """
+
+    created: datetime
+    removed: int
+    has_reached_limit: bool
 
 
 class AuditTrail:
@@ -59,3 +77,13 @@ class AuditTrail:
                 if entry.subject == message.subject and REPLY_HEADER not in message.headers:
                     entries.setdefault(entry.id, entry)
         return list(entries.values())
+
+    async def extent(self) -> TrailExtent | None:
+        """Return what the broker knows about the trail as a whole, or None if it has no stream for it."""
+        if AUDIT_STREAM in self._connection.missing_streams:
+            return None
+        info = await self._connection.stream_info(AUDIT_STREAM)
+        counts = (await stream_state(self._connection, AUDIT_STREAM, ALL_AUDIT_ENTRIES)).subjects.values()
+        assert info.created is not None
+        removed = info.state.last_seq - info.state.messages
+        return TrailExtent(info.created, removed, has_reached_limit=any(count >= KEPT_ENTRIES for count in counts))

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from fedbus.bus.broker.server import EmbeddedServer, Member, embedded_server
+from fedbus.bus.broker.server import MEMBER_PREFIX, EmbeddedServer, Member, embedded_server
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.schemas.payload import OPERATOR
 
@@ -63,7 +63,7 @@ def choose_members(size: int, host: str = "127.0.0.1") -> list[Member | None]:
     secret = secrets.token_urlsafe(24)
     ports = free_ports(size, host)
     return [
-        Member(f"fedbus-{index}", port, tuple(f"{host}:{other}" for other in ports if other != port), secret)
+        Member(f"{MEMBER_PREFIX}{index}", port, tuple(f"{host}:{other}" for other in ports if other != port), secret)
         for index, port in enumerate(ports, 1)
     ]
 

@@ -27,6 +27,7 @@ from fedbus.bus.broker.server_version import UPGRADE_HINT, check_server_version
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.stalled_writes import StalledWrites
 from fedbus.bus.errors import BrokerOutdatedError, BrokerReplacedError, BrokerUnavailableError, PermissionDeniedError
+from fedbus.bus.schemas.private_fields import PrivateFields
 from fedbus.bus.schemas.subjects import EVENT_STREAM
 
 T = TypeVar("T")
@@ -81,6 +82,8 @@ class BrokerConnection:
         retries: how often a request was repeated.
         stalled_writes: the writes that fail although the broker is connected.
         user: user name of the login, which is the role; ``None`` without one.
+        private_fields: encrypts and decrypts events. ``prepare_streams`` gives it the key, if this login may have it.
+        missing_streams: the streams that a broker of an earlier version lacks, in a program that only reads.
         newest: the highest sequence of an event that ``Bus.follow`` has read through this connection.
         unreadable: sequences of events that no broker could return, because the store is damaged.
         erased: sequences of events that were erased on purpose. ``erasure.erased_sequences`` keeps its cache here.
@@ -98,6 +101,8 @@ class BrokerConnection:
         self.retries = 0
         self.stalled_writes = StalledWrites()
         self.user = self._locator.settings.user
+        self.private_fields = PrivateFields()
+        self.missing_streams: set[str] = set()
         self.newest = 0
         self.unreadable: set[int] = set()
         self.erased: set[int] = set()

@@ -9,6 +9,7 @@ from __future__ import annotations
 from fedbus.bus.broker.permissions import denied_subjects, writable_subjects
 from fedbus.bus.broker.settings import BusSettings, inbox_prefix
 from fedbus.bus.errors import BrokerOutdatedError, NoWordsError
+from fedbus.bus.schemas.buckets import buckets_of
 from fedbus.bus.schemas.payload import EDGE, GC, OPERATOR, READER, roles
 from fedbus.bus.schemas.subjects import (
     matches,
@@ -22,7 +23,7 @@ def outdated_error(address: str) -> BrokerOutdatedError:
     """Return the error for a broker at ``address`` that refuses what this version's permissions allow."""
     return BrokerOutdatedError(
         f"the broker at {address} runs with the logins of an earlier version",
-        hint="restart it with this version; for your own nats-server, repeat your `fedbus nats-config` with --force",
+        hint="restart it with this version; for your own nats-server, repeat your `fedbus nats-config`",
     )
 
 
@@ -48,6 +49,16 @@ def unknown_role_hint(settings: BusSettings) -> str:
 def is_agent(user: str | None) -> bool:
     """Return whether a login is a role other than the operator. Such a login may not create streams."""
     return user is not None and user != OPERATOR and _is_role(user)
+
+
+def is_role(user: str | None) -> bool:
+    """Return whether a login is that of a role. Any other login has no limits that fedbus knows of."""
+    return user is not None and _is_role(user)
+
+
+def readable_buckets(user: str | None) -> list[str]:
+    """Return the names of the buckets that a login may read, the shared one first."""
+    return buckets_of(user if user and is_role(user) else OPERATOR)
 
 
 def _is_role(name: str) -> bool:

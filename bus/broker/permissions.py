@@ -7,8 +7,8 @@ that request.
 
 - An agent may publish only the messages whose classes name its role (``fedbus.bus.schemas.payload``), and dead letters
   only for malformed messages and for events of its own consumer. Edge sites may publish them for any consumer.
-- Every role may read events and objects, and all but ``reader`` may put objects. Objects are safe to share: stored
-  chunks cannot be overwritten, and fedbus checks the digest of what it reads.
+- Every role may read events. ``fedbus.bus.schemas.buckets`` says who may read and put objects. Writers can share a
+  bucket: stored chunks cannot be overwritten, and fedbus checks the digest of what it reads.
 - Only a role may use the durable consumer with its name, and its ``numbered_consumers``. Edge sites and the operator
   may use all other names. Agents may create and pull from those too, because ``Bus.follow`` needs random names.
 - Only ``cli``, the operator, may create or change streams and request retries of dead letters.
@@ -21,30 +21,36 @@ that request.
 The inboxes for replies have a separate prefix for each role (``inbox_prefix``). A role that could subscribe to
 another's inbox would receive its events and objects.
 
-NATS checks the subject of a request, but neither its body nor its reply subject. A hostile login can have the broker
-reply on a subject that is denied here: see "What logins do not prevent" in docs/operate/security.md.
+Permissions alone do not stop a hostile login. ``accounts`` adds what is needed for that.
 """
 
 from __future__ import annotations
 
-import json
-import secrets
-from collections.abc import Mapping
-
 from fedbus.bus.broker.leaf import map_to_hub_domain
 from fedbus.bus.broker.settings import inbox_prefix
 from fedbus.bus.schemas.audit import ALL_AUDIT_ENTRIES, AUDIT_STREAM, GATEWAY_ACTIONS, audit_filter
-from fedbus.bus.schemas.payload import EDGE, GATEWAY, GC, OPERATOR, READER, live_messages, messages_of, roles
+from fedbus.bus.schemas.buckets import BUCKETS, EVENT_KEY_SUBJECT, BucketRights, stream_of
+from fedbus.bus.schemas.payload import (
+    EDGE,
+    EVERY_ROLE,
+    GATEWAY,
+    GC,
+    OPERATOR,
+    READER,
+    BusMessage,
+    Live,
+    live_messages,
+    messages_of,
+    roles,
+)
 from fedbus.bus.schemas.subjects import (
     ALL_DELETIONS,
     ALL_TOKENS,
-    BUCKET,
     DELETION_STREAM,
     DLQ_STREAM,
     EVENT_STREAM,
     EVENTS,
     LINK_SUBJECT,
-    OBJECT_STREAM,
     TOKEN_STREAM,
     dlq_filter,
     filter_of,
@@ -58,13 +64,7 @@ which a hub sends to its edges in one line of the protocol."""
 _API = "$JS.API"
 _SHARED_SUBJECTS = (
     f"{_API}.STREAM.INFO.*",
-    # These two kinds of request read single messages without a consumer.
-    *(
-        f"{_API}.DIRECT.GET.{stream}{rest}"
-        for stream in (EVENT_STREAM, OBJECT_STREAM, DLQ_STREAM)
-        for rest in ("", ".>")
-    ),
-    *(f"{_API}.STREAM.MSG.GET.{stream}" for stream in (EVENT_STREAM, OBJECT_STREAM, DLQ_STREAM, DELETION_STREAM)),
+    f"{_API}.STREAM.MSG.GET.{DELETION_STREAM}",
     # Any role may report a malformed message. If one sender causes many, their reports share one "flood" subject.
     dlq_filter("malformed"),
     flood_subject(),
@@ -77,22 +77,13 @@ _FOLLOWING = (
     f"{_API}.CONSUMER.MSG.NEXT.{EVENT_STREAM}.*",
 )
 """Requests of the temporary consumers with random names, through which ``Bus.follow`` reads."""
-_STOCK_READING = (
-    f"{_API}.INFO",
-    f"{_API}.STREAM.NAMES",
-    # All consumers of objects are temporary. Their names are random, and only the operator may list them.
-    f"{_API}.CONSUMER.CREATE.{OBJECT_STREAM}",
-    f"{_API}.CONSUMER.CREATE.{OBJECT_STREAM}.>",
-    f"{_API}.CONSUMER.DELETE.{OBJECT_STREAM}.*",
-    # Without replies to flow control, a download stalls after a few megabytes.
-    f"$JS.FC.{OBJECT_STREAM}.>",
-)
-"""Requests with which stock NATS clients find a stream and get an object."""
+_STOCK_READING = (f"{_API}.INFO", f"{_API}.STREAM.NAMES")
+"""Requests with which stock NATS clients find a stream."""
 _INSPECTION = (
     f"{_API}.STREAM.LIST",
     *(
         subject
-        for stream in (EVENT_STREAM, DLQ_STREAM, OBJECT_STREAM, DELETION_STREAM)
+        for stream in (EVENT_STREAM, DLQ_STREAM, DELETION_STREAM, *(stream_of(bucket.name) for bucket in BUCKETS))
         for subject in (
             *(f"{_API}.CONSUMER.{verb}.{stream}" for verb in ("LIST", "NAMES", "CREATE")),
             *(
@@ -112,14 +103,13 @@ _BACKUP = (
     "$JS.SNAPSHOT.RESTORE.>",
 )
 """Requests of `nats account backup` and `nats account restore`. A restore never replaces an existing stream."""
-_TOKEN_READING = (
-    *(f"{_API}.DIRECT.GET.{TOKEN_STREAM}{rest}" for rest in ("", ".>")),
-    f"{_API}.STREAM.MSG.GET.{TOKEN_STREAM}",
-)
+ACCOUNT_REQUEST = "$SYS.REQ.USER.INFO"
+"""The request with which a login learns its account."""
 _OPERATOR_SUBJECTS = (
-    # The operator writes and reads the records of tokens and the audit trail, and manages the streams.
+    # The operator writes the records of tokens and the key of events, keeps the audit trail, and manages the streams.
     ALL_TOKENS,
-    *_TOKEN_READING,
+    EVENT_KEY_SUBJECT,
+    ACCOUNT_REQUEST,
     ALL_AUDIT_ENTRIES,
     f"{_API}.STREAM.MSG.GET.{AUDIT_STREAM}",
     *(f"{_API}.STREAM.{verb}.*" for verb in ("CREATE", "UPDATE")),
@@ -131,26 +121,26 @@ _OPERATOR_SUBJECTS = (
     # To remove a dead letter from the list without handling it.
     dlq_filter("handled"),
 )
-_COLLECTOR_SUBJECTS = (
-    ALL_DELETIONS,
-    f"{_API}.STREAM.PURGE.{OBJECT_STREAM}",
-    f"{_API}.STREAM.MSG.DELETE.{OBJECT_STREAM}",
-)
 
 
 def writable_subjects(role: str) -> list[str]:
     """Return the subjects, with wildcards, that ``role`` may publish on, except those in ``denied_subjects``."""
     subjects = [*_own_messages(role), *_SHARED_SUBJECTS, *_own_consumers(role)]
+    subjects += [*_message_requests(EVENT_STREAM), *_message_requests(DLQ_STREAM)]
+    for bucket in BUCKETS:
+        subjects += _bucket_requests(role, bucket)
     if role != READER:
-        subjects += [*_FOLLOWING, *_uploads(role)]
+        subjects += _FOLLOWING
     if role != EDGE:
         subjects += _STOCK_READING
+    if role in (GATEWAY, OPERATOR):
+        subjects += _message_requests(TOKEN_STREAM)
     if role == GATEWAY:
-        subjects += [*_TOKEN_READING, *map(audit_filter, GATEWAY_ACTIONS)]
+        subjects += map(audit_filter, GATEWAY_ACTIONS)
     if role == OPERATOR:
         subjects += _OPERATOR_SUBJECTS
     if role in (GC, OPERATOR):
-        subjects += _COLLECTOR_SUBJECTS
+        subjects.append(ALL_DELETIONS)
     # An edge reaches the hub's JetStream under another prefix, so it needs each API subject in both forms.
     # ``LINK_SUBJECT`` is a workaround: the hub asks an edge's broker for events only if one of the allowed subjects has
     # a literal second token. ``denied_subjects`` lists it too, so that nothing can be published on it.
@@ -194,16 +184,32 @@ def _consumer_requests(stream: str, name: str) -> list[str]:
     ]
 
 
-def _uploads(role: str) -> list[str]:
-    """Return the subjects with which a role stores objects: chunks under its own name, and any metadata.
+def _bucket_requests(role: str, bucket: BucketRights) -> list[str]:
+    """Return the subjects with which a role reads, stores and deletes the objects of a bucket."""
+    if not bucket.may_read(role):
+        return []
+    stream = stream_of(bucket.name)
+    subjects = _message_requests(stream)
+    if role != EDGE:
+        # Stock clients get an object through a temporary consumer. Only the operator may list their random names.
+        subjects += [f"{_API}.CONSUMER.CREATE.{stream}", f"{_API}.CONSUMER.CREATE.{stream}.>"]
+        # Without replies to flow control, a download stalls after a few megabytes.
+        subjects += [f"{_API}.CONSUMER.DELETE.{stream}.*", f"$JS.FC.{stream}.>"]
+    if bucket.may_write(role):
+        # New metadata of an object does not replace older metadata. fedbus uses the one that matches the bytes.
+        subjects += [f"$O.{bucket.name}.C.{role}.>", f"$O.{bucket.name}.M.>"]
+    if role in (GC, OPERATOR):
+        subjects += [f"{_API}.STREAM.PURGE.{stream}", f"{_API}.STREAM.MSG.DELETE.{stream}"]
+    return subjects
 
-    New metadata of an object does not replace older metadata. fedbus uses the one that matches the bytes.
-    """
-    return [f"$O.{BUCKET}.C.{role}.>", f"$O.{BUCKET}.M.>"]
+
+def _message_requests(stream: str) -> list[str]:
+    """Return the requests that read single messages of a stream without a consumer."""
+    return [f"{_API}.DIRECT.GET.{stream}", f"{_API}.DIRECT.GET.{stream}.>", f"{_API}.STREAM.MSG.GET.{stream}"]
 
 
-def _own_messages(role: str) -> list[str]:
-    """Return the subjects of the messages that a role may publish.
+def _own_messages(role: str, kind: type[BusMessage] = BusMessage) -> list[str]:
+    """Return the subjects of the messages of this kind that a role may publish.
 
     Some subjects have a token (a part between dots) that names the publisher. That token is fixed to the role instead
     of being a wildcard, so that no role can publish in another's name.
@@ -211,6 +217,7 @@ def _own_messages(role: str) -> list[str]:
     return [
         filter_of(message, **{name: role for name, token in message.TOKENS.items() if token.is_publisher})
         for message in messages_of(role)
+        if issubclass(message, kind)
     ]
 
 
@@ -236,40 +243,16 @@ def _own_consumers(role: str) -> list[str]:
     return subjects
 
 
+def live_subjects_of(role: str) -> list[str]:
+    """Return the subjects of the live messages that ``role`` may publish."""
+    return _own_messages(role, Live)
+
+
 def readable_subjects(role: str) -> list[str]:
     """Return the subjects, with wildcards, that ``role`` may subscribe to."""
-    subjects = [f"{inbox_prefix(role)}.>", *(filter_of(message) for message in live_messages())]
-    # Agents read events through consumers. The operator's own programs may also subscribe to them.
-    return [*subjects, EVENTS] if role == OPERATOR else subjects
-
-
-def new_passwords() -> dict[str, str]:
-    """Return a new random password for each role."""
-    return {role: secrets.token_urlsafe(24) for role in roles()}
-
-
-def authorization(passwords: Mapping[str, str]) -> str:
-    """Return the ``authorization`` block of a nats-server config with one user for each role."""
-    return f"authorization: {json.dumps({'users': _users(passwords)}, indent=2)}\n"
-
-
-def account(name: str, passwords: Mapping[str, str]) -> str:
-    """Return an account for the ``accounts`` block of a nats-server config, with one user for each role.
-
-    Streams and subjects of an account are invisible to all others on the same server.
-    """
-    return f"{json.dumps(name)}: {json.dumps({'jetstream': 'enabled', 'users': _users(passwords)}, indent=2)}\n"
-
-
-def _users(passwords: Mapping[str, str]) -> list[dict[str, object]]:
-    return [
-        {
-            "user": role,
-            "password": passwords[role],
-            "permissions": {
-                "publish": {"allow": writable_subjects(role), "deny": denied_subjects(role)},
-                "subscribe": {"allow": readable_subjects(role)},
-            },
-        }
-        for role in roles()
-    ]
+    inboxes = f"{inbox_prefix(role)}.>"
+    if role == OPERATOR:
+        # Agents read events through consumers. The operator's own programs may also subscribe to them.
+        return [inboxes, *map(filter_of, live_messages()), EVENTS]
+    received = [live for live in live_messages() if live.SUBSCRIBERS == EVERY_ROLE or role in live.SUBSCRIBERS]
+    return [inboxes, *map(filter_of, received)]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import glob
 import json
 import logging
 import os
@@ -19,12 +20,12 @@ from typing import BinaryIO
 
 from pydantic import SecretStr
 
+from fedbus.bus.broker.accounts import authorization, separate_accounts, single_account
 from fedbus.bus.broker.free_port import check_port_free
 from fedbus.bus.broker.full_disk import storage_limit, until_restart_helps
 from fedbus.bus.broker.leaf import DOMAIN, edge_config, hub_config
-from fedbus.bus.broker.permissions import authorization
 from fedbus.bus.broker.settings import BusSettings
-from fedbus.bus.broker.store_upgrade import allow_deletions
+from fedbus.bus.broker.store_upgrade import allow_deletions, has_global_streams, move_streams
 from fedbus.bus.errors import ServerStartError, StoreLockedError
 from fedbus.bus.process.children import die_with_parent
 from fedbus.bus.process.disks import is_full, until_room
@@ -40,6 +41,8 @@ STOP_S = 10.0
 """Seconds for a broker to stop after SIGTERM, before it is killed."""
 LOCK_S = 0.5
 """Seconds to wait for a locked store, because the broker of a killed process may still be stopping."""
+MEMBER_PREFIX = "fedbus-"
+"""Begins the names of the brokers in a cluster on one machine."""
 _POLL_S = 0.02
 """Seconds between checks whether the store is unlocked or the broker is ready."""
 log = logging.getLogger(__name__)
@@ -76,6 +79,11 @@ class Member:
             **({"advertise": self.advertise} if self.advertise else {}),
         }
         return f"cluster: {json.dumps(block)}\n"
+
+    def all_stores(self, own: Path) -> list[Path]:
+        """Return this member's store and those of the others beside it. An emptied one must follow their example."""
+        prefix = own.name.removesuffix(self.name)
+        return [own, *own.parent.glob(f"{glob.escape(prefix)}{MEMBER_PREFIX}*")]
 
 
 class _BrokerProcess:
@@ -205,7 +213,7 @@ async def embedded_server(
         store: folder for the broker's data. Only one process can use it at a time.
         port: port for clients; 0 for a free one.
         token: the secret of all clients. By default, a random one is created and kept in the store.
-        passwords: a password for each role. Each role then has its own permissions (``fedbus.bus.broker.permissions``),
+        passwords: a password for each role. Each role then has its own account (``fedbus.bus.broker.accounts``),
             and there is no token.
         member: cluster settings (``fedbus.bus.broker.cluster``).
         edges: address and port at which the brokers of edge sites connect to this one.
@@ -226,8 +234,20 @@ async def embedded_server(
             token = ""
         elif not token:
             token = _load_or_create(store / "token", lambda: secrets.token_urlsafe(24))
-        # JSON strings are also valid in nats-server's config format.
-        blocks = authorization(passwords) if passwords else f"authorization {{ token: {json.dumps(token)} }}\n"
+        # Editing an earlier version's store cannot work in a cluster, which keeps the settings in its replicated log.
+        if member is None:
+            allow_deletions(store)
+            if passwords:
+                move_streams(store)
+        if not passwords:
+            # JSON strings are also valid in nats-server's config format.
+            blocks = f"authorization {{ token: {json.dumps(token)} }}\n"
+        elif hubs:
+            blocks = authorization(passwords)
+        elif member and any(map(has_global_streams, member.all_stores(store))):
+            blocks = single_account(passwords)
+        else:
+            blocks = separate_accounts(passwords)
         if member:
             blocks += member.config(host)
         if edges:
@@ -242,9 +262,6 @@ async def embedded_server(
             storage = edge_config(hubs) if hubs else _jetstream_config(store, domain=DOMAIN if edges else "")
             return _write_config(store, host, port, blocks + storage, name)
 
-        # Editing an earlier version's stream cannot work in a cluster, which keeps the settings in its replicated log.
-        if member is None:
-            allow_deletions(store)
         broker = _BrokerProcess(store, lock, port, write_config)
         await broker.start()
         try:

@@ -1,8 +1,7 @@
-"""Allow deletions in the event stream of an earlier version, while its broker is stopped.
+"""Upgrade the store of an earlier version while its broker is stopped, where NATS has no request for that.
 
-Earlier versions of fedbus created the stream with ``deny_delete``, which prevents erasing events. NATS has no request
-that turns this setting off again. So this module edits nats-server's own files: ``meta.inf`` has the stream's settings
-as JSON, and ``meta.sum`` their checksum. The events are not touched.
+nats-server keeps a stream in ``jetstream/ACCOUNT/streams/STREAM``. There, ``meta.inf`` has its settings as JSON, and
+``meta.sum`` their checksum. No message is touched.
 """
 
 from __future__ import annotations
@@ -12,6 +11,7 @@ import json
 import logging
 from pathlib import Path
 
+from fedbus.bus.broker.accounts import GLOBAL_ACCOUNT, STREAM_ACCOUNT
 from fedbus.bus.broker.highway_hash import highway_hash
 from fedbus.bus.broker.topology import is_ours_on_disk
 from fedbus.bus.process.files import replacing
@@ -22,8 +22,25 @@ _ALLOWED = b'"deny_delete":false'
 log = logging.getLogger(__name__)
 
 
+def has_global_streams(store: Path) -> bool:
+    """Return whether a store has its streams in the account that all logins of earlier versions shared."""
+    return (store / "jetstream" / GLOBAL_ACCOUNT / "streams").is_dir()
+
+
+def move_streams(store: Path) -> None:
+    """Give the streams of a single server to their own account. One atomic step does that, so a kill does no harm."""
+    old, new = store / "jetstream" / GLOBAL_ACCOUNT, store / "jetstream" / STREAM_ACCOUNT
+    if not has_global_streams(store) or new.is_symlink():
+        return
+    if new.exists():
+        log.warning("an earlier version has created %s after the upgrade; only the streams in %s are used", old, new)
+        return
+    old.rename(new)
+    log.warning("upgraded the store of an earlier version: each login now has its own account")
+
+
 def allow_deletions(store: Path) -> None:
-    """Change fedbus's event stream in the store of a single server. After a crash, the next call completes it."""
+    """Turn off ``deny_delete`` of a single server's event stream. After a crash, the next call completes it."""
     for checksum in store.glob(f"jetstream/*/streams/{EVENT_STREAM}/meta.sum"):
         settings = checksum.with_name("meta.inf")
         before = settings.read_bytes() if settings.exists() else b""

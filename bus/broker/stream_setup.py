@@ -7,6 +7,7 @@ happened.
 from __future__ import annotations
 
 import asyncio
+import json
 import logging
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -14,13 +15,17 @@ from functools import partial
 from nats.js.errors import ServiceUnavailableError
 
 from fedbus.bus.broker.connection import BrokerConnection, open_connection
-from fedbus.bus.broker.login_checks import is_agent
+from fedbus.bus.broker.login_checks import is_agent, is_role, readable_buckets
 from fedbus.bus.broker.nats_errors import NO_JETSTREAM_CODES, error_text
+from fedbus.bus.broker.permissions import ACCOUNT_REQUEST
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.topology import check_topology, ensure_topology
 from fedbus.bus.errors import BrokerUnavailableError, JetStreamMissingError, PermissionDeniedError
 from fedbus.bus.process.throttled_log import ThrottledLog
+from fedbus.bus.schemas.audit import AUDIT_STREAM
+from fedbus.bus.schemas.buckets import BUCKETS, EVENT_KEY_SUBJECT, SITE_RESULTS, stream_of
 from fedbus.bus.schemas.payload import EDGE
+from fedbus.bus.schemas.private_fields import KeyedFields, new_key
 from fedbus.bus.schemas.subjects import EVENT_STREAM
 
 REPLY_S = 30.0
@@ -69,20 +74,24 @@ async def update_streams(settings: BusSettings, *, wait_s: float) -> int:
         return (await link.stream_info(EVENT_STREAM)).config.num_replicas or 1
 
 
+async def account_of(link: BrokerConnection) -> str:
+    """Return the name of the operator's account, which has the streams.
+
+    Raises:
+        BrokerOutdatedError: the broker has the permissions of an earlier version.
+    """
+    reply = await link.persist(lambda: link.nc.request(ACCOUNT_REQUEST, timeout=PAUSE_S))
+    return str(json.loads(reply.data)["data"]["account"])
+
+
 async def _prepare_once(link: BrokerConnection, *, create: bool, limited: bool) -> None:
     """Set up or check the streams. Retry while the broker is unavailable, but not if it denies the request."""
     address = link.settings.shown_address
-    if create:
-        # Agents work without the stream of the audit trail, so they must not wait for it after an upgrade.
-        with_audit = not is_agent(link.user)
-        attempt = partial(
-            ensure_topology, link.js, with_audit=with_audit, replicas=link.settings.replicas, address=address
-        )
-    else:
-        attempt = partial(check_topology, link.js, address=address)
+    attempt = partial(_create_streams if create else _check_streams, link)
     try:
         async with asyncio.timeout(REPLY_S if limited else None):
             await link.persist(partial(_try_setup, link, attempt))
+            await _load_key(link, create=create)
     except TimeoutError:
         raise BrokerUnavailableError(
             f"the broker at {address} does not answer requests about its streams: {error_text(link.outage)}",
@@ -94,6 +103,32 @@ async def _prepare_once(link: BrokerConnection, *, create: bool, limited: bool) 
             f"the streams at {address} are missing or outdated, and {error.message}",
             hint="load the operator's login: set -a; . DIR/cli.env; set +a",
         ) from None
+
+
+async def _create_streams(link: BrokerConnection) -> None:
+    unused = []
+    if is_agent(link.user):
+        readable = readable_buckets(link.user)
+        unused = [AUDIT_STREAM, *(stream_of(bucket.name) for bucket in BUCKETS if bucket.name not in readable)]
+    settings = link.settings
+    await ensure_topology(link.js, without=unused, replicas=settings.replicas, address=settings.shown_address)
+
+
+async def _check_streams(link: BrokerConnection) -> None:
+    link.missing_streams = await check_topology(link.js, address=link.settings.shown_address)
+
+
+async def _load_key(link: BrokerConnection, *, create: bool) -> None:
+    """Give the connection the key of the events' private fields, if its login may have it."""
+    stream = stream_of(SITE_RESULTS)
+    if SITE_RESULTS not in readable_buckets(link.user) or stream in link.missing_streams:
+        return
+    while (stored := await link.next_message(stream, EVENT_KEY_SUBJECT, 1)) is None and create:
+        if is_agent(link.user):
+            raise PermissionDeniedError("only the operator may create their key")
+        await link.publish_if_last(EVENT_KEY_SUBJECT, new_key(), replaces=0)
+    if stored and stored.data:
+        link.private_fields = KeyedFields(stored.data, encrypts=is_role(link.user))
 
 
 async def _try_setup(link: BrokerConnection, attempt: Callable[[], Awaitable[None]]) -> None:

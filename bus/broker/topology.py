@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -22,11 +22,11 @@ from nats.js.errors import APIError, NotFoundError
 from fedbus.bus.broker.nats_errors import is_outage
 from fedbus.bus.errors import NoStreamsError, StreamRefusedError, StreamTakenError
 from fedbus.bus.schemas.audit import ALL_AUDIT_ENTRIES, AUDIT_STREAM, KEPT_ENTRIES
+from fedbus.bus.schemas.buckets import BUCKETS, KEY_SUBJECTS, SITE_RESULTS, BucketRights, stream_of
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES
 from fedbus.bus.schemas.subjects import (
     ALL_DELETIONS,
     ALL_TOKENS,
-    BUCKET,
     DEAD_LETTERS,
     DELETION_STREAM,
     DLQ_STREAM,
@@ -61,6 +61,21 @@ MAX_DELIVERIES_ADVISORIES = f"$JS.EVENT.ADVISORY.CONSUMER.MAX_DELIVERIES.{EVENT_
 """Subjects of the advisories that the broker publishes when an event was delivered ``max_deliver`` times without an
 acknowledgement."""
 
+
+def _object_stream(bucket: BucketRights) -> StreamConfig:
+    # As in NATS's own object store, C has the chunks of the objects, and M their metadata.
+    subjects = [f"$O.{bucket.name}.C.>", f"$O.{bucket.name}.M.>"]
+    return StreamConfig(
+        name=stream_of(bucket.name),
+        description=bucket.description,
+        subjects=[*subjects, KEY_SUBJECTS] if bucket.name == SITE_RESULTS else subjects,
+        storage=StorageType.FILE,
+        discard=DiscardPolicy.NEW,
+        allow_direct=True,
+        allow_atomic=True,
+    )
+
+
 STREAMS: tuple[StreamConfig, ...] = (
     StreamConfig(
         name=EVENT_STREAM,
@@ -86,16 +101,7 @@ STREAMS: tuple[StreamConfig, ...] = (
         max_msgs_per_subject=NEWEST_DEAD_LETTERS,
         allow_direct=True,
     ),
-    StreamConfig(
-        name=OBJECT_STREAM,
-        description="immutable objects named by their SHA-256",
-        # As in NATS's own object store, C has the chunks of the objects, and M their metadata.
-        subjects=[f"$O.{BUCKET}.C.>", f"$O.{BUCKET}.M.>"],
-        storage=StorageType.FILE,
-        discard=DiscardPolicy.NEW,
-        allow_direct=True,
-        allow_atomic=True,
-    ),
+    *map(_object_stream, BUCKETS),
     StreamConfig(
         name=TOKEN_STREAM,
         description="the newest record of each join token, without its secret",
@@ -143,8 +149,8 @@ def is_ours_on_disk(settings: dict[str, Any]) -> bool:
     return is_ours(StreamConfig(**fields))
 
 
-async def check_topology(js: JetStreamContext, *, address: str) -> None:
-    """Check that fedbus's streams exist, without changing anything.
+async def check_topology(js: JetStreamContext, *, address: str) -> set[str]:
+    """Check that fedbus's event stream exists, and return the names of the missing other streams. Change nothing.
 
     Args:
         address: address of the broker, for messages.
@@ -153,31 +159,34 @@ async def check_topology(js: JetStreamContext, *, address: str) -> None:
         NoStreamsError: there is no event stream.
         StreamTakenError: another application has a stream with one of the names.
     """
-    event_stream, *_ = await _present_streams(js, address)
-    if event_stream is None:
+    present_streams = await _present_streams(js, STREAMS, address)
+    missing = {str(stream.name) for stream, present in zip(STREAMS, present_streams, strict=True) if present is None}
+    if EVENT_STREAM in missing:
         raise NoStreamsError(
             f"the broker at {address} has no streams of fedbus, so no run was started there",
             hint="check NATS_URL; on your own nats-server, `fedbus streams` creates them",
         )
+    return missing
 
 
 async def ensure_topology(
-    js: JetStreamContext, *, replicas: int | None = None, address: str = "NATS_URL", with_audit: bool = True
+    js: JetStreamContext, *, replicas: int | None = None, address: str = "NATS_URL", without: Collection[str] = ()
 ) -> None:
     """Create missing streams, and update outdated ones. Safe to run at any time.
 
     Args:
         replicas: number of brokers that store each stream; ``None`` keeps the current number.
-        with_audit: also set up the audit trail. Agents work without it, so that an upgrade does not make them wait.
+        without: names of streams that the caller does not need, so that an upgrade does not make it wait for them.
         address: address of the broker, for messages.
 
     Raises:
         StreamTakenError: another application has a stream with one of the names or subjects. It was not changed.
         StreamRefusedError: the broker refuses a setting.
     """
-    present_streams = await _present_streams(js, address)
+    streams = [stream for stream in STREAMS if stream.name not in without]
+    present_streams = await _present_streams(js, streams, address)
     wanted_streams = [
-        _wanted(stream, present, replicas) for stream, present in zip(STREAMS, present_streams, strict=True)
+        _wanted(stream, present, replicas) for stream, present in zip(streams, present_streams, strict=True)
     ]
     # Before updating any stream, make sure that the broker does not still run with an earlier version's permissions.
     if any(
@@ -188,8 +197,6 @@ async def ensure_topology(
     created: list[str] = []
     for wanted, present in zip(wanted_streams, present_streams, strict=True):
         assert wanted.name is not None
-        if wanted.name == AUDIT_STREAM and not with_audit:
-            continue
         try:
             if present is None:
                 await js.add_stream(wanted)
@@ -240,14 +247,16 @@ async def _check_permissions(js: JetStreamContext) -> None:
         await js.get_msg(EVENT_STREAM, seq=1)
 
 
-async def _present_streams(js: JetStreamContext, address: str) -> list[StreamConfig | None]:
-    """Return the present configuration of each of ``STREAMS``, or ``None`` where it does not exist.
+async def _present_streams(
+    js: JetStreamContext, streams: Sequence[StreamConfig], address: str
+) -> list[StreamConfig | None]:
+    """Return the present configuration of each stream, or ``None`` where it does not exist.
 
     Raises:
         StreamTakenError: one of them belongs to another application.
     """
     configs: list[StreamConfig | None] = []
-    for stream in STREAMS:
+    for stream in streams:
         assert stream.name is not None
         try:
             present = (await js.stream_info(stream.name)).config

@@ -10,6 +10,7 @@ from pathlib import Path
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError
 from fedbus.bus.interface import DEFAULT_TYPE, part_of, reference_to
 from fedbus.bus.process.files import write_atomically
+from fedbus.bus.schemas.buckets import SHARED
 from fedbus.bus.schemas.values import Ref, RefWithin
 
 
@@ -38,18 +39,29 @@ class MemoryObjects:
         """Return the bytes of an object. Raises the errors of ``find``."""
         return find(self.contents, ref)
 
-    async def put(self, data: bytes | memoryview, *, media_type: str = DEFAULT_TYPE, sha256: str | None = None) -> Ref:
+    async def put(
+        self,
+        data: bytes | memoryview,
+        *,
+        media_type: str = DEFAULT_TYPE,
+        sha256: str | None = None,
+        bucket: str = SHARED,
+    ) -> Ref:
         """Keep an object and return its reference. Raise ObjectCorruptError if it does not match a given ``sha256``."""
         content = bytes(data)
         if sha256 is not None and sha256 != hashlib.sha256(content).hexdigest():
             raise ObjectCorruptError(f"the bytes do not have the digest {sha256}")
         return self.add(content, media_type)
 
-    async def put_all(self, contents: Sequence[bytes], *, media_type: str = DEFAULT_TYPE) -> list[Ref]:
+    async def put_all(
+        self, contents: Sequence[bytes], *, media_type: str = DEFAULT_TYPE, bucket: str = SHARED
+    ) -> list[Ref]:
         """Keep several objects."""
         return [self.add(data, media_type) for data in contents]
 
-    async def put_file(self, path: Path, media_type: str = DEFAULT_TYPE, *, sha256: str | None = None) -> Ref:
+    async def put_file(
+        self, path: Path, media_type: str = DEFAULT_TYPE, *, sha256: str | None = None, bucket: str = SHARED
+    ) -> Ref:
         """Keep the bytes of a file. Raises the same errors as ``put``."""
         return await self.put(path.read_bytes(), media_type=media_type, sha256=sha256)
 

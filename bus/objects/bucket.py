@@ -26,7 +26,9 @@ from fedbus.bus.broker.erasure import erase_message
 from fedbus.bus.broker.nats_errors import WRONG_LAST_SEQUENCE
 from fedbus.bus.broker.pipelining import Pipeline, Publication, PublishAck
 from fedbus.bus.broker.stream_contents import stream_state
-from fedbus.bus.schemas.subjects import BUCKET, DELETION_STREAM, OBJECT_STREAM, deletion_subject
+from fedbus.bus.process.crash_points import crash_point
+from fedbus.bus.schemas.buckets import SHARED, stream_of
+from fedbus.bus.schemas.subjects import DELETION_STREAM, deletion_subject
 from fedbus.bus.schemas.values import Ref
 
 CHUNK_BYTES = 512 * 1024
@@ -34,8 +36,6 @@ CHUNK_BYTES = 512 * 1024
 MEDIA_TYPE = "media-type"
 FIRST_SEQUENCE = "first-sequence"
 """Headers in the metadata: the object's media type, and the sequence of its first chunk, which makes reading faster."""
-_CHUNK_PREFIX = f"$O.{BUCKET}.C."
-_META_PREFIX = f"$O.{BUCKET}.M."
 _CHUNKS_IN_FLIGHT = 8
 """Chunks of an upload that are in flight at a time."""
 _ACK_S = 10.0
@@ -55,6 +55,7 @@ class Options(BaseModel):
 class Claim(NamedTuple):
     """Where an object's bytes are stored, as its metadata claims. The claim is true if these bytes match the digest."""
 
+    bucket: str
     nuid: str
     size: int
     chunks: int
@@ -69,6 +70,7 @@ class Meta(BaseModel):
     model_config = ConfigDict(extra="ignore")
 
     name: str
+    bucket: str = SHARED
     nuid: Annotated[str, StringConstraints(pattern=r"^[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*$", max_length=250)]
     size: int = Field(default=0, ge=0, le=_MAX_COUNT)
     chunks: int = Field(default=0, ge=0, le=_MAX_COUNT)
@@ -92,7 +94,7 @@ class Meta(BaseModel):
     @property
     def claim(self) -> Claim:
         """The claim that this metadata makes about the object's bytes."""
-        return Claim(self.nuid, self.size, self.chunks, self.options.max_chunk_size, self.first_sequence)
+        return Claim(self.bucket, self.nuid, self.size, self.chunks, self.options.max_chunk_size, self.first_sequence)
 
 
 @dataclass(frozen=True)
@@ -105,7 +107,7 @@ class ObjectEntry:
 
 
 class Bucket:
-    """Reads and writes the chunks and the metadata of objects.
+    """Reads and writes the chunks and the metadata of the objects in one bucket.
 
     To store an object, a caller uses ``find``, ``send`` for the chunks, and ``write_meta``. The last step is a
     compare-and-set on the sequence that ``find`` has returned. If it fails, the chunks belong to no object.
@@ -113,8 +115,12 @@ class Bucket:
     A read raises TimeoutError if no message arrives for ``stall_s`` seconds.
     """
 
-    def __init__(self, connection: BrokerConnection, pipeline: Pipeline, *, stall_s: float) -> None:
+    def __init__(self, connection: BrokerConnection, pipeline: Pipeline, name: str, *, stall_s: float) -> None:
         self.connection = connection
+        self.name = name
+        self.stream = stream_of(name)
+        self._chunk_prefix = f"$O.{name}.C."
+        self._meta_prefix = f"$O.{name}.M."
         self._pipeline = pipeline
         self._stall_s = stall_s
         self._names: defaultdict[str, set[str]] = defaultdict(set)
@@ -127,16 +133,21 @@ class Bucket:
 
         The entry is ``None`` if the object does not exist, was deleted, or has invalid metadata.
         """
-        message = await self.connection.last_message(OBJECT_STREAM, meta_subject(name))
+        message = await self.connection.last_message(self.stream, self._meta_subject(name))
         if message is None:
             return None, 0
         sequence = message.seq or 0
         assert message.time is not None
-        return _entry(message.data or b"", message.subject or "", sequence, message.time), sequence
+        return self._entry(message.data or b"", message.subject or "", sequence, message.time), sequence
 
     async def candidates(self, name: str) -> list[Meta]:
         """Return all valid metadata that was written for an object, newest first."""
-        return [entry.meta for entry in reversed(await self._entries(meta_subject(name)))]
+        return [entry.meta for entry in reversed(await self._entries(self._meta_subject(name)))]
+
+    async def newest_entry(self, name: str) -> ObjectEntry | None:
+        """Return the newest valid metadata of an object, even if a deletion marker follows it."""
+        entries = await self._entries(self._meta_subject(name))
+        return entries[-1] if entries else None
 
     async def confirmed_candidates(self, name: str, last: int) -> list[Meta]:
         """Return ``candidates``, but check an empty result before the object is taken for missing.
@@ -148,44 +159,48 @@ class Bucket:
             last: the sequence that ``find`` has returned. If it is 0, the first read is skipped.
         """
         metas = await self.candidates(name) if last else []
-        if not metas and (await stream_state(self.connection, OBJECT_STREAM, meta_subject(name))).subjects:
-            await self.connection.outlast_former_leader(OBJECT_STREAM)
+        if not metas and await self.lists(name):
+            await self.connection.outlast_former_leader(self.stream)
             metas = await self.candidates(name)
         return metas
+
+    async def lists(self, name: str) -> bool:
+        """Return whether the stream's state lists metadata of an object. Logins that may not read it can ask this."""
+        return bool((await stream_state(self.connection, self.stream, self._meta_subject(name))).subjects)
 
     async def entries(self) -> list[ObjectEntry]:
         """Return every object, least recently put first.
 
         Invalid metadata does not hide valid older metadata.
         """
-        newest = {entry.meta.name: entry for entry in await self._entries(f"{_META_PREFIX}>")}
+        newest = {entry.meta.name: entry for entry in await self._entries(f"{self._meta_prefix}>")}
         return sorted(newest.values(), key=lambda entry: entry.sequence)
 
     async def _entries(self, subject: str, *, start: int = 1) -> list[ObjectEntry]:
         """Return all valid metadata on ``subject`` from sequence ``start`` on, oldest first."""
         async with contextlib.aclosing(self._stored(subject, start, _METAS_PER_REQUEST)) as metas:
-            entries = [_entry(meta.data, meta.subject, meta.sequence, meta.time) async for meta in metas]
+            entries = [self._entry(meta.data, meta.subject, meta.sequence, meta.time) async for meta in metas]
         return [entry for entry in entries if entry is not None]
 
     async def inspect(self, entry: ObjectEntry) -> tuple[bool, float]:
         """Return whether the broker lists all chunks of an object, and the age of its metadata in seconds."""
-        subject = f"{_CHUNK_PREFIX}{entry.meta.nuid}"
-        state = await stream_state(self.connection, OBJECT_STREAM, subject)
+        subject = f"{self._chunk_prefix}{entry.meta.nuid}"
+        state = await stream_state(self.connection, self.stream, subject)
         age = (state.now - entry.stored_at).total_seconds()
         return state.subjects.get(subject, 0) == entry.meta.chunks, age
 
     async def extent(self, meta: Meta) -> tuple[int, int]:
         """Return how many chunks of an object exist, and the sequence of the last one."""
-        subject = f"{_CHUNK_PREFIX}{meta.nuid}"
-        state = await stream_state(self.connection, OBJECT_STREAM, subject)
-        last = await self.connection.last_message(OBJECT_STREAM, subject)
+        subject = f"{self._chunk_prefix}{meta.nuid}"
+        state = await stream_state(self.connection, self.stream, subject)
+        last = await self.connection.last_message(self.stream, subject)
         last_sequence = last.seq if last and last.seq else 0
         return state.subjects.get(subject, 0), last_sequence
 
     async def now(self) -> datetime:
         """Return the time at the broker."""
         # Every state has the time. A subject without messages keeps the reply small.
-        return (await stream_state(self.connection, OBJECT_STREAM, f"{_META_PREFIX}none")).now
+        return (await stream_state(self.connection, self.stream, f"{self._meta_prefix}none")).now
 
     async def send(self, nuid: str, chunks: AsyncIterator[bytes]) -> tuple[int, int]:
         """Publish chunks, several at a time.
@@ -201,7 +216,7 @@ class Bucket:
         window: list[asyncio.Future[PublishAck]] = []
         try:
             async for chunk in chunks:
-                window.append(await self._pipeline.send(f"{_CHUNK_PREFIX}{nuid}", chunk))
+                window.append(await self._pipeline.send(f"{self._chunk_prefix}{nuid}", chunk))
                 count += 1
                 # Collect the acknowledgements that have arrived, and wait for the oldest if the window is full.
                 while len(window) >= _CHUNKS_IN_FLIGHT or (window and window[0].done()):
@@ -284,8 +299,8 @@ class Bucket:
 
     async def known(self, names: Sequence[str]) -> set[str]:
         """Return the names of those objects whose metadata exists on the replica that answers."""
-        subjects = {meta_subject(name): name for name in names}
-        metas = await read_last(self.connection, OBJECT_STREAM, list(subjects), stall_s=self._stall_s)
+        subjects = {self._meta_subject(name): name for name in names}
+        metas = await read_last(self.connection, self.stream, list(subjects), stall_s=self._stall_s)
         return {subjects[subject] for subject in metas}
 
     async def read_small(self, names: Sequence[str]) -> dict[str, bytes]:
@@ -293,14 +308,14 @@ class Bucket:
 
         The bytes come from any replica and are not verified.
         """
-        subjects = {meta_subject(name): name for name in names}
-        metas = await read_last(self.connection, OBJECT_STREAM, list(subjects), stall_s=self._stall_s)
+        subjects = {self._meta_subject(name): name for name in names}
+        metas = await read_last(self.connection, self.stream, list(subjects), stall_s=self._stall_s)
         uploads: dict[str, str] = {}
         for subject, message in metas.items():
-            entry = _entry(message.data, subject, message.sequence, message.time)
+            entry = self._entry(message.data, subject, message.sequence, message.time)
             if entry is not None and entry.meta.chunks == 1:
-                uploads[f"{_CHUNK_PREFIX}{entry.meta.nuid}"] = subjects[subject]
-        chunks = await read_last(self.connection, OBJECT_STREAM, list(uploads), stall_s=self._stall_s)
+                uploads[f"{self._chunk_prefix}{entry.meta.nuid}"] = subjects[subject]
+        chunks = await read_last(self.connection, self.stream, list(uploads), stall_s=self._stall_s)
         return {uploads[subject]: message.data for subject, message in chunks.items()}
 
     async def touch(self, entry: ObjectEntry) -> bool:
@@ -309,7 +324,7 @@ class Bucket:
         Returns:
             False if the object was changed or deleted meanwhile.
         """
-        message = await self.connection.last_message(OBJECT_STREAM, meta_subject(entry.meta.name))
+        message = await self.connection.last_message(self.stream, self._meta_subject(entry.meta.name))
         if message is None or message.seq != entry.sequence:
             return False
         meta = json.loads(message.data or b"") | {"mtime": datetime.now(UTC).isoformat()}
@@ -328,11 +343,11 @@ class Bucket:
         Raises:
             PermissionDeniedError: only the garbage collector and the operator may delete objects.
         """
-        subject = meta_subject(entry.meta.name)
+        subject = self._meta_subject(entry.meta.name)
         uploads = {meta.nuid for meta in await self.candidates(entry.meta.name)}
         # Keep uploads that other objects refer to. Otherwise false metadata could have another object's bytes deleted.
         # The index ``_names`` lasts from one call to the next, so only newer metadata has to be read.
-        for other in await self._entries(f"{_META_PREFIX}>", start=self._named_up_to + 1):
+        for other in await self._entries(f"{self._meta_prefix}>", start=self._named_up_to + 1):
             self._names[other.meta.nuid].add(other.meta.name)
             self._named_up_to = other.sequence
         uploads = {nuid for nuid in uploads if self._names[nuid] <= {entry.meta.name}}
@@ -341,10 +356,11 @@ class Bucket:
         if entry.sequence != last and any(other.sequence > entry.sequence for other in await self._entries(subject)):
             return False
         # Write a deletion marker first. That fails if any metadata has arrived since `find`.
-        deleted = entry.meta.model_dump(include={"name", "nuid"}) | {"bucket": BUCKET, "deleted": True}
+        deleted = entry.meta.model_dump(include={"name", "nuid"}) | {"bucket": self.name, "deleted": True}
         marker = await self._replace(entry.meta.name, deleted, last)
         if marker is None:
             return False
+        crash_point("objects.marked")
         for nuid in sorted(uploads):
             await self.delete_upload(nuid, reason, name=entry.meta.name, erase=erase)
             self._names.pop(nuid, None)
@@ -361,15 +377,15 @@ class Bucket:
         note = json.dumps({"upload": nuid, "object": name, "reason": reason}).encode()
         subject = deletion_subject(nuid)
         await self.connection.persist(lambda: self.connection.js.publish(subject, note, stream=DELETION_STREAM))
-        chunks = f"{_CHUNK_PREFIX}{nuid}"
+        chunks = f"{self._chunk_prefix}{nuid}"
         if erase:
-            async for chunk in read_at_leader(self.connection, OBJECT_STREAM, chunks, start=1):
-                await erase_message(self.connection, OBJECT_STREAM, chunk.sequence)
+            async for chunk in read_at_leader(self.connection, self.stream, chunks, start=1):
+                await erase_message(self.connection, self.stream, chunk.sequence)
         await self._purge(chunks)
 
     async def _replace(self, name: str, meta: dict[str, Any], replaces: int) -> int | None:
         """Write metadata if ``replaces`` is still the last sequence on its subject. Return its sequence, or None."""
-        return await self.connection.publish_if_last(meta_subject(name), json.dumps(meta).encode(), replaces)
+        return await self.connection.publish_if_last(self._meta_subject(name), json.dumps(meta).encode(), replaces)
 
     def chunks(
         self, meta: Meta, sequence: int, batch: int, *, at_leader: bool = False
@@ -378,36 +394,54 @@ class Bucket:
 
         They come from any replica, or from the leader (``at_leader``), which is slower.
         """
-        subject = f"{_CHUNK_PREFIX}{meta.nuid}"
+        subject = f"{self._chunk_prefix}{meta.nuid}"
         if at_leader:
-            return read_at_leader(self.connection, OBJECT_STREAM, subject, start=sequence)
+            return read_at_leader(self.connection, self.stream, subject, start=sequence)
         return self._stored(subject, sequence, batch)
 
     async def _purge(self, subject: str, *, through: int | None = None) -> None:
         end = None if through is None else through + 1
-        await self.connection.persist(lambda: self.connection.js.purge_stream(OBJECT_STREAM, seq=end, subject=subject))
+        await self.connection.persist(lambda: self.connection.js.purge_stream(self.stream, seq=end, subject=subject))
 
     async def orphans(self) -> list[tuple[str, datetime]]:
         """Return the uploads that do not belong to an object, and the time at which their newest chunk was stored."""
         # Read the chunks first, so that an upload that completes meanwhile counts as owned.
-        uploads = (await stream_state(self.connection, OBJECT_STREAM, f"{_CHUNK_PREFIX}>")).subjects
-        owned = {entry.meta.nuid for entry in await self._entries(f"{_META_PREFIX}>")}
+        uploads = (await stream_state(self.connection, self.stream, f"{self._chunk_prefix}>")).subjects
+        owned = {entry.meta.nuid for entry in await self._entries(f"{self._meta_prefix}>")}
         orphans: list[tuple[str, datetime]] = []
         for subject in uploads:
-            nuid = subject.removeprefix(_CHUNK_PREFIX)
-            newest = None if nuid in owned else await self.connection.last_message(OBJECT_STREAM, subject)
+            nuid = subject.removeprefix(self._chunk_prefix)
+            newest = None if nuid in owned else await self.connection.last_message(self.stream, subject)
             if newest is not None and newest.time is not None:
                 orphans.append((nuid, newest.time))
         return orphans
 
     def _stored(self, subject: str, start: int, batch: int) -> AsyncGenerator[DirectMessage, None]:
-        return read_stored(self.connection, OBJECT_STREAM, subject, start=start, batch=batch, stall_s=self._stall_s)
+        return read_stored(self.connection, self.stream, subject, start=start, batch=batch, stall_s=self._stall_s)
+
+    def _meta_subject(self, name: str) -> str:
+        return meta_subject(name, self.name)
+
+    def _entry(self, body: bytes, subject: str, sequence: int, stored_at: datetime) -> ObjectEntry | None:
+        """Return the object that metadata describes; ``None`` if it was deleted or the metadata cannot be true.
+
+        Chunks are written before their metadata, and the subject must belong to the object's name.
+        """
+        try:
+            meta = Meta.model_validate_json(body)
+        except ValidationError:
+            return None
+        if meta.deleted or self._meta_subject(meta.name) != subject or meta.first_sequence >= sequence:
+            return None
+        # Where the metadata was found counts, and not what it states.
+        meta.bucket = self.name
+        return ObjectEntry(meta, sequence, stored_at)
 
 
 def _meta(ref: Ref, nuid: str, *, first: int, chunks: int) -> dict[str, Any]:
     return {
         "name": ref.name,
-        "bucket": BUCKET,
+        "bucket": ref.bucket,
         "nuid": nuid,
         "size": ref.size,
         "chunks": chunks,
@@ -421,27 +455,14 @@ def _meta(ref: Ref, nuid: str, *, first: int, chunks: int) -> dict[str, Any]:
 def _short_object(ref: Ref, nuid: str, data: bytes, replaces: int) -> tuple[Publication, Publication]:
     """Return the chunk and the metadata of an object of one chunk. The broker has to store them in this order."""
     body = json.dumps(_meta(ref, nuid, first=0, chunks=1)).encode()
-    chunk = Publication(f"{_CHUNK_PREFIX}{nuid}", data)
-    meta = Publication(meta_subject(ref.name), body, if_last_header(replaces))
+    chunk = Publication(f"$O.{ref.bucket}.C.{nuid}", data)
+    meta = Publication(meta_subject(ref.name, ref.bucket), body, if_last_header(replaces))
     return chunk, meta
 
 
-def meta_subject(name: str) -> str:
+def meta_subject(name: str, bucket: str = SHARED) -> str:
     """Return the subject of the metadata of the object called ``name``."""
-    return f"{_META_PREFIX}{base64.urlsafe_b64encode(name.encode()).decode()}"
-
-
-def _entry(body: bytes, subject: str, sequence: int, stored_at: datetime) -> ObjectEntry | None:
-    """Return the object that a metadata message describes; ``None`` if it was deleted or the metadata cannot be true.
-
-    Chunks are written before their metadata, and the subject must belong to the object's name.
-    """
-    try:
-        meta = Meta.model_validate_json(body)
-    except ValidationError:
-        return None
-    possible = meta_subject(meta.name) == subject and meta.first_sequence < sequence
-    return ObjectEntry(meta, sequence, stored_at) if possible and not meta.deleted else None
+    return f"$O.{bucket}.M.{base64.urlsafe_b64encode(name.encode()).decode()}"
 
 
 async def _wait_for_ack(future: asyncio.Future[PublishAck]) -> int:

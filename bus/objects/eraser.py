@@ -68,7 +68,8 @@ class Eraser:
         self._fate_of = fate_of
         self._released_by = released_by
         self._progress = progress
-        self._entries: dict[str, ObjectEntry] = {}
+        self._entries: dict[str, list[ObjectEntry]] = {}
+        """The entries of each object, one for each bucket that has it."""
         self._is_json: dict[str, bool] = {}
         self._needed = MarkedObjects(objects, self._is_json)
         """The objects that kept events name, directly or through documents."""
@@ -84,14 +85,14 @@ class Eraser:
 
     async def survey(self) -> list[Stray]:
         """Read what the broker has, and return the objects that no event names."""
-        for entry in await self._objects.bucket.entries():
+        for entry in await self._objects.entries():
             if OWN_NAME.fullmatch(entry.meta.name):
                 ref = ref_of(entry.meta)
-                self._entries[ref.sha256] = entry
+                self._entries.setdefault(ref.sha256, []).append(entry)
                 self._is_json[ref.sha256] = ref.media_type == JSON_TYPE
         await self._read_new_events()
         named = {*self._needed.digests, *self._released.digests, *self._needed_parts}
-        unnamed = [entry for digest, entry in self._entries.items() if digest not in named]
+        unnamed = [entry for digest, entries in self._entries.items() if digest not in named for entry in entries]
         return [Stray(ref_of(entry.meta), entry.meta.nuid, entry.stored_at) for entry in unnamed]
 
     async def erase(self) -> None:
@@ -105,14 +106,15 @@ class Eraser:
         """Erase an object, unless a new event needs it or it was put again. Store its needed parts on their own."""
         await self._read_new_events()
         objects = self._objects
-        entry = self._entries[digest]
         if digest in self._needed.digests:
             return
-        for part in self._needed_parts.get(digest, ()):
-            with contextlib.suppress(ObjectMissingError):
-                await objects.put(await objects.get(part), media_type=part.media_type)
-        if await objects.bucket.delete(entry, self.reason, erase=True):
-            self.erased_objects += 1
+        for entry in self._entries[digest]:
+            bucket = objects.bucket_of(entry.meta)
+            for part in self._needed_parts.get(digest, ()):
+                with contextlib.suppress(ObjectMissingError):
+                    await objects.put(await objects.get(part), media_type=part.media_type, bucket=bucket.name)
+            if await bucket.delete(entry, self.reason, erase=True):
+                self.erased_objects += 1
         self._progress(self.erased_objects)
 
     def _count_event(self) -> None:

@@ -91,7 +91,7 @@ class GarbageCollector:
         now = await self._objects.bucket.now()
         old: list[ObjectEntry] = []
         self._is_json.clear()
-        for entry in await self._objects.bucket.entries():
+        for entry in await self._objects.entries():
             if not OWN_NAME.fullmatch(entry.meta.name):
                 continue
             ref = ref_of(entry.meta)
@@ -112,16 +112,17 @@ class GarbageCollector:
         reason = _RELEASED if self._is_released(entry) else _UNUSED
         if self._is_needed(entry):
             return False
+        bucket = self._objects.bucket_of(entry.meta)
         # An ordinary deletion leaves the bytes in the broker's files, where nothing can address them any more. But a
         # document without an event may summarise the data of a site, which may later withdraw them. So erase its bytes
         # now.
         if self._may_erase and reason == _UNUSED and ref_of(entry.meta).media_type == JSON_TYPE:
             try:
-                return await self._objects.bucket.delete(entry, reason, erase=True)
+                return await bucket.delete(entry, reason, erase=True)
             except BrokerOutdatedError as error:
                 self._may_erase = False
                 log.warning("deleted documents stay in the broker's files: %s (%s)", error.message, error.hint)
-        return await self._objects.bucket.delete(entry, reason)
+        return await bucket.delete(entry, reason)
 
     def _is_released(self, entry: ObjectEntry) -> bool:
         return self._rule is not None and ref_of(entry.meta).sha256 in self._rule.released

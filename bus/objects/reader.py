@@ -8,15 +8,18 @@ import hashlib
 import mmap
 import os
 import tempfile
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import IO, TypeVar
 
+from nats.js.errors import NotFoundError
+
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError, ObjectTimeoutError
 from fedbus.bus.interface import DEFAULT_TYPE, part_of, reference_to
-from fedbus.bus.objects.bucket import MEDIA_TYPE, Bucket, Claim, Meta
+from fedbus.bus.objects.bucket import MEDIA_TYPE, Bucket, Claim, Meta, ObjectEntry
 from fedbus.bus.process.files import replacing
-from fedbus.bus.schemas.subjects import BUCKET, OBJECT_STREAM
+from fedbus.bus.process.tasks import gather_or_cancel
+from fedbus.bus.schemas.buckets import SHARED
 from fedbus.bus.schemas.values import Ref, RefWithin
 
 IN_MEMORY_BYTES = 8 << 20
@@ -36,10 +39,18 @@ class ObjectReader:
 
     Each failed read moves its claim one step: from untried (read at any replica) to suspect (read at the leader) to
     refuted (another claim is preferred). A claim never moves back, so all retries come to an end.
+
+    A reference names its object's bucket. The others are searched too, because an upgrade moves objects.
+
+    Args:
+        readable: the buckets that this login may read.
+        closed: the other buckets.
     """
 
-    def __init__(self, bucket: Bucket) -> None:
-        self.bucket = bucket
+    def __init__(self, readable: Sequence[Bucket], closed: Sequence[Bucket]) -> None:
+        self.buckets = {bucket.name: bucket for bucket in readable}
+        self.bucket = self.buckets[SHARED]
+        self._closed = closed
         self._suspect: set[Claim] = set()
         """Claims that did not hold on some replica. It may have lost data that the leader has."""
         self._refuted: set[Claim] = set()
@@ -90,7 +101,20 @@ class ObjectReader:
             ObjectMissingError: there is no metadata.
             ObjectCorruptError: the object has another size.
         """
-        await self._resolve(ref)
+        try:
+            await self._resolve(ref)
+        except ObjectMissingError:
+            # All logins have to agree on which objects exist.
+            if ref.edge or not await self._is_in_closed_bucket(ref.name):
+                raise
+
+    async def _is_in_closed_bucket(self, name: str) -> bool:
+        for bucket in self._closed:
+            # The hub of an edge may have an earlier version, which lacks the bucket.
+            with contextlib.suppress(NotFoundError):
+                if await bucket.lists(name):
+                    return True
+        return False
 
     async def check(self, ref: Ref | str) -> None:
         """Read and verify an object without returning its bytes.
@@ -208,8 +232,14 @@ class ObjectReader:
         Raises:
             ObjectTimeoutError: its chunks stopped arriving.
         """
-        _, last_sequence = await self.bucket.find(name)
-        metas = await self.bucket.confirmed_candidates(name, last_sequence)
+
+        async def candidates_in(bucket: Bucket) -> list[Meta]:
+            _, last_sequence = await bucket.find(name)
+            return await bucket.confirmed_candidates(name, last_sequence)
+
+        metas = [
+            meta for found in await gather_or_cancel(list(map(candidates_in, self.buckets.values()))) for meta in found
+        ]
         # The candidates come newest first, so this keeps the newest metadata of each claim.
         by_claim = {meta.claim: meta for meta in reversed(metas)}
         if len(by_claim) == 1:
@@ -221,6 +251,14 @@ class ObjectReader:
                 return ref
         # No claim holds. An object with metadata still exists, and reading it reports the damage.
         return ref_of(metas[0]) if metas else None
+
+    async def entries(self) -> list[ObjectEntry]:
+        """Return every object that this login may read. One that is in two buckets has two entries."""
+        return [entry for bucket in self.buckets.values() for entry in await bucket.entries()]
+
+    def bucket_of(self, meta: Meta) -> Bucket:
+        """Return the bucket in which this metadata was found."""
+        return self.buckets[meta.bucket]
 
     async def _write(self, ref: Ref | str, file: IO[bytes]) -> None:
         """Write an object to an empty file. Hashing and writing run in a thread."""
@@ -265,7 +303,7 @@ class ObjectReader:
                 self._refuted.add(meta.claim)
             else:
                 # The next attempt asks the leader. Wait until no deposed leader can answer it from old data.
-                await self.bucket.connection.outlast_former_leader(OBJECT_STREAM)
+                await self.bucket.connection.outlast_former_leader(self.bucket_of(meta).stream)
                 self._suspect.add(meta.claim)
             raise
 
@@ -278,15 +316,23 @@ class ObjectReader:
 
         It is if a new failure was recorded, which keeps the retries finite, and some claim is not refuted yet.
         """
-        return self._failed_claims() != failed_before and any(
-            meta.claim not in self._refuted for meta in await self.bucket.candidates(_name_of(ref))
-        )
+        if self._failed_claims() == failed_before:
+            return False
+        metas = [meta for bucket in self.buckets.values() for meta in await bucket.candidates(_name_of(ref))]
+        return any(meta.claim not in self._refuted for meta in metas)
 
     async def _resolve(self, ref: Ref | str) -> tuple[Meta, Ref]:
         """Return the metadata to try next, and the complete reference. Raise the errors of ``expect``."""
         name = _name_of(ref)
-        # A reference with another bucket names an object that is kept outside of this store.
-        meta = await self._best_meta(name, ref) if isinstance(ref, str) or ref.bucket == BUCKET else None
+        named = SHARED if isinstance(ref, str) else ref.bucket
+        is_closed = any(bucket.name == named for bucket in self._closed)
+        # A reference with an unknown bucket names an object that is kept outside of this store.
+        meta = await self._best_meta(name, ref, named) if named in self.buckets or is_closed else None
+        if meta is None and is_closed:
+            raise ObjectMissingError(
+                f"object {name} is in the bucket {named}, which the login {self.bucket.connection.user} may not read",
+                hint="use the operator's login, which fedbus env prints",
+            )
         if meta is None:
             raise ObjectMissingError(f"object {name} is not in the store", hint="was it put on this broker?")
         # A bare digest states no size, so the metadata's size is taken over.
@@ -295,16 +341,20 @@ class ObjectReader:
             raise ObjectCorruptError(f"object {name} has {meta.size} bytes, but its reference states {expected.size}")
         return meta, expected
 
-    async def _best_meta(self, name: str, ref: Ref | str) -> Meta | None:
+    async def _best_meta(self, name: str, ref: Ref | str, first_bucket: str) -> Meta | None:
         """Return the newest metadata of an object that may be true, or the newest if none may be."""
 
         def may_be_true(meta: Meta) -> bool:
             return meta.claim not in self._refuted and (isinstance(ref, str) or meta.size == ref.size)
 
-        entry, last_sequence = await self.bucket.find(name)
-        if entry is not None and may_be_true(entry.meta):
-            return entry.meta
-        metas = await self.bucket.confirmed_candidates(name, last_sequence)
+        last_sequences = {}
+        for bucket in sorted(self.buckets.values(), key=lambda bucket: bucket.name != first_bucket):
+            entry, last_sequences[bucket] = await bucket.find(name)
+            if entry is not None and may_be_true(entry.meta):
+                return entry.meta
+        metas = []
+        for bucket, last_sequence in last_sequences.items():
+            metas += await bucket.confirmed_candidates(name, last_sequence)
         return next(filter(may_be_true, metas), metas[0] if metas else None)
 
     async def _chunks(
@@ -322,7 +372,7 @@ class ObjectReader:
         # If other messages are between the chunks, only the digest or the leader can show that none is missing.
         at_leader = meta.claim in self._suspect or not (hashed or is_contiguous)
         async with contextlib.aclosing(
-            self.bucket.chunks(meta, sequence, _BATCH_CHUNKS, at_leader=at_leader)
+            self.bucket_of(meta).chunks(meta, sequence, _BATCH_CHUNKS, at_leader=at_leader)
         ) as messages:
             try:
                 async for message in messages:
@@ -358,7 +408,7 @@ class ObjectReader:
         if hashed:
             return from_beginning
         # A partial read is not hashed, so the leader has to confirm that no chunk is missing before it.
-        stored_chunks, last_sequence = await self.bucket.extent(meta)
+        stored_chunks, last_sequence = await self.bucket_of(meta).extent(meta)
         if stored_chunks != meta.chunks:
             raise _corrupt_error(ref)
         # If no other message lies between the chunks, the sequence of each is known, and the reader can jump to it.
@@ -377,4 +427,6 @@ def _corrupt_error(ref: Ref) -> ObjectCorruptError:
 
 def ref_of(meta: Meta) -> Ref:
     """Return the reference of an object called ``sha256-<hex>``."""
-    return reference_to(meta.name.removeprefix("sha256-"), meta.size, meta.header(MEDIA_TYPE, DEFAULT_TYPE))
+    return reference_to(
+        meta.name.removeprefix("sha256-"), meta.size, meta.header(MEDIA_TYPE, DEFAULT_TYPE), meta.bucket
+    )

@@ -17,14 +17,22 @@ from nats.nuid import NUID
 
 from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.direct_get import STALL_S
+from fedbus.bus.broker.login_checks import readable_buckets
 from fedbus.bus.broker.nats_errors import is_outage
 from fedbus.bus.broker.pipelining import MAX_BATCH, Pipeline
-from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError, ObjectTimeoutError
+from fedbus.bus.errors import (
+    FedbusError,
+    ObjectCorruptError,
+    ObjectMissingError,
+    ObjectTimeoutError,
+    PermissionDeniedError,
+)
 from fedbus.bus.interface import DEFAULT_TYPE, part_of, reference_to
 from fedbus.bus.objects.bucket import CHUNK_BYTES, Bucket
 from fedbus.bus.objects.reader import CHUNKS_PER_THREAD, ObjectReader
 from fedbus.bus.process.batches import in_batches
-from fedbus.bus.schemas.subjects import BUCKET, upload_name
+from fedbus.bus.schemas.buckets import BUCKETS, SHARED, stream_of
+from fedbus.bus.schemas.subjects import upload_name
 from fedbus.bus.schemas.values import Ref, RefWithin
 
 MIN_BATCH = 8
@@ -55,12 +63,23 @@ class ObjectStore(ObjectReader):
     def __init__(
         self, connection: BrokerConnection, pipeline: Pipeline, *, stall_s: float = STALL_S, fresh_s: float = FRESH_S
     ) -> None:
-        super().__init__(Bucket(connection, pipeline, stall_s=stall_s))
+        existing = [bucket.name for bucket in BUCKETS if stream_of(bucket.name) not in connection.missing_streams]
+        buckets = [Bucket(connection, pipeline, name, stall_s=stall_s) for name in dict.fromkeys((SHARED, *existing))]
+        allowed = readable_buckets(connection.user)
+        readable = [bucket for bucket in buckets if bucket.name in allowed]
+        super().__init__(readable, closed=[bucket for bucket in buckets if bucket not in readable])
         self._fresh_s = fresh_s
         self._nuid = NUID()
 
-    async def put(self, data: bytes | memoryview, *, media_type: str = DEFAULT_TYPE, sha256: str | None = None) -> Ref:
-        """Store ``data`` unless it exists already, and return its reference.
+    async def put(
+        self,
+        data: bytes | memoryview,
+        *,
+        media_type: str = DEFAULT_TYPE,
+        sha256: str | None = None,
+        bucket: str = SHARED,
+    ) -> Ref:
+        """Store ``data`` unless the bucket has it already, and return its reference.
 
         Waits while the broker is unreachable or its disk is full.
 
@@ -73,7 +92,7 @@ class ObjectStore(ObjectReader):
         view = memoryview(data).cast("B")
         # Hashing short data takes less time than starting a thread.
         digest = _sha256(view) if len(view) <= SHORT_BYTES else await asyncio.to_thread(_sha256, view)
-        ref = reference_to(digest, len(view), media_type)
+        ref = reference_to(digest, len(view), media_type, bucket)
         if sha256 not in (None, ref.sha256):
             raise _digest_mismatch(sha256)
 
@@ -84,37 +103,39 @@ class ObjectStore(ObjectReader):
         await self._put(ref, chunks)
         return ref
 
-    async def put_all(self, contents: Sequence[bytes], *, media_type: str = DEFAULT_TYPE) -> list[Ref]:
+    async def put_all(
+        self, contents: Sequence[bytes], *, media_type: str = DEFAULT_TYPE, bucket: str = SHARED
+    ) -> list[Ref]:
         """Store many objects of at most ``SHORT_BYTES`` bytes each. This is faster than calling ``put`` for each."""
-        refs = [reference_to(_sha256(memoryview(data)), len(data), media_type) for data in contents]
+        refs = [reference_to(_sha256(memoryview(data)), len(data), media_type, bucket) for data in contents]
         new = {ref.name: (ref, data) for ref, data in zip(refs, contents, strict=True)}
         # Each object takes two messages: a chunk and its metadata.
         for batch in in_batches(
             new.values(), lambda item: item[0].size, most=MAX_BATCH // 2, most_bytes=MAX_BATCH_BYTES
         ):
             uploads = [(ref, self._new_upload_id(), data) for ref, data in batch]
-            if len(batch) < MIN_BATCH or not await self.bucket.write_new(uploads):
+            if len(batch) < MIN_BATCH or not await self._writable(bucket).write_new(uploads):
                 # The batch is small, some objects exist already, or the acknowledgement is missing.
-                await self._put_each(uploads)
+                await self._put_each(uploads, self._writable(bucket))
         return refs
 
-    async def _put_each(self, uploads: Sequence[tuple[Ref, str, bytes]]) -> None:
+    async def _put_each(self, uploads: Sequence[tuple[Ref, str, bytes]], bucket: Bucket) -> None:
         """Store short objects concurrently, given the reference, upload id and bytes of each.
 
         A new object gets one quick attempt. Existing and empty ones, and failed attempts, go through ``put``.
         """
-        existing = await self.bucket.known([ref.name for ref, _, _ in uploads])
+        existing = await bucket.known([ref.name for ref, _, _ in uploads])
 
         async def put_one(ref: Ref, upload: str, data: bytes) -> None:
             with contextlib.suppress(nats.errors.Error, TimeoutError):
-                if ref.name not in existing and data and await self.bucket.write_short(ref, upload, data, replaces=0):
+                if ref.name not in existing and data and await bucket.write_short(ref, upload, data, replaces=0):
                     return
-            await self.put(data, media_type=ref.media_type)
+            await self.put(data, media_type=ref.media_type, bucket=bucket.name)
 
         await asyncio.gather(*[put_one(*upload) for upload in uploads])
 
     async def put_parts(
-        self, contents: Sequence[bytes], *, media_type: str = DEFAULT_TYPE, digests: Sequence[str]
+        self, contents: Sequence[bytes], *, media_type: str = DEFAULT_TYPE, digests: Sequence[str], bucket: str = SHARED
     ) -> list[Ref | None]:
         """Store data that will be read together, packed into shared objects of at most ``SHORT_BYTES`` bytes.
 
@@ -128,14 +149,19 @@ class ObjectStore(ObjectReader):
         valid = [index for index, data in enumerate(contents) if _sha256(memoryview(data)) == digests[index]]
         groups = list(in_batches(valid, lambda index: len(contents[index]), most=len(valid), most_bytes=SHORT_BYTES))
         packed = [b"".join(contents[index] for index in group) for group in groups]
-        wholes = await self.put_all(packed, media_type=media_type)
+        wholes = await self.put_all(packed, media_type=media_type, bucket=bucket)
         refs: dict[int, Ref] = {}
         for group, whole in zip(groups, wholes, strict=True):
             offset = 0
             for index in group:
                 size = len(contents[index])
                 part = RefWithin(
-                    name=whole.name, size=size, sha256=digests[index], media_type=media_type, offset=offset
+                    bucket=bucket,
+                    name=whole.name,
+                    size=size,
+                    sha256=digests[index],
+                    media_type=media_type,
+                    offset=offset,
                 )
                 refs[index] = part if len(group) > 1 else whole
                 offset += size
@@ -149,7 +175,10 @@ class ObjectStore(ObjectReader):
         Raises:
             ObjectTimeoutError: chunks stopped arriving.
         """
-        unverified = await self.bucket.read_small([ref.name for ref in refs if ref.bucket == BUCKET])
+        unverified: dict[str, bytes] = {}
+        for bucket in self.buckets.values():
+            if names := [ref.name for ref in refs if ref.bucket == bucket.name]:
+                unverified |= await bucket.read_small(names)
 
         async def bytes_of(ref: Ref) -> bytes | FedbusError:
             # If these bytes do not match the digest, the slower ``get`` finds the right ones, or fails.
@@ -162,10 +191,17 @@ class ObjectStore(ObjectReader):
 
         return [await bytes_of(ref) for ref in refs]
 
+    def _writable(self, name: str) -> Bucket:
+        if name not in self.buckets:
+            raise PermissionDeniedError(f"this login cannot store objects in the bucket {name}")
+        return self.buckets[name]
+
     def _new_upload_id(self) -> str:
         return upload_name(self.bucket.connection.user, self._nuid.next().decode())
 
-    async def put_file(self, path: Path, media_type: str = DEFAULT_TYPE, *, sha256: str | None = None) -> Ref:
+    async def put_file(
+        self, path: Path, media_type: str = DEFAULT_TYPE, *, sha256: str | None = None, bucket: str = SHARED
+    ) -> Ref:
         """Store the bytes of a file. Memory use does not depend on its size.
 
         The file must not change meanwhile. It is hashed before the upload, because the chunks of a rejected upload use
@@ -181,7 +217,7 @@ class ObjectStore(ObjectReader):
             digest = await asyncio.to_thread(_digest, file)
             if sha256 not in (None, digest):
                 raise _digest_mismatch(sha256)
-            ref = reference_to(digest, os.fstat(file.fileno()).st_size, media_type)
+            ref = reference_to(digest, os.fstat(file.fileno()).st_size, media_type, bucket)
 
             async def chunks() -> AsyncIterator[bytes]:
                 file.seek(0)
@@ -205,11 +241,15 @@ class ObjectStore(ObjectReader):
             The number of uploads that the chunks belonged to.
         """
         now = await self.bucket.now()
-        orphans = await self.bucket.orphans()
-        old = [nuid for nuid, stored_at in orphans if (now - stored_at).total_seconds() >= older_than_s]
+        old = [
+            (bucket, nuid)
+            for bucket in self.buckets.values()
+            for nuid, stored_at in await bucket.orphans()
+            if (now - stored_at).total_seconds() >= older_than_s
+        ]
         if not dry_run:
-            for nuid in old:
-                await self.bucket.delete_upload(nuid, "the upload was never completed")
+            for bucket, nuid in old:
+                await bucket.delete_upload(nuid, "the upload was never completed")
         return len(old)
 
     async def _put(self, ref: Ref, chunks: Chunks) -> None:
@@ -221,14 +261,15 @@ class ObjectStore(ObjectReader):
 
         ``count_as_failing`` reports a failed attempt, so that the connection can notice a broker with a full disk.
         """
+        bucket = self._writable(ref.bucket)
         pause = _FIRST_PAUSE_S
         while True:
-            existing, replaces = await self.bucket.find(ref.name)
+            existing, replaces = await bucket.find(ref.name)
             if existing is not None:
-                is_complete, age = await self.bucket.inspect(existing)
+                is_complete, age = await bucket.inspect(existing)
                 is_complete = is_complete and existing.meta.size == ref.size
                 is_complete = is_complete and existing.meta.claim not in self._refuted and await self._is_readable(ref)
-                if is_complete and (age < self._fresh_s or await self.bucket.touch(existing)):
+                if is_complete and (age < self._fresh_s or await bucket.touch(existing)):
                     return
                 if is_complete:
                     # Another process has just renewed, replaced or deleted it.
@@ -238,11 +279,11 @@ class ObjectStore(ObjectReader):
             try:
                 if 0 < ref.size <= CHUNK_BYTES:
                     only_chunk = b"".join([chunk async for chunk in chunks()])
-                    if await self.bucket.write_short(ref, nuid, only_chunk, replaces=replaces):
+                    if await bucket.write_short(ref, nuid, only_chunk, replaces=replaces):
                         return
                     continue
-                first_sequence, count = await self.bucket.send(nuid, chunks())
-                if await self.bucket.write_meta(ref, nuid, first=first_sequence, chunks=count, replaces=replaces):
+                first_sequence, count = await bucket.send(nuid, chunks())
+                if await bucket.write_meta(ref, nuid, first=first_sequence, chunks=count, replaces=replaces):
                     return
             except (nats.errors.Error, TimeoutError) as error:
                 # A broker with a full disk replies that its service is unavailable.

@@ -19,7 +19,9 @@ PUBLISHER_POINTS = ("publisher.between_windows",)
 WORKER_POINTS = ("worker.buried", "worker.handled_again", "worker.noted")
 """Before a worker tells the broker to stop delivering an event that it has given up on; after it has handled such an
 event on a retry; and after it has recorded that success."""
-POINTS = (*PUBLISHER_POINTS, *WORKER_POINTS)
+UPGRADE_POINTS = ("moving.copied", "objects.marked")
+"""After an object was copied to another bucket; after one was marked as deleted, while its bytes are still there."""
+POINTS = (*PUBLISHER_POINTS, *WORKER_POINTS, *UPGRADE_POINTS)
 """Crash points of the bus. Applications define their own as well."""
 
 

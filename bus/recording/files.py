@@ -13,7 +13,7 @@ from typing import Any, Literal
 from pydantic import AwareDatetime, BaseModel, Field, ValidationError
 from pydantic_core import from_json
 
-from fedbus.bus.errors import FedbusError, MalformedRecordingError
+from fedbus.bus.errors import FedbusError, MalformedRecordingError, PermissionDeniedError
 from fedbus.bus.interface import EventBus, stored_events
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
@@ -140,6 +140,11 @@ async def record(
     if not events:
         raise FedbusError(
             f"there is no run called {run!r}", hint="check its name; the dashboard lists the existing runs"
+        )
+    if any(stored.event.privatedata for stored in events):
+        raise PermissionDeniedError(
+            f"this login may not read the figures of the sites or visitors in the run {run}",
+            hint="use the operator's login, which fedbus env prints",
         )
     gone = expired(stored.event.data for stored in events)
     if select:

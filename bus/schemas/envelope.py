@@ -42,6 +42,7 @@ class Event(BaseModel):
         correlationid: name of the run.
         causationid: id of the event that caused this one.
         cpums: milliseconds of CPU time that the publisher used since its previous event.
+        privatedata: set if ``data`` lacks fields that this login may not read (``fedbus.bus.schemas.private_fields``).
     """
 
     model_config = ConfigDict(frozen=True, extra="ignore")
@@ -57,6 +58,7 @@ class Event(BaseModel):
     correlationid: str | None = Field(default=None, max_length=128)
     causationid: str | None = Field(default=None, max_length=128)
     cpums: int | None = Field(default=None, ge=0)
+    privatedata: str | None = None
     data: SerializeAsAny[Payload]
 
     @property

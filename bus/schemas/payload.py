@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Annotated, Any, ClassVar, get_args
+from typing import Annotated, Any, ClassVar, Self, get_args
 
 from fedbus.bus.errors import FedbusError, MalformedEventError, NoWordsError
 from fedbus.bus.schemas.object_references import BULK as BULK
@@ -27,7 +27,7 @@ READER = "reader"
 EDGE = "site"
 """The role that all processes of an edge share, because its broker forwards their messages over one connection."""
 EVERY_ROLE = ("*",)
-"""Value of ``PUBLISHERS`` for messages that every role may publish."""
+"""Stands for all roles in a list of them, such as ``PUBLISHERS``."""
 Upgrades = Mapping[int, Callable[[dict[str, Any]], dict[str, Any]]]
 """For each outdated recording format, a pure function that converts the event's JSON data to the next format.
 
@@ -139,14 +139,21 @@ class Payload(BusMessage):
         """Name of the trace that the event belongs to: its run, unless a subclass defines a narrower one."""
         return self.run
 
+    def public(self) -> Self:
+        """Return the data that every login may read: this very object, unless it has private fields."""
+        return self
+
 
 class Live(BusMessage):
     """Base of live messages, which go to current subscribers and are not stored.
 
-    ``TYPE`` is the first token of the subject.
+    Attributes:
+        TYPE: the first token of the subject.
+        SUBSCRIBERS: roles that may receive the message, besides the operator.
     """
 
     TYPE_PATTERN = _NOUN
+    SUBSCRIBERS: ClassVar[tuple[str, ...]] = EVERY_ROLE
 
 
 _messages: dict[str, type[BusMessage]] = {}

@@ -20,6 +20,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from fedbus.bus.errors import MalformedEventError, MalformedSubjectError
+from fedbus.bus.schemas.buckets import SHARED, stream_of
 from fedbus.bus.schemas.payload import BusMessage, Live, Payload, payload_of
 from fedbus.bus.schemas.values import NAME_PATTERN
 
@@ -29,8 +30,8 @@ EVENT_STREAM = "EVENTS"
 DLQ_STREAM = "DLQ"
 TOKEN_STREAM = "TOKENS"
 DELETION_STREAM = "DELETIONS"
-BUCKET = "objects"
-OBJECT_STREAM = f"OBJ_{BUCKET}"
+BUCKET = SHARED
+OBJECT_STREAM = stream_of(SHARED)
 LINK_SUBJECT = "ev.site"
 """A subject that edge sites are both allowed and denied to publish on, so that it stays unused.
 
@@ -188,6 +189,12 @@ def matches(filter_: str, subject: str) -> bool:
     return len(pattern) == len(tokens) and all(
         part in ("*", token) for part, token in zip(pattern, tokens, strict=True)
     )
+
+
+def covers(wide: str, narrow: str) -> bool:
+    """Return whether every subject that matches the filter ``narrow`` also matches the filter ``wide``."""
+    # ``matches`` lets a "*" stand for a ">", which is more than one token.
+    return matches(wide, narrow) and (wide.endswith(">") or not narrow.endswith(">"))
 
 
 def token_subject(name: str) -> str:

@@ -98,7 +98,8 @@ class RefWithin(Ref):
     @property
     def alone(self) -> Ref:
         """The reference that the same bytes have as a separate object."""
-        return Ref(name=f"sha256-{self.sha256}", size=self.size, sha256=self.sha256, media_type=self.media_type)
+        name = f"sha256-{self.sha256}"
+        return Ref(bucket=self.bucket, name=name, size=self.size, sha256=self.sha256, media_type=self.media_type)
 
 
 def bucket_of(edge: str) -> str:

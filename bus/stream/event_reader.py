@@ -45,7 +45,9 @@ IDLE_S = 3.0
 log = logging.getLogger(__name__)
 
 
-async def read_event(message: Msg, metadata: MessageMetadata, checks: ForeignChecks | None) -> Stored:
+async def read_event(
+    connection: BrokerConnection, message: Msg, metadata: MessageMetadata, checks: ForeignChecks | None
+) -> Stored:
     """Return the event in a message of the event stream.
 
     Raises:
@@ -53,7 +55,7 @@ async def read_event(message: Msg, metadata: MessageMetadata, checks: ForeignChe
     """
     if is_broker_reply(message):
         raise MalformedEventError("the broker wrote it here as a reply to a request")
-    event = parse_event(message.data)
+    event = connection.private_fields.decrypt(parse_event(message.data))
     if event_subject(event.data) != message.subject:
         raise MalformedEventError(f"an event of {event_subject(event.data)} on {message.subject}")
     stored = Stored(metadata.sequence, metadata.time, event)
@@ -139,7 +141,7 @@ class EventReader:
             await self._recover(metadata.sequence)
             return None
         try:
-            stored = await read_event(message, metadata, self._checks)
+            stored = await read_event(self._connection, message, metadata, self._checks)
         except MalformedEventError as error:
             await send_to_dlq(self._connection, metadata.sequence, message.subject, error.message, message.data)
             stored = None
@@ -224,7 +226,7 @@ class EventReader:
                 await erased_sequences(self._connection)
                 self._report_missing(sequence)
             elif any(matches(filter_, message.subject or "") for filter_ in self._filters):
-                stored = event_in(message)
+                stored = event_in(self._connection, message)
                 if stored and (self._checks is None or await self._checks.is_possible(stored)):
                     self._recovered.append(stored)
             self._last = sequence

@@ -121,7 +121,8 @@ class _HistoryBefore:
         return await self.checks.find_before(subject, self.sequence)
 
     async def newest(self, filter: str) -> Stored | None:
-        stored = event_in(await self.checks.connection.last_message(EVENT_STREAM, filter))
+        connection = self.checks.connection
+        stored = event_in(connection, await connection.last_message(EVENT_STREAM, filter))
         # A foreign event may be impossible itself, and its check could need the verdict that is being made.
         return None if stored is None or stored.event.is_foreign else stored
 

@@ -65,7 +65,7 @@ class Publisher:
             ConflictingEventError: the subject has an event with other data.
             MalformedEventError: the event is larger than the stream accepts.
         """
-        return await self._publish_one(_outgoing(event))
+        return await self._publish_one(self._outgoing(event))
 
     async def publish_all(self, events: Sequence[Event]) -> list[Published | ConflictingEventError]:
         """Write many events at once.
@@ -76,7 +76,7 @@ class Publisher:
             PermissionDeniedError: the broker does not allow this login to publish one of the events.
             MalformedEventError: an event is larger than the stream accepts. None was written.
         """
-        outgoing = [_outgoing(event) for event in events]
+        outgoing = [self._outgoing(event) for event in events]
         results: list[Published | ConflictingEventError] = []
         for start in range(0, len(outgoing), WINDOW):
             if start:
@@ -92,6 +92,10 @@ class Publisher:
                 except ConflictingEventError as error:
                     results.append(error)
         return results
+
+    def _outgoing(self, event: Event) -> _Outgoing:
+        body = message_body(self._connection.private_fields.encrypt(event))
+        return _Outgoing(event, event_subject(event.data), body)
 
     async def _attempt(self, window: Sequence[_Outgoing]) -> list[PublishAck | None]:
         """Send a window of events and return their acknowledgements in order.
@@ -170,10 +174,6 @@ class Publisher:
 
         with self._connection.stalled_writes.writing() as count_as_failing:
             return await self._connection.persist(partial(attempt, count_as_failing))
-
-
-def _outgoing(event: Event) -> _Outgoing:
-    return _Outgoing(event, event_subject(event.data), message_body(event))
 
 
 def _message(item: _Outgoing) -> Publication:

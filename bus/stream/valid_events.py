@@ -36,7 +36,7 @@ async def find_event(
     stored = read_stored(connection, EVENT_STREAM, subject, batch=_MESSAGES_PER_READ)
     async with contextlib.aclosing(stored) as messages:
         async for message in messages:
-            event = _parsed(message.data, subject)
+            event = _parsed(connection, message.data, subject)
             if event is None or await is_broker_reply_at(connection, EVENT_STREAM, message.sequence):
                 continue
             candidate = Stored(message.sequence, message.time, event)
@@ -45,18 +45,18 @@ async def find_event(
     return None, last.seq
 
 
-def event_in(message: RawStreamMsg | None) -> Stored | None:
+def event_in(connection: BrokerConnection, message: RawStreamMsg | None) -> Stored | None:
     """Return the event in a message from the stream's leader; ``None`` if it is invalid or a reply of the broker."""
     if message is None or message.seq is None or message.time is None or is_broker_reply(message):
         return None
-    event = _parsed(message.data or b"", message.subject or "")
+    event = _parsed(connection, message.data or b"", message.subject or "")
     return None if event is None else Stored(message.seq, message.time, event)
 
 
-def _parsed(body: bytes, subject: str) -> Event | None:
+def _parsed(connection: BrokerConnection, body: bytes, subject: str) -> Event | None:
     """Return the event in a stored message; ``None`` if it is malformed or on another event's subject."""
     try:
-        event = parse_event(body)
+        event = connection.private_fields.decrypt(parse_event(body))
     except MalformedEventError:
         return None
     return event if event_subject(event.data) == subject else None

@@ -155,7 +155,8 @@ class PullConsumer:
         """Parse a message for the worker. Send a malformed one to the DLQ, and return None for it."""
         metadata = metadata_of(message)
         try:
-            return EventDelivery(await read_event(message, metadata, self._checks), metadata.delivered, message, self)
+            stored = await read_event(self.connection, message, metadata, self._checks)
+            return EventDelivery(stored, metadata.delivered, message, self)
         except MalformedEventError as error:
             await self.send_to_dlq(message, error.message, malformed=True)
             return None

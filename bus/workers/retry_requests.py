@@ -207,7 +207,7 @@ async def read_event_at(connection: BrokerConnection, sequence: int) -> Stored |
     message = await connection.message_at(EVENT_STREAM, sequence)
     if message is None:
         return "the event is no longer in the stream"
-    return event_in(message) or "the event is not valid"
+    return event_in(connection, message) or "the event is not valid"
 
 
 async def _request_retry(connection: BrokerConnection, dead_letter: DeadLetter, consumer: str) -> bool:

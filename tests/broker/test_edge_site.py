@@ -27,9 +27,9 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.agents.runtime.connection import InstanceInfo
 from fedbus.agents.runtime.location import EDGE_FILE
+from fedbus.bus.broker.accounts import new_passwords
 from fedbus.bus.broker.cluster import free_ports
 from fedbus.bus.broker.leaf import hub_url
-from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.broker.settings import inbox_prefix
 from fedbus.bus.client import Bus

@@ -19,7 +19,7 @@ from typer.testing import CliRunner
 from fedbus.agents.core.schemas.events import Heartbeat, ImagesLabelled, RoundStarted, RunFinished
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.runtime.connection import InstanceInfo
-from fedbus.bus.broker.permissions import new_passwords
+from fedbus.bus.broker.accounts import new_passwords
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.values import Ref

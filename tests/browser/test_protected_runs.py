@@ -15,8 +15,8 @@ import pytest_asyncio
 from playwright.async_api import Browser, BrowserContext, Page, WebSocket, expect
 
 from fedbus.agents.core.client_protocol.frames import parse_whole
-from fedbus.agents.core.privacy.masks import blank_metrics
 from fedbus.agents.core.schemas.events import ModelPublished, RoundStarted, RunFinished, UpdateSubmitted
+from fedbus.agents.core.schemas.results import blank_metrics
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.helper.folder import HelperFolder
 from fedbus.agents.helper.service import Helper

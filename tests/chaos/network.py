@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from fedbus.agents.runtime.connection import InstanceInfo
-from fedbus.bus.broker.permissions import new_passwords
+from fedbus.bus.broker.accounts import new_passwords
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus

@@ -10,8 +10,8 @@ from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from fedbus.bus.broker.accounts import new_passwords
 from fedbus.bus.broker.cluster import EmbeddedCluster, choose_members, store_of
-from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background

@@ -5,7 +5,6 @@ from __future__ import annotations
 import random
 from typing import Any
 
-from fedbus.agents.core.privacy.masks import blank_metrics
 from fedbus.agents.core.rounds.helper_rules import statement_for
 from fedbus.agents.core.rounds.submissions import attempt_of
 from fedbus.agents.core.schemas.events import (
@@ -23,7 +22,7 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.protection import ProtectionSpec, RoundPrivacy, RoundProtection, SignedStatement
 from fedbus.agents.core.schemas.real_users import EXCUSED, PROBLEMS
-from fedbus.agents.core.schemas.results import DroppedImage, Halves, Score, UnseenCounts
+from fedbus.agents.core.schemas.results import DroppedImage, Halves, Score, UnseenCounts, blank_metrics
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec, LabellingSpec
 from fedbus.agents.core.views.run import RunView
 from fedbus.bus.recording.files import load_recording

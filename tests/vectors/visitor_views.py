@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from fedbus.agents.core.privacy.masks import blank_metrics
 from fedbus.agents.core.rounds.helper_rules import statement_for
 from fedbus.agents.core.schemas.events import HelperJoined, MasksSummed, RoundFailed, RoundStarted, SealsChecked
 from fedbus.agents.core.schemas.protection import ProtectionSpec, RoundPrivacy, RoundProtection, SignedStatement
-from fedbus.agents.core.schemas.results import LARGEST_COUNT
+from fedbus.agents.core.schemas.results import LARGEST_COUNT, blank_metrics
 from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND, VisitorSpec, place_name
 from fedbus.agents.core.views.run import RunView
 from fedbus.bus.schemas.values import Ref

@@ -12,11 +12,11 @@ from numpy.typing import NDArray
 from fedbus.agents.core.learning.encodings import REPORT_LENGTH, encode_update, update_norm
 from fedbus.agents.core.learning.task import TaskProgress, TaskResult, encode_upload
 from fedbus.agents.core.privacy.client_rules import ProtectionRefusedError
-from fedbus.agents.core.privacy.masks import LARGEST_REPORTED_LOSS, SEED_BYTES, add_masks, blank_metrics, to_integers
+from fedbus.agents.core.privacy.masks import LARGEST_REPORTED_LOSS, SEED_BYTES, add_masks, to_integers
 from fedbus.agents.core.privacy.seals import SealContext, seal
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.protection import Statement, TaskProtection
-from fedbus.agents.core.schemas.results import UpdateMetrics
+from fedbus.agents.core.schemas.results import UpdateMetrics, blank_metrics
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.errors import FedbusError
 

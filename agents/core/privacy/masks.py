@@ -19,7 +19,6 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.encodings import REPORT_LENGTH, update_norm
 from fedbus.agents.core.learning.limits import FRACTION_BITS, NonFiniteUpdateError, clip_factor
-from fedbus.agents.core.schemas.results import Platform, UpdateMetrics
 
 SEED_BYTES = 32
 MAX_PARAMETERS = 32_000_000
@@ -56,11 +55,6 @@ class UserReport(NamedTuple):
     unclipped: float
     accuracy: float
     loss: float
-
-
-def blank_metrics(platform: Platform | None) -> UpdateMetrics:
-    """Return the metrics of a masked update, which say nothing about its examples."""
-    return UpdateMetrics(predictions=(), examples=1, mismatched_images=0, trained_images=0, platform=platform)
 
 
 def to_integers(delta: NDArray[np.float32], clip_norm: float, accuracy: float, loss: float) -> Integers:

@@ -69,13 +69,14 @@ class RoundAggregation:
 
     Attributes:
         state: which updates count, and when the round closes.
+        config: the settings of the run.
     """
 
     def __init__(self, started: RunStarted, number: int) -> None:
         self.state = round_state(started, number, rejects_outliers=rejects_outliers(started.config))
         self.state.is_simulated = started.simulated is not None
         self._started = started
-        self._config = started.config
+        self.config = started.config
         self._sum: RoundSum | None = None
         self._failure: RoundError | None = None
         """An error that ends the round for good."""
@@ -84,7 +85,7 @@ class RoundAggregation:
     def sum(self) -> RoundSum:
         """The updates that were added. It is created on first use, so that mere readers of events load no strategy."""
         if self._sum is None:
-            self._sum = protection_of(self._config).new_sum(self._started, self.state, self._strategy_or_error)
+            self._sum = protection_of(self.config).new_sum(self._started, self.state, self._strategy_or_error)
         return self._sum
 
     def fold(self, stored: Stored) -> PendingUpdate | Rejection | None:
@@ -128,7 +129,7 @@ class RoundAggregation:
     @property
     def encoding(self) -> str:
         """The encoding of the round's updates."""
-        return self._config.encoding
+        return self.config.encoding
 
     def fail(self, error: RoundError) -> None:
         """Record why the round can have no model. ``decide`` then returns ``round.failed``."""
@@ -176,7 +177,7 @@ class RoundAggregation:
 
         In an asynchronous run, ``made`` needs them to correct the running statistics of batch normalisation.
         """
-        if not self._started.batch_norms or self._config.asynchronous is None:
+        if not self._started.batch_norms or self.config.asynchronous is None:
             return {}
         base = self.required_plan().base_model
         counted = self.state.accepted().values()
@@ -219,7 +220,7 @@ class RoundAggregation:
                 strategy.
             StrategyBrokenError: the strategy failed.
         """
-        name = self._config.strategy
+        name = self.config.strategy
         number = round_since_origin(self._started, self.state.round)
         if isinstance(self.sum, IntegerSum):
             # These updates are exact statistics of the examples. The model is solved from them, without a step.
@@ -234,7 +235,7 @@ class RoundAggregation:
             parent,
             before,
             new,
-            users=self._config.users,
+            users=self.config.users,
             learning_rate=self.required_plan().learning_rate,
             batch_norms=self._started.batch_norms,
             earlier=list(zip(earlier, self.earlier_models.values(), strict=True)),
@@ -263,11 +264,11 @@ class RoundAggregation:
             model=model,
             parent=plan.base_model,
             inputs_digest=state.inputs_digest(),
-            strategy=self._config.strategy,
+            strategy=self.config.strategy,
             updates=len(state.counted),
             examples=sum(pending.update.metrics.examples for pending in state.counted.values()),
             server_state=server_state,
-            clip_norm=self.sum.limit.norm if self._config.clip_to_median is not None else None,
+            clip_norm=self.sum.limit.norm if self.config.clip_to_median is not None else None,
             privacy=self.sum.privacy,
             negative_variances=negative_variances,
             fit=fit,
@@ -317,7 +318,7 @@ class RoundAggregation:
     def _strategy_or_error(self) -> AnyStrategy | FedbusError:
         """The run's strategy with its wrappers for batch normalisation and simulated attacks, or why there is none."""
         try:
-            strategy = create_strategy(self._config.strategy, self._config.strategy_settings)
+            strategy = create_strategy(self.config.strategy, self.config.strategy_settings)
             strategy = averaging_statistics(strategy, self._started.batch_norms)
             return under_attack(strategy, self._started, self.state.round)
         except FedbusError as error:

@@ -33,12 +33,14 @@ from fedbus.agents.core.schemas.results import (
     UnseenCounts,
     UpdateMetrics,
     UploadTimings,
+    blank_metrics,
 )
 from fedbus.agents.core.schemas.run_config import MAX_LABEL_MODEL, CriterionText, RunConfig
 from fedbus.agents.core.schemas.run_dataset import Findings, PartitionName, RunDataset
 from fedbus.agents.core.schemas.site_limits import MAX_SITES
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.schemas.audit import Person
+from fedbus.bus.schemas.buckets import UPDATES
 from fedbus.bus.schemas.payload import (
     BULK,
     EDGE,
@@ -230,6 +232,10 @@ class UserJoined(Payload):
         words = PROBLEMS[self.problem]
         return f"{words} ({self.column!r})" if self.column else words
 
+    def public(self) -> Self:
+        """Keep only whether the user takes part."""
+        return type(self)(run=self.run, user=self.user, attempt=self.attempt, problem=self.problem)
+
 
 class HelperJoined(Payload):
     """A helper of a protected run has signed its promise. No round is planned before all helpers have joined."""
@@ -393,6 +399,12 @@ class UpdateSubmitted(UserPayload):
     def client_kind(self) -> EngineKind:
         """Kind of the client. Recordings without ``metrics.platform`` have it only in the name of the engine."""
         return self.metrics.platform or kind_of(self.engine)
+
+    def public(self) -> Self:
+        """Make the update of a site or visitor look like a masked one."""
+        if self.update.bucket != UPDATES:
+            return self
+        return self.model_copy(update={"metrics": blank_metrics(self.metrics.platform), "norm": None, "times": None})
 
 
 RejectionCode = Literal[
@@ -579,6 +591,11 @@ class UserEvaluated(UserPayload):
     sums: Annotated[Ref | None, Document(UserSums)] = optional(None, "JSON object (UserSums): what the evaluator pools")
     problem: Problem | None = optional(None, "why there are no scores")
     description: RowsDescription | None = optional(None, "only for the last model of a fit without masks: its rows")
+
+    def public(self) -> Self:
+        """Keep only that the user has answered, and the reference that garbage collection needs."""
+        public = {name: getattr(self, name) for name in ("run", "round", "user", "model", "sums", "problem")}
+        return type(self)(**public)
 
 
 class SiteEvaluation(Frozen):
@@ -788,6 +805,7 @@ class SitesSeen(Live):
 
     TYPE = "sites"
     PUBLISHERS = (GATEWAY,)
+    SUBSCRIBERS = (GATEWAY,)
     sites: Annotated[tuple[SiteState, ...], Field(max_length=MAX_SITES)] = Field(description="sites with a valid token")
     seats: tuple[TakenSeat, ...] = optional((), "the processes of sites that are connected to this gateway")
 

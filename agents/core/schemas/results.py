@@ -67,6 +67,11 @@ class UpdateMetrics(Frozen):
     corrected: Count = optional(0, "those of them whose prediction was wrong; also a total, so nothing counts twice")
 
 
+def blank_metrics(platform: Platform | None) -> UpdateMetrics:
+    """Return metrics that say nothing about a user's examples, such as those of a masked update."""
+    return UpdateMetrics(predictions=(), examples=1, mismatched_images=0, trained_images=0, platform=platform)
+
+
 class UploadTimings(Frozen):
     """Milestones of a task at the gateway, in seconds since the gateway gave the task to the client.
 

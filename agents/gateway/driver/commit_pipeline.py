@@ -12,11 +12,13 @@ import logging
 import time
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
 from fedbus.agents.core.client_protocol.effects import CommitUpdate
 from fedbus.agents.core.client_protocol.upload_rules import CheckedUpload, validate_upload, wrong_digest
 from fedbus.agents.core.rounds.update_checks import UpdateRefusedError
+from fedbus.agents.core.schemas.storage import bucket_of_updates
 from fedbus.agents.gateway.driver.spool import MAX_IN_MEMORY, Spool
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError, ObjectCorruptError
@@ -41,6 +43,10 @@ class _Commit:
     @property
     def size(self) -> int:
         return self.effect.upload.progress.size
+
+    @property
+    def bucket(self) -> str:
+        return bucket_of_updates(self.effect.expected.config)
 
 
 _Stage = Callable[[Sequence[_Commit]], Coroutine[Any, Any, None]]
@@ -133,7 +139,8 @@ class CommitPipeline:
             if batch[0].size > SHORT_BYTES:
                 await self._store_large(batch[0])
             else:
-                await self._store_small(batch)
+                for bucket in dict.fromkeys(commit.bucket for commit in batch):
+                    await self._store_small([commit for commit in batch if commit.bucket == bucket], bucket)
         except Exception as error:
             self._fail(batch, error)
             return
@@ -144,11 +151,11 @@ class CommitPipeline:
             else:
                 self._add(self._publish, commit)
 
-    async def _store_small(self, batch: Sequence[_Commit]) -> None:
+    async def _store_small(self, batch: Sequence[_Commit], bucket: str) -> None:
         """Store the updates together in shared objects."""
         # Each state is a separate object, because clients download it by its digest.
         states = [bytes(commit.checked.state) for commit in batch if commit.checked.state is not None]
-        state_refs = iter(await self._bus.objects.put_all(states))
+        state_refs = iter(await self._bus.objects.put_all(states, bucket=bucket))
         contents = [bytes(commit.checked.update) for commit in batch]
         digests = []
         for commit, content in zip(batch, contents, strict=True):
@@ -157,7 +164,7 @@ class CommitPipeline:
             else:
                 # The announced digest covers update and state together, so the update alone needs a new one.
                 digests.append(hashlib.sha256(content).hexdigest())
-        update_refs = await self._bus.objects.put_parts(contents, digests=digests)
+        update_refs = await self._bus.objects.put_parts(contents, digests=digests, bucket=bucket)
         for commit, ref in zip(batch, update_refs, strict=True):
             commit.update = ref
             if commit.checked.state is not None:
@@ -165,15 +172,15 @@ class CommitPipeline:
 
     async def _store_large(self, commit: _Commit) -> None:
         """Store one update as its own object. With a wrong digest, ``commit.update`` stays None."""
-        objects = self._bus.objects
+        put = partial(self._bus.objects.put, bucket=commit.bucket)
         upload = commit.effect.upload
         if commit.checked.state is None:
             with contextlib.suppress(ObjectCorruptError):
                 # ``put_file`` would hash the bytes twice, in case the file changes. A complete upload does not change.
-                commit.update = await objects.put(commit.checked.update, sha256=upload.sha256)
+                commit.update = await put(commit.checked.update, sha256=upload.sha256)
         else:
-            commit.state = await objects.put(commit.checked.state)
-            commit.update = await objects.put(commit.checked.update)
+            commit.state = await put(commit.checked.state)
+            commit.update = await put(commit.checked.update)
 
     async def _publish(self, batch: Sequence[_Commit]) -> None:
         """Publish ``update.submitted`` for each stored update, and report the results to the core."""

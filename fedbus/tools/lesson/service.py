@@ -19,7 +19,7 @@ from fedbus.agents.gateway.service import running_gateway
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.bundled_files import missing_page_hint
 from fedbus.agents.runtime.connection import InstanceInfo
-from fedbus.bus.broker.permissions import new_passwords
+from fedbus.bus.broker.accounts import new_passwords
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import run_until
 from fedbus.bus.process.temporary_folders import temporary_folder

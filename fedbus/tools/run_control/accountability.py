@@ -8,12 +8,15 @@ from __future__ import annotations
 import os
 import pwd
 from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import UTC
 
 from fedbus.agents.core.schemas.events import RunFinished, RunStarted
 from fedbus.bus.broker.audit import AuditTrail
 from fedbus.bus.client import Bus
+from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import stored_events
-from fedbus.bus.schemas.audit import MAX_PERSON, Action, AuditEntry
+from fedbus.bus.schemas.audit import KEPT_ENTRIES, MAX_PERSON, Action, AuditEntry
 from fedbus.bus.schemas.subjects import events_of_type, filter_of
 from fedbus.bus.schemas.tokens import TokenRecord
 from fedbus.tools.run_control.removals import RemovalNote, note_removal
@@ -60,15 +63,59 @@ async def record_deletion(bus: Bus, run: str) -> None:
     await _record_removal(bus, deleted, start.event.id)
 
 
-async def audit_entries(bus: Bus) -> list[AuditEntry]:
-    """Return the whole trail in order of time.
+class TrailIncompleteError(FedbusError):
+    """The broker has lost entries of the audit trail, or all of it. What is left was printed.
+
+    Find out who can reach the broker's store or has the operator's password.
+    A [backup](../operate/maintenance.md#backup) may still have the entries.
+    """
+
+    code = "audit_incomplete"
+
+
+@dataclass(frozen=True)
+class Trail:
+    """The audit trail in order of time.
+
+    Attributes:
+        losses: sentences on entries that the broker should have, but lacks.
+        limits: sentences on entries whose absence may have a harmless reason.
+    """
+
+    entries: list[AuditEntry]
+    losses: list[str]
+    limits: list[str]
+
+
+async def read_audit_trail(bus: Bus) -> Trail:
+    """Return the whole trail, and what it lacks.
 
     Earlier versions stored no entries, so entries are also derived from the tokens and the events of runs. A stored
     entry replaces the derived one with the same ID.
     """
     derived = [*_of_tokens(await bus.tokens.all()), *await _of_runs(bus, "*")]
-    entries = {entry.id: entry for entry in (*derived, *await AuditTrail(bus.connection).entries())}
-    return sorted(entries.values(), key=lambda entry: entry.time)
+    extent = await AuditTrail(bus.connection).extent()
+    stored = await AuditTrail(bus.connection).entries() if extent else []
+    entries = {entry.id: entry for entry in (*derived, *stored)}
+    trail = Trail(sorted(entries.values(), key=lambda entry: entry.time), [], [])
+
+    stored_ids = {entry.id for entry in stored}
+    unrecorded = [entry for entry in derived if entry.sites and entry.token and entry.id not in stored_ids]
+    # Only versions that keep a trail name the person who starts a run.
+    starts = [entry.time for entry in derived if entry.action == "started" and entry.by]
+    if extent is None:
+        (trail.losses if starts else trail.limits).append("the broker has no stream for it")
+        return trail
+    if unrecorded:
+        is_lost = any(start < extent.created for start in starts)
+        begin = f"{extent.created.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
+        sentence = f"it lacks invitations of sites, and has no reads from before {begin}"
+        (trail.losses if is_lost else trail.limits).append(sentence)
+    if extent.removed and extent.has_reached_limit:
+        trail.limits.append(f"it keeps {KEPT_ENTRIES:,} reads of a token and site, and has dropped {extent.removed:,}")
+    elif extent.removed:
+        trail.losses.append(f"{extent.removed:,} of its entries were removed")
+    return trail
 
 
 async def _record_removal(bus: Bus, entry: AuditEntry, anchor: str) -> None:

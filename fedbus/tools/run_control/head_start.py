@@ -22,6 +22,7 @@ from fedbus.agents.core.schemas.class_sums import FirstHead
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.fits import FitProgress
 from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.storage import bucket_of_server_state
 from fedbus.agents.runtime.engines import choose, open_remembering
 from fedbus.artifacts.class_texts import class_texts
 from fedbus.artifacts.manifest import FROM_NAMES_KEY, TOKENIZER, ArtifactManifest, artifact_paths
@@ -52,7 +53,7 @@ async def with_first_head(objects: Objects, started: RunStarted) -> RunStarted:
     return started.model_copy(
         update={
             "base_model": await objects.put(model.tobytes(), media_type=started.base_model.media_type),
-            "server_state": await objects.put(memory.to_bytes()),
+            "server_state": await objects.put(memory.to_bytes(), bucket=bucket_of_server_state(started.config)),
             "head": FirstHead(**memory.counts.model_dump(), **shape._asdict()),
             # This is the number of values that each update of round 1 must have.
             "fit": FitProgress(sums=sums_in_update(started.config, shape)),

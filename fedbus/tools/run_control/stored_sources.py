@@ -25,6 +25,7 @@ from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import JSON_TYPE, EventBus, Objects, put_document
 from fedbus.bus.objects.store import SHORT_BYTES
 from fedbus.bus.process.temporary_folders import temporary_folder
+from fedbus.bus.schemas.buckets import HELD_OUT
 from fedbus.bus.schemas.invitations import holder_of
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Ref
@@ -106,7 +107,8 @@ async def _put_site_sources(bus: EventBus, config: RunConfig, sources: SiteSourc
 async def _put_labelled(bus: EventBus, dataset: Dataset | None) -> Ref | None:
     if dataset is None:
         return None
-    return await bus.objects.put(encode_examples(dataset.examples, dataset.labels), media_type=MEDIA_TYPE)
+    content = encode_examples(dataset.examples, dataset.labels)
+    return await bus.objects.put(content, media_type=MEDIA_TYPE, bucket=HELD_OUT)
 
 
 async def _find_objects(bus: EventBus, config: RunConfig, sources: RunObjects) -> StoredSources:
@@ -289,7 +291,6 @@ async def _put_photos(bus: EventBus, read: ReadData) -> Sequence[Ref | None]:
             true_labels=tuple(map(labels.get, indices)),
             reviewed=tuple(position for position, index in enumerate(indices) if index in reviewed),
         )
-        # With JSON's media type, every viewer of the run could read the object.
         return await bus.objects.put(photos.model_dump_json().encode())
 
     return await in_parallel(put, read.owned)

@@ -178,7 +178,9 @@ async def _open_visitor_run(bus: EventBus, run: str) -> RunStarted:
 
 async def _keep(bus: EventBus, ref: Ref) -> None:
     """Store an object again. It then counts as new, so no garbage collection deletes it before the round is planned."""
-    await bus.objects.put(await bus.objects.get(ref), media_type=ref.media_type)
+    # An upgrade may have moved it out of the bucket that the reference names.
+    stored = await bus.objects.info(ref.name) or ref
+    await bus.objects.put(await bus.objects.get(ref), media_type=ref.media_type, bucket=stored.bucket)
 
 
 async def _keep_sums(bus: EventBus, started: RunStarted, number: int) -> None:

@@ -13,8 +13,8 @@ from fedbus.agents.runtime.connection import InstanceInfo
 from fedbus.agents.runtime.environment_checks import check_environment
 from fedbus.agents.runtime.location import read_edge
 from fedbus.agents.runtime.settings import SiteSettings, variable
+from fedbus.bus.broker.accounts import new_passwords
 from fedbus.bus.broker.leaf import hub_urls
-from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background

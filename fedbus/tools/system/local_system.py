@@ -23,10 +23,9 @@ from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.connection import GATEWAY_FILE, HELPERS, InstanceInfo
 from fedbus.agents.runtime.environment_checks import check_environment
 from fedbus.agents.runtime.settings import MetricsSettings
+from fedbus.bus.broker.accounts import new_passwords
 from fedbus.bus.broker.free_port import check_port_free
 from fedbus.bus.broker.leaf import hub_url
-from fedbus.bus.broker.permissions import new_passwords
-from fedbus.bus.broker.stream_setup import update_streams
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.installation import import_package
 from fedbus.bus.process.tasks import background
@@ -36,6 +35,7 @@ from fedbus.tools.system.brokers import running_brokers
 from fedbus.tools.system.client_mix import ClientMix
 from fedbus.tools.system.launching import OWN, launcher
 from fedbus.tools.system.local_clients import client_commands
+from fedbus.tools.system.private_objects import upgrade_broker
 from fedbus.tools.system.processes import Command, Supervisor, supervisor
 from fedbus.tools.system.settings import TRACE_EXTRA, TRACE_SENDER, TraceSettings
 
@@ -186,19 +186,20 @@ def metrics_host() -> str:
     return MetricsSettings().host
 
 
-async def make_streams(connection: InstanceInfo, *, replicas: int | None = None) -> None:
+async def make_streams(connection: InstanceInfo, *, replicas: int | None = None, has_new_agents: bool = False) -> None:
     """Create the broker's streams by connecting as operator. Agents may not create them, and wait until they exist.
 
     Args:
         connection: how to reach the broker.
         replicas: number of brokers that store each stream. ``FEDBUS_REPLICAS`` overrides it.
+        has_new_agents: as for ``upgrade_broker``.
 
     Raises:
         BrokerUnavailableError: the broker did not answer within ``BROKER_READY_S``.
     """
     settings = connection.settings()
     settings = settings.model_copy(update={"replicas": settings.replicas or replicas})
-    await update_streams(settings, wait_s=BROKER_READY_S)
+    await upgrade_broker(settings, wait_s=BROKER_READY_S, has_new_agents=has_new_agents)
 
 
 @contextlib.asynccontextmanager
@@ -263,7 +264,7 @@ async def running_system(
                 hint = f"choose another --metrics-port; it needs {len(names)} free ports in a row"
                 check_port_free(metrics_host(), metrics_port + index, hint=hint)
         connection = InstanceInfo(nats_url=nats_url, passwords=passwords, join_token=join_token)
-        await make_streams(connection, replicas=cluster if cluster > 1 else None)
+        await make_streams(connection, replicas=cluster if cluster > 1 else None, has_new_agents=True)
         async with supervisor(children) as processes:
             system = System(connection, processes, store, logs, environment, metrics_port, names)
             # Start in reverse order: the gateway is the last of ``AGENTS``, and clients wait for it.

@@ -17,7 +17,7 @@ from nats.aio.client import Client
 from nats.js import JetStreamContext
 
 from fedbus.agents.core.schemas.events import RoundFailed
-from fedbus.bus.broker.permissions import new_passwords
+from fedbus.bus.broker.accounts import new_passwords
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server, find_nats_server
 from fedbus.bus.client import Bus
 from fedbus.bus.objects.bucket import meta_subject

@@ -7,7 +7,8 @@ from typing import Annotated, Any
 
 import pytest
 
-from fedbus.bus.broker.permissions import new_passwords, writable_subjects
+from fedbus.bus.broker.accounts import new_passwords
+from fedbus.bus.broker.permissions import writable_subjects
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.errors import FedbusError, MalformedEventError, PermissionDeniedError

@@ -12,7 +12,8 @@ from nats.aio.client import Client
 from pydantic import SecretStr
 
 from fedbus.agents.core.schemas.events import ROLES, Heartbeat, ImagesLabelled, Progress, RoundStarted
-from fedbus.bus.broker.permissions import new_passwords, numbered_consumers
+from fedbus.bus.broker.accounts import new_passwords
+from fedbus.bus.broker.permissions import numbered_consumers
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.broker.settings import BusSettings, inbox_prefix
 from fedbus.bus.broker.topology import STREAMS

@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from fedbus.agents.core.schemas.events import RoundStarted
-from fedbus.bus.broker.permissions import READER_CONSUMERS, denied_subjects, new_passwords, writable_subjects
+from fedbus.bus.broker.accounts import new_passwords
+from fedbus.bus.broker.permissions import READER_CONSUMERS, denied_subjects, writable_subjects
 from fedbus.bus.broker.reader_consumers import TooManyReadersError
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus

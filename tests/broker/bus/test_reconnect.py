@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from fedbus.bus.broker import connect
-from fedbus.bus.broker.permissions import new_passwords
+from fedbus.bus.broker.accounts import new_passwords
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus

@@ -17,7 +17,7 @@ from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.topology import MARK, STREAMS
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import BrokerUnavailableError, FedbusError, JetStreamMissingError, NoStreamsError
-from fedbus.tools.cli.server.nats_config import ACCOUNT_CONFIG, write_logins
+from fedbus.tools.system.own_server import ACCOUNT_CONFIG, write_logins
 from tests.broker.bus.conftest import any_server, nats_client
 
 # Descriptions from versions that set no mark in the metadata. Their stores are still in use.

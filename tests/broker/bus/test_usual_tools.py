@@ -13,7 +13,7 @@ import pytest_asyncio
 from nats.aio.client import Client
 from pydantic import SecretStr
 
-from fedbus.bus.broker.permissions import authorization, new_passwords
+from fedbus.bus.broker.accounts import authorization, new_passwords
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.topology import EVENT_STREAM, STREAMS

@@ -28,7 +28,6 @@ from fedbus.agents.core.client_protocol.messages import Ready
 from fedbus.agents.core.learning.task import TaskProgress
 from fedbus.agents.core.privacy.client_rules import ClientPolicy
 from fedbus.agents.core.privacy.client_uploads import TaskUpload, masked_bytes
-from fedbus.agents.core.privacy.masks import blank_metrics
 from fedbus.agents.core.schemas.events import (
     ModelPublished,
     RoundFailed,
@@ -39,6 +38,7 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
     UpdateSubmitted,
 )
+from fedbus.agents.core.schemas.results import blank_metrics
 from fedbus.agents.gateway.service import running_gateway
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.helper.folder import HelperFolder

@@ -14,7 +14,7 @@ from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, RunStar
 from fedbus.agents.gateway.service import running_gateway
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.transport.request_body import MAX_BODY
-from fedbus.bus.broker.permissions import new_passwords
+from fedbus.bus.broker.accounts import new_passwords
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus

@@ -40,7 +40,7 @@ from fedbus.bus.schemas.tokens import new_token
 from fedbus.tools.analysis.what_if import OtherAggregation, WhatIf
 from fedbus.tools.cli.main import app
 from fedbus.tools.cli.watching.event_lines import log_line
-from fedbus.tools.run_control.accountability import audit_entries
+from fedbus.tools.run_control.accountability import read_audit_trail
 from fedbus.tools.run_control.from_run import successor_of
 from fedbus.tools.run_control.parsing import RunFileError
 from fedbus.tools.run_control.run_commands import RoundRefusedError, cancel_run
@@ -223,7 +223,7 @@ async def test_only_an_administrator_takes_out_a_round_and_going_back_restores_i
     await shop.answer("cy")
 
     assert (await site.model_when(lambda model: model.round == 6)).answers == 6
-    undone = [entry for entry in await audit_entries(shop.bus) if entry.by.startswith("the admin token")]
+    undone = [entry for entry in (await read_audit_trail(shop.bus)).entries if entry.by.startswith("the admin token")]
     assert [entry.detail for entry in undone] == ["took out round 1, round 2", "went back to round 2"]
     await replayed(site, path := tmp_path / "run.jsonl", "all")
     assert all(row.loss == row.recorded_loss for row in WhatIf(load_recording(path)).by_round(OtherAggregation()))

@@ -17,8 +17,8 @@ from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime import process as shell
 from fedbus.bus.broker.server import STOP_S, find_nats_server
 from fedbus.bus.schemas.payload import EDGE
-from fedbus.tools.cli.server.nats_config import CONFIG, write_logins
 from fedbus.tools.system import AGENTS, processes
+from fedbus.tools.system.own_server import CONFIG, write_logins
 
 ROOT = Path(__file__).parents[3]
 COMPOSE: dict[str, Any] = yaml.safe_load((ROOT / "compose.yaml").read_text())

@@ -69,7 +69,7 @@ class DryRun(Driver):
         self.spec = spec
         return _reference(memoryview(spec.model_dump_json().encode()), JSON_TYPE)
 
-    async def store_result(self, result: Frozen) -> Ref:
+    async def store_result(self, result: Frozen, bucket: str) -> Ref:
         """Keep a fit's result in ``result``, and return the reference that it would have."""
         self.result = result
         return _reference(memoryview(result.model_dump_json().encode()), JSON_TYPE)
@@ -94,7 +94,7 @@ class DryRun(Driver):
             return False
         return recorded == made
 
-    async def store(self, content: NDArray[np.float32] | bytes, media_type: str) -> Ref:
+    async def store(self, content: NDArray[np.float32] | bytes, media_type: str, bucket: str) -> Ref:
         """Return the reference that a model or a server state would have."""
         return await self._compute(_reference, bytes_of(content), media_type)
 

@@ -7,10 +7,14 @@ from collections.abc import Iterable, Iterator
 from datetime import UTC
 from itertools import groupby
 
+import typer
+
 from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.bus.process.logs import escaped
 from fedbus.bus.schemas.audit import Action, AuditEntry
 from fedbus.tools.cli.shared.bus_commands import connected, warn_of_restore
-from fedbus.tools.run_control.accountability import audit_entries
+from fedbus.tools.cli.shared.console import print_notice
+from fedbus.tools.run_control.accountability import Trail, TrailIncompleteError, read_audit_trail
 
 _SENTENCES: dict[Action, str] = {
     "invited": "{by} invited {detail} (token {token})",
@@ -26,21 +30,34 @@ _SENTENCES: dict[Action, str] = {
 """The sentence for each action. ``by`` is who acted, ``token`` a token's id, and ``detail`` the action's object."""
 
 
-def read_trail(site: str) -> list[str]:
-    """Return the lines about one site, or about all sites if ``site`` is empty."""
-    return list(_lines(asyncio.run(_entries(site))))
+def print_trail(site: str) -> None:
+    """Print the lines about one site, or about all sites if ``site`` is empty, and then what the trail lacks.
 
-
-async def _entries(site: str) -> list[AuditEntry]:
-    """Read the coordinator's audit trail: the entries about one site, or all entries if ``site`` is empty."""
-    async with connected("cli", writes=True) as bus:
-        entries = list(await audit_entries(bus))
-        await warn_of_restore(bus)
-    if site:
-        entries = [entry for entry in entries if site in entry.sites]
+    Raises:
+        TrailIncompleteError: the broker has lost entries.
+    """
+    trail = asyncio.run(_read())
+    entries = [entry for entry in trail.entries if not site or site in entry.sites]
+    for line in _lines(entries):
+        typer.echo(escaped(line))
+    for limit in trail.limits:
+        print_notice(f"The audit trail is not complete: {limit}.")
+    if trail.losses:
+        raise TrailIncompleteError(
+            f"the audit trail is not complete: {'; '.join(trail.losses)}",
+            hint="find out who can reach the broker's store or has the operator's password, and look at your backups",
+        )
     if site and not entries:
         raise WrongUsageError(f"there has never been a site {site!r}", hint="fedbus site list")
-    return entries
+    if not entries:
+        typer.echo("nothing has happened yet")
+
+
+async def _read() -> Trail:
+    # Without `writes`, a missing trail is not replaced by an empty one.
+    async with connected("cli") as bus:
+        await warn_of_restore(bus)
+        return await read_audit_trail(bus)
 
 
 def _lines(entries: Iterable[AuditEntry]) -> Iterator[str]:

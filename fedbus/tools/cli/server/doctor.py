@@ -18,16 +18,19 @@ from rich.markup import escape
 
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
-from fedbus.agents.runtime.connection import BrokerDiscovery
+from fedbus.agents.runtime.connection import DEFAULT_STORE, BrokerDiscovery
 from fedbus.agents.runtime.engines import choose
 from fedbus.artifacts.engines import installed_builds, repair_command
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.missing_packages import install_hint
+from fedbus.bus.broker.accounts import GLOBAL_ACCOUNT
 from fedbus.bus.broker.connection import open_connection
 from fedbus.bus.broker.free_port import check_port_free
-from fedbus.bus.broker.server import find_nats_server
+from fedbus.bus.broker.server import MEMBER_PREFIX, find_nats_server
 from fedbus.bus.broker.server_version import UPGRADE_HINT, check_server_version
-from fedbus.bus.errors import FedbusError, ServerTooOldError
+from fedbus.bus.broker.store_upgrade import has_global_streams
+from fedbus.bus.broker.stream_setup import account_of
+from fedbus.bus.errors import BrokerOutdatedError, FedbusError, ServerTooOldError
 from fedbus.bus.manual import is_checkout
 from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.data.dataset import load_dataset
@@ -93,6 +96,7 @@ def examine() -> Iterator[CheckResult]:
     yield _checked("nats-server", _nats_server)
     if os.environ.get("NATS_URL"):
         yield asyncio.run(_broker())
+    yield from asyncio.run(_accounts())
     dashboard = _checked("built dashboard", check_page)
     # An installed fedbus includes the dashboard, and cannot build it.
     if is_checkout():
@@ -135,6 +139,24 @@ async def _broker() -> CheckResult:
             return CheckResult(name, True, f"nats-server {link.server_version} at {link.settings.shown_address}")
     except FedbusError as error:
         return CheckResult(name, False, error.message, error.hint, needed=isinstance(error, ServerTooOldError))
+
+
+async def _accounts() -> list[CheckResult]:
+    """Check that no login can destroy data: at the running broker, or else in this folder's store of a cluster."""
+    name = "accounts of the broker"
+    advice = 'see "Accounts" in docs/operate/upgrading.md'
+    shared = CheckResult(name, False, "all logins share one, so a hostile login can destroy data", advice, needed=False)
+    settings = BrokerDiscovery(OPERATOR).settings
+    if settings().user != OPERATOR:
+        return []
+    try:
+        async with open_connection(settings, name="doctor", wait_s=BROKER_S, on_waiting=None) as link:
+            account = await account_of(link)
+    except BrokerOutdatedError as error:
+        return [CheckResult(name, False, error.message, error.hint, needed=False)]
+    except FedbusError:
+        return [shared] if any(map(has_global_streams, DEFAULT_STORE.glob(f"nats-{MEMBER_PREFIX}*"))) else []
+    return [shared if account == GLOBAL_ACCOUNT else CheckResult(name, True, "each login has its own")]
 
 
 def _engine() -> str:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated
 
@@ -11,39 +10,23 @@ import typer
 
 from fedbus.agents.core.schemas.events import ROLES
 from fedbus.agents.runtime.connection import use_running_fedbus
-from fedbus.bus.broker.cluster import common_config
-from fedbus.bus.broker.permissions import account, authorization, new_passwords
 from fedbus.bus.broker.settings import REPLICAS
-from fedbus.bus.broker.stream_setup import update_streams
-from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.files import write_private
-from fedbus.bus.process.outputs import check_output
-from fedbus.bus.schemas.payload import GATEWAY
 from fedbus.bus.schemas.subjects import valid_token
-from fedbus.bus.schemas.tokens import own_helpers_token
 from fedbus.data.wording import number_of
 from fedbus.tools.cli.shared.console import console
 from fedbus.tools.run_control.run_lookup import CONNECT_S
-
-CONFIG = "authorization.conf"
-ACCOUNT_CONFIG = "account.conf"
+from fedbus.tools.system.own_server import ACCOUNT_CONFIG, CONFIG, HELPER_FILE, NEXT_CONFIG, write_logins
+from fedbus.tools.system.private_objects import upgrade_broker
 
 NO_FIRST_ACCOUNT = (
     "If there is no accounts block yet, do not add one to a server in use: its other applications would lose their "
     "streams at the next restart. Run a server for fedbus alone instead (fedbus broker)."
 )
 """nats-server (2.15) enables JetStream for applications without an account only as long as no account is configured."""
-HELPER_FILE = "helper.env"
-"""File with the token of the operator's own helper."""
-
-
-class ConfigExistsError(FedbusError):
-    """The folder already contains logins for a nats-server.
-
-    `--force` replaces them; every agent then needs its new password.
-    """
-
-    code = "config_exists"
+ONE_ACCOUNT = (
+    "The logins still share one account, because the server's streams are in it. A hostile login can therefore destroy "
+    'data. To change that, see "Accounts" in docs/operate/upgrading.md, which uses'
+)
 
 
 def nats_config(
@@ -60,9 +43,12 @@ def nats_config(
             "--account", metavar="NAME", help="Write an account of this name, for a server that uses accounts."
         ),
     ] = None,
-    force: Annotated[bool, typer.Option("--force", help="Replace existing logins.")] = False,
+    force: Annotated[bool, typer.Option("--force", help="Replace existing logins, with new passwords.")] = False,
 ) -> None:
-    """Write a login with a random password and permissions for each role, for use with your own nats-server."""
+    """Write a login with a random password and permissions for each role, for use with your own nats-server.
+
+    Repeat it after an upgrade. Without --force, it then updates the permissions and keeps the passwords.
+    """
     if account_name is None:
         write_logins(out, cluster=cluster.split(",") if cluster else (), force=force)
         where = "include it in your server's config"
@@ -79,40 +65,8 @@ def nats_config(
         console.print(NO_FIRST_ACCOUNT, soft_wrap=True)
     console.print(f"{out}/ROLE.env: NATS_USER and NATS_PASSWORD for {', '.join(ROLES)}", soft_wrap=True)
     console.print(f"{out / HELPER_FILE}: the token for fedbus helper --name own", soft_wrap=True)
-
-
-def write_logins(folder: Path, *, cluster: Sequence[str] = (), account_name: str = "", force: bool = False) -> None:
-    """Write a file to include in a server's config, and environment files for each role and for the operator's helper.
-
-    Args:
-        cluster: hosts of the brokers of one cluster. The file then also configures their routes and login.
-        account_name: put the logins into an account of this name, for a server that other applications use too.
-        force: replace existing files.
-
-    Raises:
-        ConfigExistsError: the files exist, and ``force`` is false.
-        OutputTakenError: a file ROLE.env contains more than a login, and ``force`` is false.
-    """
-    config = folder / (ACCOUNT_CONFIG if account_name else CONFIG)
-    if not force:
-        # Either config file has the passwords of the files ROLE.env, so new passwords would break both.
-        for path in (folder / CONFIG, folder / ACCOUNT_CONFIG):
-            if path.exists():
-                hint = "--force replaces it. All agents then need their new passwords"
-                raise ConfigExistsError(f"{path} exists", hint=hint)
-        for role in ROLES:
-            check_output(folder / f"{role}.env", rf"NATS_USER={role}\nNATS_PASSWORD=\S+\n\Z")
-        check_output(folder / HELPER_FILE, r"FEDBUS_HELPER_TOKEN=\S+\n\Z")
-    folder.mkdir(parents=True, exist_ok=True, mode=0o700)
-    passwords = new_passwords()
-    for role, password in passwords.items():
-        write_private(folder / f"{role}.env", f"NATS_USER={role}\nNATS_PASSWORD={password}\n")
-    write_private(folder / HELPER_FILE, f"FEDBUS_HELPER_TOKEN={own_helpers_token(passwords[GATEWAY])}\n")
-    # Write this file last: once it exists, the role files do too.
-    if account_name:
-        write_private(config, account(account_name, passwords))
-    else:
-        write_private(config, authorization(passwords) + (common_config(cluster) if cluster else ""))
+    if (out / NEXT_CONFIG).exists():
+        console.print(f"{ONE_ACCOUNT} {out / NEXT_CONFIG}", soft_wrap=True)
 
 
 def streams(
@@ -133,7 +87,7 @@ def streams(
     load_settings = use_running_fedbus()
     settings = load_settings()
     settings = settings.model_copy(update={"replicas": replicas or settings.replicas})
-    stored_on = asyncio.run(update_streams(settings, wait_s=CONNECT_S))
+    stored_on = asyncio.run(upgrade_broker(settings, wait_s=CONNECT_S, has_new_agents=False))
     console.print(
         f"the streams at {settings.shown_address} are up to date, each on {number_of(stored_on, 'servers')}",
         soft_wrap=True,

@@ -5,7 +5,6 @@ The coordinator's audit trail is stored in the broker. A site reads its own log 
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from pathlib import Path
 from typing import Annotated
 
@@ -32,10 +31,10 @@ def audit(
     if site and out:
         raise typer.BadParameter("SITE is for the coordinator, and --out for a site; give only one")
     folder = out or Path()
-    lines: Iterable[str]
     # A folder with the log of sent messages shows that the command runs at a site. Otherwise, ask the broker.
     if not site and (folder / SENT_LOG).is_file():
-        lines = audit_lines(folder)
+        for line in audit_lines(folder):
+            typer.echo(escaped(line))
     elif out:
         raise typer.BadParameter(f"{out} has no {SENT_LOG}; name the folder of fedbus site join")
     elif not (site or has_server_features()):
@@ -43,8 +42,6 @@ def audit(
     else:
         require_server_features("the coordinator's audit")
         # Imported here, because a site's install has no client for the broker.
-        from fedbus.tools.cli.server.audit_trail import read_trail
+        from fedbus.tools.cli.server.audit_trail import print_trail
 
-        lines = read_trail(site) or ["nothing has happened yet"]
-    for line in lines:
-        typer.echo(escaped(line))
+        print_trail(site)

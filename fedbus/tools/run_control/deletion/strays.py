@@ -28,6 +28,17 @@ _WRITERS = (GATEWAY, AGGREGATOR, EVALUATOR)
 _KEYS_OF_A_SUMMARY = {"version", "data", "min_count"}
 
 
+async def is_summary(objects: ObjectStore, ref: Ref) -> bool:
+    """Recognise a site's summary by its JSON keys."""
+    if ref.media_type != JSON_TYPE or ref.size > MAX_SITE_BYTES:
+        return False
+    try:
+        content = json.loads(await objects.get(ref))
+    except (ObjectMissingError, ObjectCorruptError, ValueError, RecursionError):
+        return False
+    return isinstance(content, dict) and content.keys() >= _KEYS_OF_A_SUMMARY
+
+
 @dataclass
 class Strays:
     """Erases the objects without an event.
@@ -50,21 +61,13 @@ class Strays:
         for ref, upload, stored_at in strays:
             if ref.sha256 in self.summaries_in_use:
                 continue
-            if await self._is_summary(ref) or self._is_due(upload, stored_at):
+            # Summaries never get an event, so there is no need to wait for one.
+            if await is_summary(self.objects, ref) or self._is_due(upload, stored_at):
                 await eraser.erase_object(ref.sha256)
-        for upload, stored_at in await self.objects.bucket.orphans():
-            if self._is_due(upload, stored_at):
-                await self.objects.bucket.delete_upload(upload, eraser.reason, erase=True)
-
-    async def _is_summary(self, ref: Ref) -> bool:
-        """Recognise a summary by its JSON keys. Summaries never get an event, so there is no need to wait for one."""
-        if ref.media_type != JSON_TYPE or ref.size > MAX_SITE_BYTES:
-            return False
-        try:
-            content = json.loads(await self.objects.get(ref))
-        except (ObjectMissingError, ObjectCorruptError, ValueError, RecursionError):
-            return False
-        return isinstance(content, dict) and content.keys() >= _KEYS_OF_A_SUMMARY
+        for bucket in self.objects.buckets.values():
+            for upload, stored_at in await bucket.orphans():
+                if self._is_due(upload, stored_at):
+                    await bucket.delete_upload(upload, eraser.reason, erase=True)
 
     def _is_due(self, upload: str, stored_at: datetime) -> bool:
         """Return whether to erase an upload now. Count it as postponed if it may still get its event."""

@@ -20,11 +20,10 @@ from fedbus.agents.core.fits.noisy_plan import ROUNDS
 from fedbus.agents.core.learning.task import NO_DELTA, TaskResult
 from fedbus.agents.core.learning.threads import one_thread
 from fedbus.agents.core.privacy.client_rules import statements_in
-from fedbus.agents.core.privacy.masks import blank_metrics
 from fedbus.agents.core.privacy.row_budget import deviation_for
 from fedbus.agents.core.schemas.events import SiteEvaluation, TaskAssigned, UserEvaluated, UserJoined
 from fedbus.agents.core.schemas.real_users import Problem, UserSums
-from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.results import Score, blank_metrics
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.bus.schemas.values import Ref

@@ -9,10 +9,9 @@ from fedbus.agents.core.client_protocol.frames import encode_whole
 from fedbus.agents.core.client_protocol.kept_tasks import RETURN_EVERY_S
 from fedbus.agents.core.client_protocol.messages import Assignment, ProgressMessage, Ready, TaskFailed, WholeUpdate
 from fedbus.agents.core.client_protocol.upload_rules import validate_upload
-from fedbus.agents.core.privacy.masks import blank_metrics
 from fedbus.agents.core.rounds.update_checks import UpdateRefusedError
 from fedbus.agents.core.schemas.protection import ProtectionSpec
-from fedbus.agents.core.schemas.results import UpdateMetrics
+from fedbus.agents.core.schemas.results import UpdateMetrics, blank_metrics
 from tests.support.builders import ANY_REF, PARAMETERS, assigned, config, planned, run_started
 from tests.unit.agents.core.client_protocol.conftest import METRICS, NOW, SIZE, Delivery, Driver
 

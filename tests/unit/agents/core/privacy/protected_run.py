@@ -10,13 +10,13 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 from fedbus.agents.core.learning.task import TaskResult
 from fedbus.agents.core.privacy.client_rules import ClientPolicy, check_task
 from fedbus.agents.core.privacy.client_uploads import uploads_for
-from fedbus.agents.core.privacy.masks import blank_metrics
 from fedbus.agents.core.privacy.seals import public_key_of
 from fedbus.agents.core.privacy.signed_statements import sign
 from fedbus.agents.core.rounds.aggregation import RunAggregation
 from fedbus.agents.core.rounds.helper_rules import HelperRun, NewSum, ReadSpec, opened_with, statement_for
 from fedbus.agents.core.rounds.plan import RunState
 from fedbus.agents.core.schemas.events import HelperJoined, RoundStarted, SealsChecked, TaskAssigned, UpdateSubmitted
+from fedbus.agents.core.schemas.results import blank_metrics
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.runtime.driver import Driver, without_waiting

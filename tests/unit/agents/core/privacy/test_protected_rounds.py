@@ -7,7 +7,6 @@ import numpy as np
 import pytest
 
 from fedbus.agents.core.privacy.client_rules import ClientPolicy, ProtectionRefusedError, check_task
-from fedbus.agents.core.privacy.masks import blank_metrics
 from fedbus.agents.core.rounds.helper_rules import NewSum, Refusal, SendAgain
 from fedbus.agents.core.schemas.events import (
     MasksSummed,
@@ -22,7 +21,7 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
     UpdateSubmitted,
 )
-from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.results import Score, blank_metrics
 from fedbus.bus.interface import DEFAULT_TYPE
 from tests.support.builders import ANY_REF, PARAMETERS, RUN, Stream, assigned, run_started
 from tests.unit.agents.core.privacy.protected_run import HELPERS, ProtectedRun, delta_of, protected_config

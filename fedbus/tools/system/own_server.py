@@ -1,0 +1,119 @@
+"""Write the logins for a nats-server that fedbus does not start, or bring those of an earlier version up to date."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from fedbus.agents.core.schemas.events import ROLES
+from fedbus.bus.broker.accounts import added_accounts, new_passwords, separate_accounts, single_account
+from fedbus.bus.broker.cluster import common_config
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.files import write_private
+from fedbus.bus.process.outputs import check_output
+from fedbus.bus.schemas.payload import GATEWAY
+from fedbus.bus.schemas.tokens import own_helpers_token
+
+CONFIG = "authorization.conf"
+ACCOUNT_CONFIG = "account.conf"
+NEXT_CONFIG = "separate_accounts.conf"
+"""Replaces a ``CONFIG`` with a single account, once the operator has moved the streams. The server would not find them
+before that."""
+HELPER_FILE = "helper.env"
+"""File with the token of the operator's own helper."""
+_CLUSTER_BLOCK = re.compile(r"^cluster: .*\n", re.MULTILINE)
+_BLOCK_NAME = re.compile(r'^"?([\w-]+)', re.MULTILINE)
+_USER_NAME = re.compile(r'\buser"?: *"?([^",\s]+)')
+
+
+class ConfigExistsError(FedbusError):
+    """The folder already contains logins for a nats-server, which are up to date or were edited.
+
+    `--force` replaces them; every agent then needs its new password.
+    """
+
+    code = "config_exists"
+
+
+def write_logins(folder: Path, *, cluster: Sequence[str] = (), account_name: str = "", force: bool = False) -> None:
+    """Write a file to include in a server's config, and environment files for each role and for the operator's helper.
+
+    The config of an earlier version gets this version's permissions, and keeps its passwords and its cluster.
+
+    Args:
+        cluster: hosts of the brokers of one cluster. The file then also configures their routes and login.
+        account_name: put the streams into an account of this name, for a server that other applications use too.
+        force: replace existing files, with new passwords.
+
+    Raises:
+        ConfigExistsError: the files exist and need no update, and ``force`` is false.
+        OutputTakenError: a file ROLE.env contains more than a login, and ``force`` is false.
+    """
+    config = folder / (ACCOUNT_CONFIG if account_name else CONFIG)
+    earlier = config.read_text() if config.exists() else ""
+    passwords = new_passwords()
+    routes = common_config(cluster) if cluster else ""
+    if not force:
+        # Either config file has the passwords of the files ROLE.env, so new passwords would break both.
+        other = folder / (CONFIG if account_name else ACCOUNT_CONFIG)
+        if other.exists():
+            raise _exists_error(other)
+        for role in ROLES:
+            check_output(folder / f"{role}.env", _login_pattern(role))
+        check_output(folder / HELPER_FILE, r"FEDBUS_HELPER_TOKEN=\S+\n\Z")
+    is_update = config.exists() and not force
+    if is_update:
+        kept = _passwords_in(folder)
+        routes = "".join(_CLUSTER_BLOCK.findall(earlier))
+        has_hosts = all(f"@{host.strip()}:" in routes for host in cluster)
+        if not (has_hosts and _is_unedited(earlier, kept, account_name)):
+            raise _exists_error(config)
+        passwords |= kept
+    if account_name:
+        texts = {config: added_accounts(account_name, passwords)}
+    elif earlier.startswith("authorization:"):
+        texts = {
+            folder / NEXT_CONFIG: separate_accounts(passwords) + routes,
+            config: single_account(passwords) + routes,
+        }
+    else:
+        texts = {config: separate_accounts(passwords) + routes}
+    if is_update and texts[config] == earlier:
+        raise _exists_error(config)
+    folder.mkdir(parents=True, exist_ok=True, mode=0o700)
+    for role, password in passwords.items():
+        write_private(folder / f"{role}.env", f"NATS_USER={role}\nNATS_PASSWORD={password}\n")
+    write_private(folder / HELPER_FILE, f"FEDBUS_HELPER_TOKEN={own_helpers_token(passwords[GATEWAY])}\n")
+    # The config comes last: once it exists, the other files do too.
+    for path, text in texts.items():
+        write_private(path, text)
+
+
+def _login_pattern(role: str) -> str:
+    return rf"NATS_USER={role}\nNATS_PASSWORD=(\S+)\n\Z"
+
+
+def _passwords_in(folder: Path) -> dict[str, str]:
+    """Return the passwords in the files ROLE.env. An earlier version may have had fewer roles."""
+    passwords = {}
+    for role in ROLES:
+        path = folder / f"{role}.env"
+        if path.exists() and (login := re.match(_login_pattern(role), path.read_text())):
+            passwords[role] = login[1]
+    return passwords
+
+
+def _is_unedited(config: str, passwords: Mapping[str, str], account_name: str) -> bool:
+    """Return whether a config has only blocks and users of fedbus, whose passwords are known. Others would be lost."""
+    logins = _CLUSTER_BLOCK.sub("", config)
+    own_blocks = {"authorization", "accounts"}
+    if account_name:
+        own_blocks = {account_name, *(f"{account_name}_{role}" for role in ROLES)}
+    users = set(_USER_NAME.findall(logins))
+    has_passwords = all(user in passwords and f'"{passwords[user]}"' in logins for user in users)
+    return bool(users) and has_passwords and set(_BLOCK_NAME.findall(logins)) <= own_blocks
+
+
+def _exists_error(path: Path) -> ConfigExistsError:
+    return ConfigExistsError(f"{path} exists", hint="--force replaces it. All agents then need their new passwords")
