@@ -58,7 +58,8 @@ async def test_a_site_keeps_the_last_state_of_its_code_beside_the_model(shell: S
 
     lyon = shell.folder / "lyon" / "heart"
     assert np.fromfile(lyon / "state.bin", "float32").tolist() == [3]
-    assert (lyon / "state.bin").stat().st_mode & 0o077 == 0
+    records = (lyon, lyon / "state.bin", lyon.parent / "sent.jsonl")
+    assert [path.stat().st_mode & 0o777 for path in records] == [0o700, 0o600, 0o600]
     assert "state.bin" in (lyon / "model" / "README.md").read_text()
 
     oslo = shell.folder / "oslo" / "heart"

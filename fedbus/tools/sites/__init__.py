@@ -21,7 +21,8 @@ The *cost* of a release with Gaussian noise is 1 / (noise multiplier)². Unlike 
 The files by subject:
 
 - The process: ``service.py``, ``connection.py``, ``site_client.py``, ``run_roster.py``, ``run_feed.py``.
-- Approvals: ``study_request.py``, ``study_book.py``, ``consent.py``, ``protections.py``, ``audit.py``.
+- Approvals: ``study_request.py``, ``study_book.py``, ``consent.py``, ``protections.py``, ``audit.py``,
+  ``private_records.py``.
 - The summary: ``summaries.py``, ``summary_offer.py``, ``common_schema.py``.
 - Examples: ``site_data.py``, ``encoder.py``, ``read_table.py``, ``min_count.py``, ``split_history.py``.
 - Changed data: ``data_watch.py``, ``released_data.py``, ``released_subsets.py``.

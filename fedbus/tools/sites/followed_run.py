@@ -322,6 +322,7 @@ class FollowedRun:
         run = replace(run, has_approved_small_cells=bool(self._consent and self._consent.approves_small_cells))
         run = replace(run, is_approved=bool(self._consent and self._consent.is_approved))
         is_new = not folder.exists()
+        create_private_folder(folder.parent)
         create_private_folder(folder)
         try:
             return participant_with(site.setup, run, site.open_learner(site.setup, run))

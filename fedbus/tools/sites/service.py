@@ -29,7 +29,7 @@ from fedbus.agents.runtime.gateway_connection import (
     http_client,
     patiently,
 )
-from fedbus.bus.process.file_names import from_file_name
+from fedbus.bus.process.file_names import from_file_name, to_file_name
 from fedbus.bus.process.logs import without_login
 from fedbus.bus.process.systems import locked_file, open_to_append
 from fedbus.bus.process.tasks import raise_first
@@ -41,6 +41,7 @@ from fedbus.tools.sites.context import SiteContext
 from fedbus.tools.sites.data_watch import DataWatch
 from fedbus.tools.sites.followed_run import WORK
 from fedbus.tools.sites.learner import SiteLearner, SiteRun, SiteSetup
+from fedbus.tools.sites.private_records import protect_log, protect_results
 from fedbus.tools.sites.protections import Protections
 from fedbus.tools.sites.run_roster import OnlyRunEnded, RunRoster
 from fedbus.tools.sites.seed_secret import with_secret
@@ -81,6 +82,7 @@ async def serve_site(
         stack.enter_context(_locked(folder))
         protections.keep(folder)
         book = StudyBook(folder)
+        protect_results(folder / to_file_name(request.name) for request in book.requests())
         _choose_asking(book, asks)
         _keep_budget(setup.budget, folder)
         setup = with_secret(setup, folder)
@@ -121,6 +123,7 @@ def _locked(folder: Path) -> Iterator[None]:
     with open(path, "ab", opener=open_to_append), locked_file(path) as is_locked:
         if not is_locked:
             raise WrongUsageError(f"a site is already running in {folder.absolute()}", hint="stop it, or use --out")
+        protect_log(path)
         yield
 
 
