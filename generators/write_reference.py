@@ -5,7 +5,6 @@ With ``--check``, ``python generators/write_reference.py`` writes nothing and ex
 
 from __future__ import annotations
 
-import asyncio
 import inspect
 import json
 import re
@@ -13,15 +12,13 @@ import sys
 import tomllib
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
-from unittest.mock import MagicMock, patch
 
 import typer
+from gateway_routes import EARLIER, routes  # beside this script
 from pydantic import BaseModel
 from pydantic.json_schema import models_json_schema
 from pydantic_settings import BaseSettings
-from starlette.routing import Mount, Route, WebSocketRoute
 from tables import cell, table, type_of  # beside this script
 from written_page import keep
 
@@ -32,8 +29,6 @@ from fedbus.agents.core.schemas.__main__ import DESCRIPTION
 from fedbus.agents.core.schemas.real_users import UserSums
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.setting_list import GROUPS, Setting, all_settings, settings_with_options
-from fedbus.agents.gateway import web
-from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.environment_checks import settings_classes
 from fedbus.agents.runtime.settings import variable
 from fedbus.bus.schemas.asyncapi import document
@@ -41,7 +36,6 @@ from fedbus.bus.schemas.payload import EVERY_ROLE, live_messages, payloads
 from fedbus.bus.schemas.values import MAX_USERS
 from fedbus.tools.cli.main import app
 from fedbus.tools.cli.shared.options import option_of
-from fedbus.tools.dashboard.routes import with_dashboard
 
 FOLDER = Path(__file__).resolve().parents[1] / "docs" / "reference"
 ROOT = FOLDER.parents[1]
@@ -293,67 +287,30 @@ def _alternatives(schema: dict[str, Any]) -> list[dict[str, Any]]:
 
 # HTTP
 
-EARLIER = {
-    "GET /form": "GET /runs/new",
-    "POST /runs/{run}/end": "POST /runs/{run}/cancel",
-    "GET /runs/{run}/scaling": "GET /runs/{run}/standardisation",
-}
-"""Paths of earlier versions, which still work, and their current names. The page lists only the current names."""
-ABOUT_HTTP = """The roles are `watch`, `train` and `admin`, and each includes the ones before
-([security](../operate/security.md#tokens)). The role `help` is separate, and belongs to one helper. A helper's
+ABOUT_HTTP = """[Tokens](../operate/tokens.md#what-each-token-gets) says who gets each kind. A helper's
 message gets the status 201, a repeated one 200, and a different one for the same round 409. Send the token as
 `Authorization: Bearer TOKEN`. Request bodies are JSON of up to 64 KiB, unless the table says otherwise. An error is one
 line that ends with its [code](errors.md) in brackets."""
 
 
 def http() -> str:
-    """Return every path of the gateway, with the role that it needs.
+    """Return every path of the gateway, with the kind of thing that it serves.
 
     Raises:
         AssertionError: a path has no description, or a description no path.
     """
-    roles = {EARLIER.get(path, path): role for path, role in routes()}
+    kinds = {EARLIER.get(path, path): kind for path, kind in routes()}
     texts = HTTP_PATHS
-    assert roles.keys() == texts.keys(), f"http_paths.toml: {roles.keys() ^ texts.keys()}"
-    rows = ((f"`{path}`", roles[path], text) for path, text in texts.items())
+    assert kinds.keys() == texts.keys(), f"http_paths.toml: {kinds.keys() ^ texts.keys()}"
+    rows = ((f"`{path}`", kinds[path], text) for path, text in texts.items())
     return "\n\n".join(
         [
             "# HTTP",
             f"{WRITTEN} These are the paths of the gateway, which also serves the dashboard.",
-            table(("request", "role", "response or effect"), rows),
+            table(("request", "kind", "response or effect"), rows),
             ABOUT_HTTP,
         ]
     )
-
-
-def routes() -> Iterator[tuple[str, str]]:
-    """Yield each method and path of the gateway's application, and the role that it needs."""
-
-    def guard(role: str, _: object, *, one_run: bool = False) -> Any:
-        """Return an endpoint that only records its role. It replaces the gateway's check of tokens."""
-        scope = ", also for one run" if one_run else ""
-        return MagicMock(role=f"`{role}`{scope}")
-
-    driver = MagicMock(
-        settings=GatewaySettings(static_dir=Path()),
-        access=SimpleNamespace(origins=None, guard=guard, table=SimpleNamespace(sites=lambda _: {})),
-    )
-
-    async def start() -> None:
-        async with web.application(driver, asyncio.Event(), with_dashboard):
-            pass
-
-    with patch.object(web, "Starlette") as made, patch.object(web, "expose"):
-        asyncio.run(start())
-    for route in made.call_args.kwargs["routes"]:
-        role = getattr(getattr(route, "endpoint", None), "role", "")
-        role = role if isinstance(role, str) else ""
-        if isinstance(route, WebSocketRoute):
-            yield f"WS {route.path}", "`train`, also for one run"
-        elif isinstance(route, Route):
-            yield f"{'POST' if route.methods and 'POST' in route.methods else 'GET'} {route.path}", role
-        elif isinstance(route, Mount):
-            yield f"GET {route.path}/", ""
 
 
 # Python

@@ -29,8 +29,7 @@ class ClientSettings(BaseSettings):
     url: str = Field(default=DEFAULT_GATEWAY_URL, description="address of the gateway")
     join_token: SecretStr = Field(
         default=SecretStr(""),
-        description="for the gateway: a [token](../operate/security.md#tokens) that allows training. "
-        "For a client: its token",
+        description="for the gateway: a [token](../operate/tokens.md) that allows training. For a client: its token",
     )
     admin_token: SecretStr = Field(
         default=SecretStr(""), description="admin token for `fedbus clients` and `fedbus top`. Default: a new one"

@@ -34,8 +34,7 @@ class GatewaySettings(BaseSettings, Limits):
     )
     join_token: SecretStr | None = Field(
         default=None,
-        description="for the gateway: a [token](../operate/security.md#tokens) that allows training. "
-        "For a client: its token",
+        description="for the gateway: a [token](../operate/tokens.md) that allows training. For a client: its token",
     )
     operator_password: SecretStr | None = Field(
         default=None,

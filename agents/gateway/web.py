@@ -1,4 +1,4 @@
-"""Assemble the gateway's ASGI application. Its list of routes shows every path with the role that it needs."""
+"""Assemble the gateway's ASGI application. Its routes show every path with the kind of thing that it serves."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from fedbus.agents.gateway.routes.site_presence import SitePresence
 from fedbus.agents.gateway.routes.site_wheel_paths import SiteWheelPaths
 from fedbus.agents.gateway.routes.sites import SitePaths
 from fedbus.agents.gateway.routes.websocket import ClientSocket
-from fedbus.agents.gateway.transport.access import aborted_with_token
+from fedbus.agents.gateway.transport.access import aborted_with_token, public
 from fedbus.agents.gateway.transport.cross_origin import CrossOrigin
 from fedbus.agents.gateway.transport.host_guard import HostGuard, own_names
 from fedbus.agents.gateway.transport.request_body import Handler
@@ -107,44 +107,50 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
 
     def of_helper(path: str, handler: Handler, method: str = "POST") -> Route:
         """Return a route that needs the token of the helper in its path."""
-        return Route(f"/helpers/{{helper}}/{path}", guard("help", endpoint(for_helper(handler))), methods=[method])
+        return Route(
+            f"/helpers/{{helper}}/{path}", guard("helper paths", endpoint(for_helper(handler))), methods=[method]
+        )
 
     def of_site(path: str, handler: Handler, method: str = "POST") -> Route:
         """Return a route that serves only one process for each site, even if a second one has the same token."""
         served = for_first_process(driver, sites.served(handler))
-        return Route(f"/site/{path}", guard("site", endpoint(served)), methods=[method])
+        return Route(f"/site/{path}", guard("site paths", endpoint(served)), methods=[method])
+
+    def of_dataset(path: str, handler: Handler) -> Route:
+        """Return a route for a part of a run's dataset. Its response is null for an unknown run."""
+        return Route(f"/runs/{{run}}/{path}", guard("inputs", endpoint(handler), without_run=endpoint(info.nothing)))
 
     routes = [
-        *Telemetry("gateway", [source], driver.bus).routes(guard=partial(guard, "watch")),
-        Route("/me", guard("watch", endpoint(info.me), one_run=True)),
-        Route("/runs", guard("watch", endpoint(info.runs), one_run=True), methods=["GET"]),
-        Route("/runs/{run}/events", guard("any", feed, one_run=True)),
-        Route("/runs/{run}/standardisation", guard("train", endpoint(info.standardisation), one_run=True)),
-        Route("/runs/{run}/model", guard("train", endpoint(ModelPath(driver).get), one_run=True)),
-        Route("/runs/{run}/receipts/{round:int}", guard("train", endpoint(ReceiptPath(driver).get), one_run=True)),
-        Route("/runs/{run}/preview", guard("train", endpoint(PreviewPath(driver).get), one_run=True)),
-        Route("/runs/{run}/schema", guard("train", endpoint(info.schema), one_run=True)),
+        *map(public, Telemetry("gateway", [source], driver.bus).routes(guard=partial(guard, "monitoring"))),
+        Route("/me", guard("list", endpoint(info.me))),
+        Route("/runs", guard("list", endpoint(info.runs)), methods=["GET"]),
+        # A feed can wait for its run, and checks the rights for each event.
+        Route("/runs/{run}/events", guard("outline", feed, without_run=feed)),
+        of_dataset("standardisation", info.standardisation),
+        Route("/runs/{run}/model", guard("inputs", endpoint(ModelPath(driver).get))),
+        Route("/runs/{run}/receipts/{round:int}", guard("inputs", endpoint(ReceiptPath(driver).get))),
+        Route("/runs/{run}/preview", guard("inputs", endpoint(PreviewPath(driver).get))),
+        of_dataset("schema", info.schema),
         # ``ObjectPaths`` checks the rights for each object.
-        Route("/objects/{sha256}", guard("any", aborted_with_token(endpoint(objects.__call__)), one_run=True)),
-        Route("/clients", guard("admin", endpoint(info.clients))),
+        Route("/objects/{sha256}", guard("outline", aborted_with_token(endpoint(objects.__call__)))),
+        Route("/clients", guard("administration", endpoint(info.clients))),
         of_helper("runs", helpers.runs, "GET"),
         of_helper("statements", helpers.statement),
         of_helper("checks", helpers.check),
         of_helper("sums", helpers.sum),
-        Route("/sites", guard("watch", endpoint(sites.states))),
+        Route("/sites", guard("administration", endpoint(sites.states))),
         of_site("runs", sites.runs, "GET"),
         of_site("summary", sites.summary),
         of_site("status", sites.status),
         of_site("joined", sites.joined),
         of_site("evaluations", sites.evaluation),
-        WebSocketRoute("/ws", ClientSocket(driver, origins).__call__),
-        Route("/ws", not_upgraded),
-        *package.routes(),
-        _manual_route(),
-        *SiteWheelPaths().routes(),
+        # The token of a WebSocket comes with its first message.
+        public(WebSocketRoute("/ws", ClientSocket(driver, origins).__call__)),
+        public(Route("/ws", not_upgraded)),
+        *map(public, [*package.routes(), _manual_route(), *SiteWheelPaths().routes()]),
         # An earlier name of a path above, for dashboards that were opened before an upgrade.
-        Route("/runs/{run}/scaling", guard("train", endpoint(info.standardisation), one_run=True)),
-        dashboard_route(settings.static_dir),
+        of_dataset("scaling", info.standardisation),
+        public(dashboard_route(settings.static_dir)),
     ]
     names = own_names(settings.host, settings.hosts)
     async with (
@@ -152,6 +158,7 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
         background(presence.serve()),
         background(follow_erasures(driver, objects, presence)),
     ):
+        driver.access.guard_the_rest(served)
         http_routes = [route for route in served if isinstance(route, Route)]
         post_paths = [route.path_regex for route in http_routes if _takes_post(route)]
         app: ASGIApp = Starlette(routes=served)

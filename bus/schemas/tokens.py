@@ -32,6 +32,8 @@ Role = Literal["watch", "train", "admin"]
 TokenRole = Literal[Role, "help", "site", "research"]
 """The roles of helpers, sites and researchers have rights of their own, and no rank among those of ``Role``."""
 ROLES_FOR_ONE_RUN: tuple[Role, ...] = ("watch", "train")
+Purpose = Literal["training", "pooled results"]
+"""What a token can be limited to, within its role."""
 TokenId = Annotated[str, StringConstraints(pattern=r"^[0-9a-f]{12}$")]
 MAX_ORIGINS = 20
 """Most web origins whose pages may use one token."""
@@ -62,6 +64,7 @@ class TokenRecord(Frozen):
     researcher: Name | None = optional(None, "only with the role research: the person who owns the token's runs")
     run: Name | None = optional(None, "only with the roles watch and train: the only run that the token opens")
     origins: tuple[str, ...] = optional((), "only for one run: origins whose pages may use the gateway with this token")
+    only: Purpose | None = optional(None, "training: with the role train; pooled results: with watch, for one run")
     sha256: Sha256 = Field(description="hash of the whole token; the token is random, so a slow hash is not needed")
     note: str = Field(default="", max_length=100)
     limits: TokenLimits = TokenLimits()
@@ -85,6 +88,14 @@ class TokenRecord(Frozen):
             raise ValueError("a token for one run has the role watch or train")
         if self.origins and self.run is None:
             raise ValueError("a token that names origins is public, so it is for one run")
+        return self
+
+    @model_validator(mode="after")
+    def _has_role_of_purpose(self) -> Self:
+        if self.only == "training" and (self.role != "train" or self.run is not None):
+            raise ValueError("a token that is only for training has the role train, for all runs")
+        if self.only == "pooled results" and (self.role != "watch" or self.run is None or self.origins):
+            raise ValueError("a token for pooled results has the role watch, one run, and no origins")
         return self
 
     @property
@@ -116,6 +127,7 @@ def new_token(
     researcher: str | None = None,
     run: str | None = None,
     origins: tuple[str, ...] = (),
+    only: Purpose | None = None,
     note: str = "",
     limits: TokenLimits | None = None,
     expires: datetime | None = None,
@@ -136,6 +148,7 @@ def new_token(
         researcher=researcher,
         run=run,
         origins=origins,
+        only=only,
         sha256=digest_of(token),
         note=note,
         limits=limits or TokenLimits(),

@@ -23,6 +23,7 @@ from tests.browser.conftest import WAIT_MS
 from tests.browser.recorded import ARTIFACTS
 from tests.browser.system import System, whole_system
 from tests.browser.tabs import state, tab
+from tests.browser.test_live_page import a_picture
 from tests.chaos.proxy import proxy
 from tests.conftest import wait_for
 
@@ -78,6 +79,23 @@ async def test_a_tab_trains_a_whole_run(system: System, context: BrowserContext,
         await expect(page.locator("#client")).to_contain_text("no upload in progress")
         # The title stays constant, because browsers draw attention to tabs whose title changes.
         assert await page.title() == "Take part – fedbus"
+
+
+async def test_an_invited_phone_trains_and_sees_nothing_else(system: System, context: BrowserContext) -> None:
+    admin, record = new_token("admin", note="test")
+    await system.bus.tokens.put(record)
+    async with system.gateway() as url, httpx.AsyncClient(headers={"Authorization": f"Bearer {admin}"}) as http:
+        invitation = await http.post(f"{url}/invitations", json={"address": "https://fed.example/"})
+        token = invitation.json()["url"].partition("token=")[2]
+        async with tab(context, url, "client=phone&autostart=1", "runs", token=token) as page:
+            await system.start("run-a", users=1)
+            assert (await system.events_until("run-a", RunFinished))[-1].status == "completed"
+            await expect(page.locator("#client .gallery li")).to_have_count(20)
+            await expect(page.get_by_role("navigation").get_by_role("link")).to_have_text(["Take part"])
+            await page.get_by_role("link", name="Use my own examples").click()
+            picture = {"name": "own.png", "mimeType": "image/png", "buffer": a_picture(0)}
+            await page.get_by_label("Try a photo").set_input_files(picture)
+            await expect(page.locator("#try .guess")).to_have_count(3)
 
 
 @pytest.mark.large

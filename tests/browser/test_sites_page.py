@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
 import pytest_asyncio
-from playwright.async_api import Browser, expect
+from playwright.async_api import Browser, Page, expect
 
 from fedbus.tools.analysis.report.write import render_html
 from tests.browser.test_dashboard import AXE, go, problems_of
@@ -25,6 +26,20 @@ async def shell(tmp_path: Path, client_page: Path) -> AsyncIterator[Shell]:
     shell.environment["FEDBUS_GATEWAY_STATIC_DIR"] = str(client_page)
     yield shell
     await shell.close()
+
+
+@contextlib.asynccontextmanager
+async def as_viewer(chromium: Browser, shell: Shell, run: str) -> AsyncIterator[Page]:
+    """Open the link of a token for a run's pooled results. No request of the page may fail."""
+    said = await shell.run("token", "create", "--role", "watch", "--run", run, "--pooled")
+    async with await chromium.new_page() as page:
+        problems: list[object] = []
+        page.on("pageerror", lambda error: problems.append(error))
+        page.on("response", lambda response: None if response.status < 400 else problems.append(response.url))
+        await page.goto(re.search(r"link: (\S+)", said)[1])
+        await expect(page.locator("#pooled")).to_be_visible()
+        yield page
+        assert problems == []
 
 
 async def test_the_page_shows_who_is_there_and_what_each_gains(chromium: Browser, shell: Shell, viewer: Path) -> None:
@@ -60,6 +75,9 @@ async def test_the_page_shows_who_is_there_and_what_each_gains(chromium: Browser
 
     (shell.folder / "hold-lyon-3").unlink()
     await federation.until("study")
+    async with as_viewer(chromium, shell, "study") as pooled:
+        await expect(pooled.locator(".quality")).to_contain_text("sites in the score")
+        await expect(pooled.locator("main")).not_to_contain_text(re.compile("120|raised an error|best alone"))
     await shell.run("record", "study", "-o", "study.jsonl.gz")
     report = shell.folder / "report.html"
     report.write_text(render_html(viewer.read_text(), "study", [(shell.folder / "study.jsonl.gz").read_bytes()]))
@@ -74,3 +92,15 @@ async def test_the_page_shows_who_is_there_and_what_each_gains(chromium: Browser
         assert await page.evaluate("document.documentElement.scrollWidth") == 375
         assert await problems_of(page) == []
     await page.close()
+
+
+@pytest.mark.full
+async def test_a_viewer_of_a_fit_sees_the_estimates_and_no_site(chromium: Browser, shell: Shell) -> None:
+    federation = await Federation.of(shell, "bern", "lyon")
+    await federation.join_all()
+    await shell.run("site", "schema", "--label", "ill")
+    await federation.start("fit", "--like", "schema.json", "--model", "linear")
+    await federation.until("fit")
+    async with as_viewer(chromium, shell, "fit") as page:
+        await expect(page.locator("#scores")).to_contain_text("All sites together")
+        await expect(page.locator("main")).not_to_contain_text(re.compile("bern|lyon"))

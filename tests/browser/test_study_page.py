@@ -12,6 +12,7 @@ from playwright.async_api import Browser, expect
 import fedbus
 from fedbus.tools.analysis.paper.document import Paper
 from tests.browser.test_dashboard import AXE, go, problems_of
+from tests.browser.test_sites_page import as_viewer
 from tests.browser.test_sites_page import shell as shell
 from tests.commands.conftest import Shell
 from tests.commands.federation import Federation
@@ -77,6 +78,12 @@ async def test_a_study_shows_its_waiting_sites_and_then_one_paper_everywhere(chr
     await page.evaluate(AXE.read_text())
     assert await problems_of(page) == []
     await page.close()
+
+    assert "--pooled" in await shell.run("token", "create", "--role", "watch", "--run", "trial", code=2)
+    async with as_viewer(chromium, shell, "trial") as page:
+        await expect(page.locator(".paper h2")).to_contain_text(["logistic", "validation"], timeout=60_000)
+        await expect(page.locator(".paper")).to_contain_text("models.main.by_site: It is about single sites")
+        await expect(page.locator("main")).not_to_contain_text("across sites")
 
     await shell.run("record", "trial", "-o", "trial.jsonl.gz")
     recording = fedbus.load_recording(shell.folder / "trial.jsonl.gz")

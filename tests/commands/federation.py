@@ -64,7 +64,7 @@ class Federation:
     url: str = ""
     tokens: dict[str, str] = field(default_factory=dict)
     sites: dict[str, Running] = field(default_factory=dict)
-    _watcher: str = ""
+    _admin: str = ""
 
     @classmethod
     async def of(cls, shell: Shell, *names: str) -> Federation:
@@ -77,7 +77,7 @@ class Federation:
         federation = cls(shell, up)
         await federation.up.says("Start a run")
         await federation.invite(*names)
-        federation._watcher = (await shell.run("token", "create", "--role", "watch")).split()[0]
+        federation._admin = (await shell.run("token", "create", "--role", "admin")).split()[0]
         (shell.folder / "study.py").write_text(STUDY)
         for seed, name in enumerate(names):
             patients(seed, 150 + 20 * seed).to_csv(shell.folder / f"{name}.csv", index=False)
@@ -105,7 +105,7 @@ class Federation:
         return await self.shell.run("run", "start", "--name", run, "--sites", "all", "--start-round", *options)
 
     def http(self, token: str = "") -> httpx.AsyncClient:
-        headers = {"Authorization": f"Bearer {token or self._watcher}"}
+        headers = {"Authorization": f"Bearer {token or self._admin}"}
         return httpx.AsyncClient(base_url=self.url, headers=headers, timeout=120, trust_env=False)
 
     async def until(self, run: str, kind: type = RunFinished, *, token: str = "", **fields: object) -> list:

@@ -76,9 +76,9 @@ async def test_a_researcher_does_a_study_that_nobody_else_owns_and_the_audit_has
     await laptop.run("run", "start", "--name", "brief", "--from", "own", "--sites", "oslo")
     await laptop.run("run", "cancel", "brief")
     await shell.run("run", "delete", "brief", "--yes")
-    trainer = await token_of(shell, "train")
+    admin = await token_of(shell, "admin")
     update = next(it.update for it in only(UpdateSubmitted, events) if it.user == "bern")
-    async with federation.http(trainer) as http:
+    async with federation.http(admin) as http:
         for path in (*[path_of(update)] * 3, "/runs/heart/rounds.csv"):
             (await http.get(path)).raise_for_status()
         assert (await http.get("/runs/heart/rounds/99/model.zip")).is_client_error
@@ -93,7 +93,7 @@ async def test_a_researcher_does_a_study_that_nobody_else_owns_and_the_audit_has
         "bob started the run brief at oslo",
         "bob cancelled the run brief",
         f"{local_user()} deleted the run brief",
-        f"the train token {id_of(trainer)} read the updates of bern",
+        f"the admin token {id_of(admin)} read the updates of bern",
         "read the results (rounds.csv) of bern",
     )
     assert re.search(".*".join(map(re.escape, expected)), audit, re.DOTALL), audit

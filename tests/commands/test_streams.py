@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from fedbus.agents.gateway.driver.run_documents import RunDocuments
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.transport.access import Access
 from fedbus.bus.broker.cluster import free_ports
@@ -52,7 +53,7 @@ async def test_a_gateway_for_the_network_asks_for_a_token(tmp_path: Path, caplog
     async with (
         embedded_server(tmp_path) as server,
         Bus.connect(server.settings, name="test", wait_s=10) as bus,
-        Access(GatewaySettings(host="0.0.0.0")).following(bus),
+        Access(GatewaySettings(host="0.0.0.0"), RunDocuments(bus).scope_of).following(bus),
     ):
         assert "create a token with `fedbus token create --role train`" in caplog.text
 

@@ -13,9 +13,9 @@ task, as a *backup*.
 Start with ``gateway_core``, the entry point. The main files by subject:
 
 - The wire: ``messages``, ``frames``, ``error_codes``, and ``vocabulary`` for other versions.
-- Tokens: ``access``, ``grants``, ``seats``.
+- Tokens: ``rights``, which decides what each gets, with ``object_kinds``; ``access``, ``grants``, ``seats``.
 - Connections: ``presence``, ``connections``, ``client_registry``.
 - Tasks: ``pool``, ``leases``, ``task_scheduler``, ``task_deadlines``, ``places``.
 - The path of an update: ``updates``, ``uploads``, ``upload_rules``.
-- What is read from the stream: ``runs``, ``open_run``, ``absence``, ``shared_model``.
+- What is read from the stream: ``runs``, ``open_run``, ``absence``, ``shared_model``, ``recent_objects``.
 """

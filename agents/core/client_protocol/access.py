@@ -12,8 +12,9 @@ import hmac
 from collections.abc import Iterable
 from datetime import datetime
 
-from fedbus.agents.core.client_protocol.grants import JOIN, OPEN, OPERATOR, AccessRefusedError, Grant, Required
+from fedbus.agents.core.client_protocol.grants import JOIN, OPEN, OPERATOR, AccessRefusedError, Grant
 from fedbus.agents.core.client_protocol.rate_limits import TokenBucket
+from fedbus.agents.core.client_protocol.rights import Kind, require
 from fedbus.agents.core.schemas.protection import OWN_HELPER
 from fedbus.bus.schemas.invitations import expired_sites, holder_of, invited_sites
 from fedbus.bus.schemas.tokens import TokenRecord, digest_of, id_of
@@ -58,21 +59,19 @@ class AccessTable:
         """True if clients need no token: all stored tokens, if any, are those that commands made for themselves."""
         return self._open is not None and all(record.is_of_command for record in self._records.values())
 
-    def check(self, token: str, role: Required, now: datetime, *, after_failures: bool = False) -> Grant:
+    def check(self, token: str, kind: Kind, now: datetime, *, after_failures: bool = False) -> Grant:
         """Return the token's grant.
 
         Args:
-            role: the role that the request needs. ``work`` accepts a token for training, or that of a site.
+            kind: the kind of thing that the request is for.
             after_failures: many wrong tokens came from the same address. Then the gateway's own join token is refused
                 if it is short enough to guess. Tokens that the operator created cannot be guessed.
 
         Raises:
-            AccessRefusedError: the token is unknown or has ended, or its role does not include ``role``.
+            AccessRefusedError: the token is unknown or has ended, or does not get this kind of thing.
         """
         grant = self._find(token, now, after_failures)
-        if not grant.allows(role):
-            wanted = "train" if role == "work" else role
-            raise AccessRefusedError("role", f"this token has the role {grant.role}, but {wanted} is required")
+        require(grant, kind)
         return grant
 
     def sites(self, now: datetime) -> dict[str, bool]:
@@ -151,7 +150,9 @@ class AccessTable:
             run=record.run,
             site=record.site,
             researcher=record.researcher,
+            only=record.only,
             token_id=record.id,
+            created=record.created,
         )
         return self._grants.setdefault(record.id, grant)
 

@@ -98,10 +98,6 @@ class ClientSession:
             return task
         return task.model_copy(update={"weights": ()})
 
-    def is_barred_from(self, run: str) -> bool:
-        """Return whether the client has refused the run, or has a token for another one."""
-        return run in self.refused_runs or (self.grant is not None and not self.grant.opens(run))
-
     def claim_push(self, ref: Ref) -> bool:
         """Return whether to push this object to the client now, and remember it as pushed if so."""
         if not self.takes_objects or ref.size > MAX_GIVEN_BYTES or ref.sha256 in self.pushed:

@@ -1,4 +1,4 @@
-"""Define what the holder of a token may do and see at the gateway.
+"""Describe the holder of a token, and count what its connections use. ``rights`` decides what it gets.
 
 The roles ``watch``, ``train`` (ordinary clients) and ``admin`` (the operator) are ranked. Three further roles stand
 apart: ``help`` is for a helper, ``site`` for a site, and ``research`` for a researcher.
@@ -10,22 +10,18 @@ import contextlib
 from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from datetime import datetime
 from typing import Literal, get_args
 
 from fedbus.agents.core.client_protocol.rate_limits import TokenBucket
-from fedbus.agents.core.schemas.events import OpenRunsCheckpoint, Progress, RunDeleted, UserEvaluated, UserJoined
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.audit import MAX_PERSON
-from fedbus.bus.schemas.payload import Payload
-from fedbus.bus.schemas.tokens import (
-    Role,
-    TokenRole,
-)
+from fedbus.bus.schemas.tokens import Purpose, Role, TokenRole
 
 ROLES: tuple[Role, ...] = get_args(Role)
 """The ranked roles in ascending order. Each includes the rights of those before it."""
-Required = Literal[TokenRole, "any", "work"]
-"""The role that a request needs. ``any`` is every valid token, and ``work`` is ``train`` or ``site``."""
+Bearer = Literal[TokenRole, "run watch", "run train", "phone", "viewer"]
+"""A role, or a limited form of one: for one run, only for training (``phone``), or for pooled results (``viewer``)."""
 JOIN, OPEN, OPERATOR = "join", "open", "operator"
 """Names of the grants that do not come from ``fedbus token create``: for the gateway's own join token, for access
 without a token, and for the operator."""
@@ -62,7 +58,10 @@ class Grant:
         site: with the role ``site``, the only site that the token speaks for.
         run: the only run that the token opens; None for all runs.
         researcher: with the role ``research``, the person whose runs the token opens.
+        only: what the token is limited to, within its role.
         token_id: the ID of a stored token.
+        created: when a stored token was made.
+        followed: the run whose event feed the token has opened last.
         end_reason: why the token has ended; empty while it is valid.
     """
 
@@ -77,8 +76,20 @@ class Grant:
     run: str | None = None
     site: str | None = None
     researcher: str | None = None
+    only: Purpose | None = None
     token_id: str = ""
+    created: datetime | None = None
+    followed: str = ""
     end_reason: str = ""
+
+    @property
+    def bearer(self) -> Bearer:
+        """The token's column in the table of rights."""
+        if self.only is not None:
+            return "phone" if self.only == "training" else "viewer"
+        if self.run is not None:
+            return "run train" if self.role == "train" else "run watch"
+        return self.role
 
     @property
     def token(self) -> str:
@@ -121,31 +132,9 @@ class Grant:
             # Subtracting a counter also removes an address whose count falls to 0.
             self.feeds -= Counter([address])
 
-    def allows(self, role: Required) -> bool:
-        """Return whether the token's role includes ``role``. A gateway that needs no tokens allows everything."""
-        # Without tokens, everybody has the grant ``OPEN``. Below, a role outside the ranks includes no other role.
-        if role in ("any", self.role) or self.name == OPEN:
-            return True
-        if role == "work":
-            return self.role == "site" or self.allows("train")
-        if role not in ROLES or self.role not in ROLES:
-            return False
-        return ROLES.index(self.role) >= ROLES.index(role)
-
     def opens(self, run: str) -> bool:
         """Return whether the token is for this run, or for all runs."""
         return self.run in (None, run)
-
-    def sees(self, message: Payload | Progress) -> bool:
-        """Return whether the token gets this message of a run that it may follow."""
-        if isinstance(message, OpenRunsCheckpoint | RunDeleted):
-            # These events name other runs, which a token for only some runs must not learn of.
-            return not (self.run or self.site or self.researcher)
-        if self.site is not None:
-            # A site sees the messages about itself, and those that are about no single user.
-            return getattr(message, "user", self.site) == self.site
-        # These two events describe the data of a site. Helpers do not get them, because another site may run a helper.
-        return self.helper is None or not isinstance(message, UserJoined | UserEvaluated)
 
     def enter(self) -> None:
         """Count a new client.

@@ -17,15 +17,20 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from datetime import datetime
 from typing import Any
 
+from fedbus.agents.core.client_protocol import rights
 from fedbus.agents.core.client_protocol.absence import Attendance
 from fedbus.agents.core.client_protocol.connections import ClientSession
+from fedbus.agents.core.client_protocol.grants import Grant
 from fedbus.agents.core.client_protocol.leases import TaskKey
 from fedbus.agents.core.client_protocol.open_run import Ended, OpenRunState, RoundUpdates
 from fedbus.agents.core.client_protocol.outdated_clients import lacks_fastest_corrections
+from fedbus.agents.core.client_protocol.recent_objects import RecentObjects
+from fedbus.agents.core.client_protocol.rights import RunScope
 from fedbus.agents.core.client_protocol.run_lines import StartFacts, line_as_json
-from fedbus.agents.core.client_protocol.secret_sums import SecretSums
 from fedbus.agents.core.client_protocol.shared_model import ModelInUse
 from fedbus.agents.core.client_protocol.site_data import SiteDataIndex
 from fedbus.agents.core.rounds.model_requirements import uses_methods
@@ -61,9 +66,8 @@ class Runs:
         sequence: stream sequence of the latest event.
         after: the gateway started to read the stream after this sequence. All runs that started up to it are finished.
         knows_all: True once finished runs have been read, too.
-        of_sites: the open and finished runs of each site.
+        objects: the objects of open and just finished runs.
         site_data: which events and objects have data of sites.
-        secret_sums: which objects have class sums.
         attendance: for each open run with sites, which messages of the sites are still missing.
         models: for each open run, its shared model.
     """
@@ -75,11 +79,10 @@ class Runs:
 
         A run's end may be read before ``recall`` adds its start. Until then, its summary is not listed."""
         self._open: dict[str, OpenRunState] = {}
-        self.of_sites = defaultdict[str, list[str]](list)
+        self.objects = RecentObjects()
         self.site_data = SiteDataIndex()
-        self.secret_sums = SecretSums()
-        self._researchers: dict[str, str] = {}
-        """The researcher who has started a run, by run."""
+        self._scopes: dict[str, RunScope] = {}
+        self._ended_at: dict[str, datetime] = {}
         self.attendance: dict[str, Attendance] = {}
         self.models: dict[str, ModelInUse] = {}
         self._deleted: set[str] = set()
@@ -110,15 +113,14 @@ class Runs:
             # Events of the run before its start have no effect.
             self._summaries.pop(data.run, None)
             self._start_run(data, dataset, manifest)
-        if isinstance(data, RunDeleted):
-            self._deleted.add(data.run)
+        self._note_end(stored)
         # Each of these trackers picks the events that concern it. The first two exist only while the run is open.
         if data.run in self.models:
             self.models[data.run].fold(data)
         if data.run in self.attendance:
             self.attendance[data.run].fold(data)
         self.site_data.fold(data)
-        self.secret_sums.fold(data)
+        self.objects.fold(data, manifest)
         self._summaries[data.run].fold(stored)
         run = self._open.get(data.run)
         if run is None:
@@ -152,8 +154,7 @@ class Runs:
         if isinstance(data, RunStarted):
             self._mark_secret(data, dataset)
             self._keep_facts(data, dataset)
-        if isinstance(data, RunDeleted):
-            self._deleted.add(data.run)
+        self._note_end(stored)
         # ``summary.sequence`` is that of the run's start, and 0 until it is read. Only events after the start count.
         if isinstance(data, RunStarted) or 0 < summary.sequence < stored.sequence:
             summary.fold(stored)
@@ -161,12 +162,27 @@ class Runs:
     def _keep_facts(self, started: RunStarted, dataset: RunDataset | None) -> None:
         """Store what has to be known about a run even after it has finished."""
         self._facts.setdefault(started.run, StartFacts.of(started.config, dataset))
-        if started.owner:
-            self._researchers[started.run] = started.owner
+        self._scopes.setdefault(started.run, RunScope.of(started))
         self.site_data.fold(started)
-        self.secret_sums.fold(started)
-        for site in started.config.sites:
-            self.of_sites[site].append(started.run)
+
+    def _note_end(self, stored: Stored) -> None:
+        data = stored.event.data
+        if isinstance(data, RunFinished):
+            self._ended_at.setdefault(data.run, stored.time)
+        if isinstance(data, RunDeleted):
+            self._deleted.add(data.run)
+
+    def scope_of(self, run: str) -> RunScope | None:
+        """Return the facts that decide for whom a run exists; None if its start is unread, or if it was deleted."""
+        scope = self._scopes.get(run)
+        if scope is None or run in self._deleted:
+            return None
+        return scope if run in self._open else replace(scope, ended_at=self._ended_at.get(run))
+
+    def scopes(self) -> Iterator[RunScope]:
+        """Yield the scope of each run, oldest first."""
+        oldest_first = sorted(self._scopes, key=lambda run: self._summaries[run].sequence)
+        return filter(None, map(self.scope_of, oldest_first))
 
     def _facts_of(self, run: str) -> StartFacts:
         return self._facts.get(run, _UNREAD_RUN)
@@ -181,13 +197,16 @@ class Runs:
         """Mark all finished runs as read."""
         self.knows_all = True
 
-    def as_json(self, only: str | None = None) -> list[dict[str, Any]]:
-        """Return the runs for ``GET /runs``, oldest first: all, or ``only`` the one with this name."""
+    def as_json(self, grant: Grant | None = None) -> list[dict[str, Any]]:
+        """Return the runs for ``GET /runs``, oldest first: all, or those that exist for a token."""
         lines = []
         for name, summary in sorted(self._summaries.items(), key=lambda item: item[1].sequence):
-            if summary.started_at is None or name in self._deleted or only not in (None, name):
+            if summary.started_at is None or name in self._deleted:
                 continue
-            lines.append(line_as_json(name, summary, summary.started_at, self._facts_of(name), self._open.get(name)))
+            if grant is not None and not rights.knows(grant, self.scope_of(name)):
+                continue
+            line = line_as_json(name, summary, summary.started_at, self._facts_of(name), self._open.get(name))
+            lines.append(line if grant is None else rights.shown_line(grant, line))
         return lines
 
     @property
@@ -239,7 +258,17 @@ class Runs:
         is_able = self.protection_of(run).admits(can_mask=client.can_mask)
         if client.is_visitor != self._facts_of(run).has_visitors:
             return False
-        return is_able and not client.is_barred_from(run) and self.is_for(client.site, run)
+        return is_able and run not in client.refused_runs and self._may_work_in(client.grant, run)
+
+    def _may_work_in(self, grant: Grant | None, run: str) -> bool:
+        if grant is None:
+            return True
+        if run not in self._open:
+            # The run's start may not have been read yet. The task of a site names its holder, so nobody else gets it.
+            return grant.opens(run)
+        scope = self._scopes[run]
+        # An administrator knows the runs at sites, but they have no task for anybody else.
+        return rights.knows(grant, scope) and (grant.site is not None or not scope.sites)
 
     def closed_to(self, client: ClientSession) -> list[str]:
         """Return the open runs of which a client gets no task."""
@@ -264,17 +293,7 @@ class Runs:
 
     def of_researcher(self, researcher: str) -> tuple[str, ...]:
         """Return the runs that a researcher has started, open or finished."""
-        owned = (run for run, starter in self._researchers.items() if starter == researcher)
-        return tuple(run for run in owned if run not in self._deleted)
-
-    def is_for(self, site: str | None, run: str) -> bool:
-        """Return whether a run can have tasks for this site, or for clients that are not sites if ``site`` is None."""
-        if run not in self._open:
-            # The run's start may not have been read yet.
-            return True
-        config = self._open[run].config
-        # Each site is one user, so only further users leave tasks for others.
-        return site in config.sites if site else config.users > len(config.sites)
+        return tuple(scope.run for scope in self.scopes() if scope.owner == researcher)
 
     # Secret objects
 

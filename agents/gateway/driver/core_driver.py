@@ -23,11 +23,13 @@ from fedbus.agents.core.client_protocol.gateway_core import GatewayCore
 from fedbus.agents.core.client_protocol.grants import AccessRefusedError
 from fedbus.agents.core.client_protocol.messages import MAX_SLOTS, Hello
 from fedbus.agents.core.client_protocol.pool import ACK_WAIT_S
+from fedbus.agents.core.client_protocol.rights import RunScope
 from fedbus.agents.core.client_protocol.seats import Seats
 from fedbus.agents.core.schemas.events import RoundPlanned, RunFinished, RunStarted, TaskAssigned
 from fedbus.agents.gateway.driver.access_log import AccessLog
 from fedbus.agents.gateway.driver.client_outbox import Outbox
 from fedbus.agents.gateway.driver.commit_pipeline import CommitPipeline
+from fedbus.agents.gateway.driver.earlier_objects import EarlierObjects
 from fedbus.agents.gateway.driver.lease_tokens import LeaseSigner
 from fedbus.agents.gateway.driver.object_cache import ObjectCache
 from fedbus.agents.gateway.driver.run_documents import RunDocuments
@@ -40,6 +42,7 @@ from fedbus.agents.runtime.start_position import find_start_position
 from fedbus.agents.runtime.storage import needing_space
 from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.errors import ConflictingEventError
+from fedbus.bus.interface import stored_events
 from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.process.tasks import gather_or_cancel, raise_first
 from fedbus.bus.schemas.subjects import EVENTS, events_of_type
@@ -82,6 +85,7 @@ class CoreDriver:
     Attributes:
         runs: the core's state of all runs.
         documents: reads the datasets and manifests of runs.
+        earlier_objects: the objects of the runs for which ``runs`` has none.
         seats: which process uses the token of each site.
         open_runs_changed: is set, and replaced by a new event, when a run has started or finished.
     """
@@ -90,7 +94,7 @@ class CoreDriver:
         self.bus = bus
         self.settings = settings
         self.location = Location.here()
-        self.access = Access(settings, bus.connection.settings)
+        self.access = Access(settings, self.scope_of, bus.connection.settings)
         self.spool = Spool(settings.spool_dir, settings.lease_s)
         self._signer = LeaseSigner(bus)
         self.core = GatewayCore(settings, time.monotonic(), self._signer.sign)
@@ -98,6 +102,7 @@ class CoreDriver:
         self.seats = Seats(self.core.clients)
         self.access_log = AccessLog(bus, self.runs.site_data)
         self.documents = RunDocuments(bus)
+        self.earlier_objects = EarlierObjects(bus, self.documents)
         self.object_cache = ObjectCache(bus.objects)
         self.open_runs_changed = asyncio.Event()
         self._connections: dict[ClientSession, _Connection] = {}
@@ -113,6 +118,7 @@ class CoreDriver:
 
     async def __aenter__(self) -> Self:
         async with AsyncExitStack() as opening:
+            opening.callback(self.earlier_objects.close)
             self._consumer = await opening.enter_async_context(
                 self.bus.pull(
                     self.location.consumer(CONSUMER_NAME),
@@ -171,6 +177,21 @@ class CoreDriver:
             TimeoutError: that takes longer than ``within_s``.
         """
         await self._wait_until(lambda: self.runs.sequence >= sequence, within_s)
+
+    async def catch_up(self) -> None:
+        """Wait until all events that the stream has now have been read. This raises as ``reached`` does."""
+        if newest := await self.bus.newest(EVENTS):
+            await self.reached(newest.sequence)
+            return
+        # The newest message is no valid event, so the gateway will never read its sequence.
+        unread = [stored.sequence async for stored in stored_events(self.bus, EVENTS, after=self.runs.sequence)]
+        await self.reached(max(unread, default=0))
+
+    async def scope_of(self, run: str) -> RunScope | None:
+        """Return the facts that decide for whom a run exists; None if it has not started, or was deleted."""
+        if self.runs.knows_all and run in self.runs:
+            return self.runs.scope_of(run)
+        return await self.documents.scope_of(run)
 
     async def wait_for_recall(self) -> None:
         """Wait until finished runs have been read, too.
@@ -257,6 +278,7 @@ class CoreDriver:
                     # The core cannot read stored objects, so load any dataset and manifest that the event names.
                     dataset, manifest = await self.documents.named_in(data)
                     self.core.event_read(item, dataset, manifest)
+                    self.earlier_objects.note_event(data.run)
                     if isinstance(data, RunStarted | RunFinished):
                         self.open_runs_changed.set()
                         self.open_runs_changed = asyncio.Event()
@@ -343,7 +365,7 @@ class CoreDriver:
             self._start_effects()
 
         try:
-            grant = await self.access.check(hello.token, "work", connection.address)
+            grant = await self.access.check(hello.token, "tasks", connection.address)
             self.access.check_origin(grant, state.origin, is_socket=True)
             if grant.site is not None:
                 hello = hello.model_copy(update={"client": grant.site})

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from dataclasses import replace
 
+from fedbus.agents.core.client_protocol.rights import RunScope
 from fedbus.agents.core.client_protocol.runs import RECALLED_EVENTS, Runs
-from fedbus.agents.core.client_protocol.secret_sums import SUM_EVENTS, SecretSums
 from fedbus.agents.core.rounds.model_choice import CHOICE_EVENTS
-from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.events import RunFinished, RunStarted
 from fedbus.agents.core.schemas.manifest_files import ManifestFiles
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.start_position import run_boundaries
@@ -31,17 +32,19 @@ class RunDocuments:
         """Return the dataset and the manifest that a ``run.started`` names; None for each that cannot be read."""
         if not isinstance(data, RunStarted):
             return None, None
-        return await self._dataset(data), await self._manifest(data)
+        return await self._dataset(data), await self.manifest_of(data)
 
     async def dataset_of(self, run: str) -> RunDataset | None:
         """Return the dataset of a run; None if the run is unknown or its dataset cannot be read."""
         started = await self.start_of(run)
         return await self._dataset(started) if started else None
 
-    async def researcher_of(self, run: str) -> str | None:
-        """Return the researcher who has started a run, if one has."""
-        started = await self.start_of(run)
-        return started.owner if started else None
+    async def scope_of(self, run: str) -> RunScope | None:
+        """Return the facts that decide for whom a run exists, from the broker; None if the run is unknown."""
+        if (started := await self.start_of(run)) is None:
+            return None
+        end = await self._bus.find(events_of_type(RunFinished.TYPE, run))
+        return replace(RunScope.of(started), ended_at=end.time if end else None)
 
     async def start_of(self, run: str) -> RunStarted | None:
         """Return the first event of a run from the broker; None if the run is unknown."""
@@ -64,7 +67,8 @@ class RunDocuments:
             )
             return None
 
-    async def _manifest(self, started: RunStarted) -> ManifestFiles | None:
+    async def manifest_of(self, started: RunStarted) -> ManifestFiles | None:
+        """Return the list of a run's files; None if it cannot be read."""
         try:
             return ManifestFiles.model_validate_json(await self._bus.objects.get(started.artifacts))
         except (FedbusError, ValueError):
@@ -98,18 +102,9 @@ class RunDocuments:
             await asyncio.sleep(0)
         for run in with_shared_model:
             await self._recall_choice(runs, run)
-        await self._recall_sums(runs.secret_sums)
         runs.finish_recall()
 
     async def _recall_choice(self, runs: Runs, run: str) -> None:
         """Read which round's model is a run's shared model, because the list of runs shows its score."""
         subjects = [events_of_type(event_type.TYPE, run) for event_type in (RunStarted, *CHOICE_EVENTS)]
         runs.replace_summary(run, [stored async for stored in stored_events(self._bus, subjects)])
-
-    async def _recall_sums(self, sums: SecretSums) -> None:
-        """Read which objects contain class sums. These reveal examples, so the gateway hides them."""
-        # For ``sums``, a run is open until it has been given the run's end.
-        for run in list(sums.open_runs):
-            subjects = [events_of_type(event_type.TYPE, run) for event_type in SUM_EVENTS]
-            async for stored in stored_events(self._bus, subjects):
-                sums.fold(stored.event.data)

@@ -4,7 +4,7 @@ If a path needs a token, ``fedbus.agents.gateway.web`` has it checked first, and
 ``scope[GRANT]``. Start with ``websocket``, through which tasks and updates travel.
 
 - Runs: ``info_paths``, and ``event_feed``, whose *feeds* stream a run's events.
-- Downloads: ``objects``, with the rules in ``object_visibility`` and ``run_objects``. ``erasures`` drops erased ones.
+- Downloads: ``objects``, which asks ``object_visibility``. ``erasures`` drops erased ones.
 - Sites: ``sites``, ``site_presence``, ``second_process``, ``site_wheel`` and ``site_wheel_paths``.
 - Helpers: ``helpers``. It shares ``run_polling``, ``party_responses`` and ``revisions`` with the paths of sites.
 - Websites: ``client_paths``, ``client_package``, ``embed_code``, ``run_preview``, ``shared_model`` and ``receipts``.

@@ -1,7 +1,7 @@
 """``GET /runs/<run>/events``: a run's events and live progress as Server-Sent Events, which clients can resume.
 
-An event's ID is its sequence. The message ``caught-up`` separates the stored events from new ones. The token of a site,
-a researcher or a helper opens only the runs in which its holder takes part.
+An event's ID is its sequence. The message ``caught-up`` separates the stored events from new ones. ``rights`` decides
+which of them a token gets.
 
 The ``CoreDriver`` reads the same stream at its own pace.
 """
@@ -15,16 +15,16 @@ from starlette.datastructures import Headers, QueryParams
 from starlette.responses import PlainTextResponse
 from starlette.types import Receive, Scope, Send
 
+from fedbus.agents.core.client_protocol import rights
 from fedbus.agents.core.client_protocol.grants import AccessRefusedError, Grant
 from fedbus.agents.core.client_protocol.vocabulary import first_vocabulary
-from fedbus.agents.core.schemas.events import Progress, RunStarted
+from fedbus.agents.core.schemas.events import Progress
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
-from fedbus.agents.gateway.routes.helpers import run_of_helper
 from fedbus.agents.gateway.routes.revisions import has_first_revision
 from fedbus.agents.gateway.transport.access import GRANT, address_of, refusal
 from fedbus.bus.client import CaughtUp
 from fedbus.bus.process.tasks import background
-from fedbus.bus.schemas.subjects import events_of, filter_of
+from fedbus.bus.schemas.subjects import events_of
 from fedbus.bus.schemas.values import NAME_PATTERN
 
 KEEP_ALIVE_S = 15.0
@@ -48,7 +48,8 @@ class EventFeed:
 
     A slow reader gets events late, and progress messages that it cannot take are dropped. The feed of an unknown run
     stays open, because a browser's ``EventSource`` does not reconnect after an error. With ``?wait=0`` the status is
-    404 instead. A helper, site or researcher gets that status for every run that does not name it."""
+    404 instead. A helper, site or researcher gets that status for every run that does not name it. A run that does
+    not exist for any other token is like one that has not begun."""
 
     def __init__(self, driver: CoreDriver, stop: asyncio.Event) -> None:
         self._driver = driver
@@ -81,6 +82,7 @@ class EventFeed:
     async def _respond(self, run: str, since: int, scope: Scope, receive: Receive, send: Send, *, waits: bool) -> None:
         """Send the events after the sequence ``since``. Raises AccessRefusedError if the token has too many feeds."""
         grant: Grant = scope[GRANT]
+        grant.followed = run
         token_ended = asyncio.Event()
         with (
             grant.open_feed(self._max_token_watchers, address_of(scope)),
@@ -97,19 +99,11 @@ class EventFeed:
 
     async def _is_unknown(self, run: str, grant: Grant, *, waits: bool) -> bool:
         """Return whether this reader is told that the run does not exist."""
-        # Ask the broker, because this gateway may not have read a new run yet.
-        if grant.helper is not None:
-            return await run_of_helper(self._bus, run, grant.helper) is None
-        if grant.researcher is not None:
-            return await self._driver.documents.researcher_of(run) != grant.researcher
-        if grant.site is not None:
-            start = await self._bus.find(filter_of(RunStarted, run=run))
-            if start is None or not isinstance(start.event.data, RunStarted):
-                return True
-            return grant.site not in start.event.data.config.sites
-        if waits:
+        is_party = bool(grant.helper or grant.researcher or grant.site)
+        if waits and not is_party:
             return False
-        return await self._bus.find(filter_of(RunStarted, run=run)) is None
+        run_scope = await self._driver.scope_of(run)
+        return run_scope is None or not rights.knows(grant, run_scope)
 
     async def _feed(
         self, run: str, since: int, scope: Scope, token_ended: asyncio.Event, receive: Receive, send: Send
@@ -141,19 +135,22 @@ class EventFeed:
         # yet, and the feed may begin after it.
         if started := await self._driver.documents.start_of(run):
             site_data.fold(started)
+        run_scope = await self._driver.scope_of(run)
         async with self._bus.follow(events_of(run), after=since) as items:
             async for item in items:
                 if isinstance(item, CaughtUp):
                     await queue.put(f"event: caught-up\ndata: {since}\n\n")
                     continue
-                if not grant.sees(item.event.data):
+                # The run may have begun while the feed was waiting.
+                run_scope = run_scope or await self._driver.scope_of(run)
+                if (data := rights.shown(grant, item.event.data, run_scope)) is None:
                     continue
                 # The reader may download the event's objects next. So wait until the gateway has read the event too,
                 # and knows which of them it must not hand out.
                 await self._driver.reached(item.sequence, within_s=LAG_S)
-                disclosed = site_data.in_event(item.event.data)
+                disclosed = site_data.in_event(data)
                 await self._driver.access_log.read(grant, disclosed)
-                body = item.event.to_json()
+                body = item.event.model_copy(update={"data": data}).to_json()
                 text = first_vocabulary().reduce_event(body) if is_reduced else body.decode()
                 # None stands for an event that the early version cannot read at all.
                 if text is not None:
@@ -163,7 +160,7 @@ class EventFeed:
         async with self._bus.subscribe_live(Progress, run=run) as items:
             async for progress in items:
                 # Half of the queue is reserved for events.
-                if queue.qsize() < CAPACITY // 2 and grant.sees(progress):
+                if queue.qsize() < CAPACITY // 2 and rights.shown(grant, progress, self._driver.runs.scope_of(run)):
                     queue.put_nowait(f"event: progress\ndata: {progress.model_dump_json()}\n\n")
 
 

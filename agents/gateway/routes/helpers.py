@@ -47,7 +47,7 @@ Handler = Callable[[Request], Awaitable[Response]]
 M = TypeVar("M", HelperJoined, SealsChecked)
 
 
-async def run_of_helper(bus: Bus, run: str, helper: str) -> RunStarted | None:
+async def _run_of_helper(bus: Bus, run: str, helper: str) -> RunStarted | None:
     """Return the start of a run, or None if it does not exist or does not name this helper."""
     stored = await bus.find(filter_of(RunStarted, run=run))
     if stored is None:
@@ -122,7 +122,7 @@ class HelperPaths:
         return await self._publish(summed, closing)
 
     async def _open_run(self, run: str, helper: str) -> RunStarted:
-        if (started := await run_of_helper(self._bus, run, helper)) is None:
+        if (started := await _run_of_helper(self._bus, run, helper)) is None:
             raise HelperMessageError(f"there is no run {run} with the helper {helper}")
         if await self._bus.find(filter_of(RunFinished, run=run)) is not None:
             raise HelperMessageError(f"the run {run} is over")

@@ -28,15 +28,17 @@ class InfoPaths:
         }
         if grant.run is not None:
             about["run"] = grant.run
+        if grant.only is not None:
+            about["only"] = grant.only
         return JSONResponse(about)
 
     async def runs(self, request: Request) -> Response:
-        """Return the open and finished runs. A token for one run gets only that one."""
+        """Return the open and finished runs that exist for the token."""
         try:
             await self._driver.wait_for_recall()
         except TimeoutError:
             return PlainTextResponse("the gateway is still reading the runs\n", 503, {"Retry-After": "1"})
-        return JSONResponse(self._driver.runs.as_json(request.scope[GRANT].run))
+        return JSONResponse(self._driver.runs.as_json(request.scope[GRANT]))
 
     async def clients(self, _: Request) -> Response:
         """Return the connected clients."""
@@ -44,6 +46,10 @@ class InfoPaths:
 
     # The document that describes a run's dataset is secret. The next two paths serve only the parts of it that a client
     # needs to encode examples.
+
+    async def nothing(self, _: Request) -> Response:
+        """Return null, as the next two do for an unknown run."""
+        return JSONResponse(None)
 
     async def standardisation(self, request: Request) -> Response:
         """Return the means and deviations with which a run scales its vectors, or null."""

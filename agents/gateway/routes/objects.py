@@ -4,19 +4,20 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import sqlite3
 from collections import OrderedDict
 from collections.abc import AsyncGenerator, AsyncIterator
 
 from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response, StreamingResponse
 
-from fedbus.agents.core.client_protocol.grants import AccessRefusedError, Grant
+from fedbus.agents.core.client_protocol.grants import Grant
 from fedbus.agents.core.client_protocol.site_data import SiteData
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.driver.object_cache import MAX_OBJECT_BYTES
 from fedbus.agents.gateway.routes.object_visibility import ObjectVisibility
 from fedbus.agents.gateway.routes.site_presence import SitePresence
-from fedbus.agents.gateway.transport.access import GRANT, refusal
+from fedbus.agents.gateway.transport.access import GRANT
 from fedbus.agents.gateway.transport.byte_ranges import UnsatisfiableRangeError, parse_range
 from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.schemas.values import SHA256_PATTERN, Ref
@@ -25,8 +26,6 @@ log = logging.getLogger(__name__)
 _MAX_REFS = 4096
 """Number of objects whose size and media type are remembered. That saves a request to the broker when such an object is
 downloaded again."""
-DOCUMENT = "application/json"
-"""Media type of the objects that the role ``watch`` may read. Models and examples have other types."""
 
 
 class ObjectPaths:
@@ -57,17 +56,12 @@ class ObjectPaths:
         try:
             if await self._visibility.is_hidden(sha256, grant):
                 return _missing()
-        except (TimeoutError, FedbusError):
+        except (TimeoutError, FedbusError, sqlite3.Error):
             return _not_ready()
         try:
             ref = await self._find(sha256)
             if ref is None:
                 return _missing()
-            # Models and examples are only for researchers and for tokens that may train, which "work" stands for.
-            may_read = ref.media_type == DOCUMENT or grant.allows("work") or grant.researcher
-            if not may_read:
-                message = f"this token has the role {grant.role}, but train is required"
-                return refusal(AccessRefusedError("role", message))
             await self._record(grant, sha256)
             return await self._respond(request, ref)
         except FedbusError as error:

@@ -1,7 +1,7 @@
 """Check the tokens of WebSocket clients and HTTP requests.
 
-The rules are in ``AccessTable``. This module keeps that table up to date from the broker, and puts it in front of the
-gateway's paths.
+``AccessTable`` knows the tokens, and ``rights`` what they get. This module keeps that table up to date from the broker,
+and puts both in front of the gateway's paths.
 
 Most tokens are records at the broker. The join token comes from the gateway's settings. The operator's token is derived
 from a password, and so is that of the operator's helper.
@@ -14,17 +14,20 @@ import contextlib
 import logging
 import math
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from pydantic import SecretStr
 from starlette.datastructures import Headers, MutableHeaders
 from starlette.responses import PlainTextResponse, Response
+from starlette.routing import BaseRoute, Mount, Route, WebSocketRoute
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from fedbus.agents.core.client_protocol.access import AccessTable
-from fedbus.agents.core.client_protocol.grants import AccessRefusedError, Grant, Required
+from fedbus.agents.core.client_protocol.grants import AccessRefusedError, Grant
 from fedbus.agents.core.client_protocol.rate_limits import TokenBucket, WrongTokens
+from fedbus.agents.core.client_protocol.rights import Kind, RunScope, knows
 from fedbus.agents.core.schemas.events import MAX_PROCESS_ID
 from fedbus.agents.gateway.origins import usable_origins
 from fedbus.agents.gateway.settings import GatewaySettings
@@ -57,10 +60,17 @@ class Access:
     """The gateway's access control. Tokens are up to date within the block of ``following``.
 
     Args:
+        scope_of: returns the facts that decide for whom a run exists.
         login: the gateway's login at the broker, from which the token of the operator's helper follows.
     """
 
-    def __init__(self, settings: GatewaySettings, login: BusSettings | None = None) -> None:
+    def __init__(
+        self,
+        settings: GatewaySettings,
+        scope_of: Callable[[str], Awaitable[RunScope | None]],
+        login: BusSettings | None = None,
+    ) -> None:
+        self._scope_of = scope_of
         broker_password = ""
         if login and login.user == GATEWAY:
             broker_password = _text_of(login.password)
@@ -94,7 +104,7 @@ class Access:
                 log.warning("no client can join yet: create a token with `fedbus token create --role train`")
             yield
 
-    async def check(self, token: str, role: Required, address: str) -> Grant:
+    async def check(self, token: str, kind: Kind, address: str) -> Grant:
         """Return the grant of a token.
 
         After many wrong tokens, an address is *blocked* for a while. Long tokens that the gateway has already read
@@ -102,15 +112,15 @@ class Access:
         further guesses reveal nothing.
 
         Raises:
-            AccessRefusedError: the token does not allow ``role``, or there were too many wrong ones from ``address``
-                (code ``too_many_failures``).
+            AccessRefusedError: the token does not get this kind of thing, or there were too many wrong ones from
+                ``address`` (code ``too_many_failures``).
         """
         wait_s = self._failures.wait_s(address, time.monotonic())
         blocked = wait_s > 0
         if not blocked and self.table.is_unknown(token):
             await self._look_up(token)
         try:
-            return self.table.check(token, role, datetime.now(UTC), after_failures=blocked)
+            return self.table.check(token, kind, datetime.now(UTC), after_failures=blocked)
         except AccessRefusedError as error:
             # Only the code "token" means a wrong token. Other refusals, such as too low a role, are not guesses.
             if error.code != "token":
@@ -157,14 +167,25 @@ class Access:
             self.table.learn(record, datetime.now(UTC))
             self.origins.learn(record)
 
-    def guard(self, role: Required, app: ASGIApp, *, one_run: bool = False) -> ASGIApp:
-        """Wrap ``app`` so that it only serves requests whose ``Authorization: Bearer`` token allows ``role``.
+    def guard(self, kind: Kind, app: ASGIApp, *, without_run: ASGIApp | None = None) -> ASGIApp:
+        """Wrap ``app`` so that it only serves requests whose ``Authorization: Bearer`` token gets this kind of thing.
 
         Args:
-            one_run: also serve tokens for one run, which anybody may have. If the path has the parameter ``run``, it
-                must be the token's. Otherwise ``app`` itself must keep to ``Grant.run``.
+            without_run: serves the request if the path's parameter ``run`` does not exist for the token. By default,
+                the status is 404.
         """
-        return _Guarded(self, role, app, one_run)
+        return Guarded(self, kind, app, without_run or _no_such_run)
+
+    def guard_the_rest(self, routes: Iterable[BaseRoute]) -> None:
+        """Leave each route to administrators that has no ``guard``, and that is not ``public``."""
+        for route in routes:
+            assert isinstance(route, Route | WebSocketRoute | Mount)
+            if not isinstance(route.app, Guarded | Public):
+                route.app = self.guard("administration", route.app)
+
+    async def knows(self, grant: Grant, run: str) -> bool:
+        """Return whether a run exists for a token."""
+        return knows(grant, None) or knows(grant, await self._scope_of(run))
 
     async def _follow(self, bus: Bus, tokens_read: asyncio.Event) -> None:
         """Apply each change of the token records, and set ``tokens_read`` after the first."""
@@ -180,15 +201,37 @@ class Access:
             self.table.expire(datetime.now(UTC))
 
 
-class _Guarded:
-    # A class, because Starlette's router treats a plain function as an endpoint and not as an ASGI application.
-    def __init__(self, access: Access, role: Required, app: ASGIApp, one_run: bool) -> None:
-        self._access = access
-        self._role = role
-        self._app = app
-        self._one_run = one_run
+@dataclass
+class Public:
+    """An application that needs no token."""
+
+    app: ASGIApp
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve one request."""
+        await self.app(scope, receive, send)
+
+
+def public(route: BaseRoute) -> BaseRoute:
+    """Declare that a route needs no token, and return it. A route with a guard keeps that."""
+    assert isinstance(route, Route | WebSocketRoute | Mount)
+    if not isinstance(route.app, Guarded):
+        route.app = Public(route.app)
+    return route
+
+
+@dataclass
+class Guarded:
+    """An application behind the check of tokens. ``Access.guard`` describes the attributes."""
+
+    access: Access
+    kind: Kind
+    app: ASGIApp
+    without_run: ASGIApp
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve or refuse one request."""
+
         async def send_private(message: Message) -> None:
             if message["type"] == "http.response.start":
                 headers = MutableHeaders(scope=message)
@@ -196,24 +239,23 @@ class _Guarded:
                 headers.add_vary_header("Authorization")
             await send(message)
 
+        run = scope["path_params"].get("run")
         try:
-            scope[GRANT] = await self._access.check(_bearer(scope), self._role, address_of(scope))
-            self._access.check_origin(scope[GRANT], scope.get(TOKEN_ORIGIN))
-            self._check_run(scope[GRANT], scope["path_params"].get("run"))
+            scope[GRANT] = grant = await self.access.check(_bearer(scope), self.kind, address_of(scope))
+            self.access.check_origin(grant, scope.get(TOKEN_ORIGIN))
+            if run is not None and not grant.opens(run):
+                # This does not reveal whether the run exists.
+                raise AccessRefusedError("one_run", f"this token opens only the run {grant.run}")
         except AccessRefusedError as error:
             await refusal(error)(scope, receive, send_private)
             return
-        await self._app(scope, receive, send_private)
+        exists = run is None or await self.access.knows(grant, run)
+        app = self.app if exists else self.without_run
+        await app(scope, receive, send_private)
 
-    def _check_run(self, grant: Grant, run: str | None) -> None:
-        """Refuse a token that is limited to one run, if the path names another ``run`` or needs a token for all runs.
 
-        The refusal does not reveal whether ``run`` exists.
-        """
-        if run is not None and not grant.opens(run):
-            raise AccessRefusedError("one_run", f"this token opens only the run {grant.run}")
-        if grant.run is not None and not self._one_run:
-            raise AccessRefusedError("one_run", f"this needs a token for all runs, but this one is for {grant.run}")
+async def _no_such_run(scope: Scope, receive: Receive, send: Send) -> None:
+    await PlainTextResponse("there is no such run [run_unknown]\n", 404)(scope, receive, send)
 
 
 def aborted_with_token(app: ASGIApp) -> ASGIApp:

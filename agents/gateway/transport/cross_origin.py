@@ -67,9 +67,7 @@ class OriginRule:
     def unlisted_origin(self, headers: Headers) -> str | None:
         """Return the origin of a request, unless it comes from the gateway's own page, a listed one, or no page."""
         origin = headers.get("origin")
-        host = headers.get("host")
-        is_own = origin in (f"http://{host}", f"https://{host}")
-        if is_own or origin in self._listed:
+        if not is_foreign(headers) or origin in self._listed:
             return None
         if EVERY_ORIGIN in self._listed and not self._is_open():
             return None
@@ -99,6 +97,12 @@ class OriginRule:
         if EVERY_ORIGIN in self._listed:
             return f"FEDBUS_GATEWAY_ORIGINS=* has no effect while clients need no token; {how_to_admit()}"
         return f"neither a valid token nor FEDBUS_GATEWAY_ORIGINS names its origin; {how_to_admit()}"
+
+
+def is_foreign(headers: Headers) -> bool:
+    """Return whether a request comes from a web page that is not the gateway's own."""
+    host = headers.get("host")
+    return headers.get("origin") not in (None, f"http://{host}", f"https://{host}")
 
 
 def how_to_admit(origin: str = "ADDRESS", run: str | None = None) -> str:

@@ -12,7 +12,9 @@ from starlette.datastructures import Headers
 from starlette.responses import PlainTextResponse, Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from fedbus.agents.gateway.transport.cross_origin import METHODS, is_preflight
+from fedbus.agents.core.client_protocol.grants import AccessRefusedError
+from fedbus.agents.gateway.transport.access import refusal
+from fedbus.agents.gateway.transport.cross_origin import METHODS, is_foreign, is_preflight
 from fedbus.agents.runtime.network import is_loopback
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.logs import escaped
@@ -21,6 +23,8 @@ log = logging.getLogger(__name__)
 CLOSE_HEADERS = {"Connection": "close"}
 SHOWN_HOST_CHARACTERS = 100
 """Characters of a refused host in the response and the log: any client can send a long one."""
+_FORWARDING_HEADERS = ("forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip")
+"""Headers that proxies and tunnels add."""
 _PLAIN_NAME = re.compile(rf"[a-z0-9_][a-z0-9_.-]{{0,{SHOWN_HOST_CHARACTERS - 1}}}")
 """A name that an operator can paste into a shell: none of its characters has a meaning there."""
 
@@ -39,7 +43,8 @@ class HostGuard:
     name an IP address are served, because DNS rebinding needs a name.
 
     While clients need a token, every host name is served. Foreign pages have no token, because browsers store the
-    gateway's token only for the gateway's own name.
+    gateway's token only for the gateway's own name. While clients need none, the guard also refuses requests that a
+    proxy has forwarded, and those with which a foreign page would change something.
 
     Args:
         names: host names of this gateway.
@@ -67,9 +72,15 @@ class HostGuard:
             return
         try:
             self._check(headers.getlist("host"))
+            if self._is_open():
+                _check_local(headers, is_write=scope.get("method") == "POST")
+        except AccessRefusedError as error:
+            log.info("refused a request: %s", error.message)
+            response: Response = refusal(error)
+            response.headers.update(CLOSE_HEADERS)
         except HostRefusedError as error:
             log.info("refused a request: %s", escaped(error.message))
-            response: Response = PlainTextResponse(f"{error.with_hint} [{error.code}]\n", 421)
+            response = PlainTextResponse(f"{error.with_hint} [{error.code}]\n", 421)
         else:
             takes_post = any(path.fullmatch(scope["path"]) for path in self._post_paths)
             methods = (*METHODS, "POST") if takes_post else METHODS
@@ -99,6 +110,15 @@ class HostGuard:
         if len(hosts[0]) > SHOWN_HOST_CHARACTERS:
             shown += "…"
         raise HostRefusedError(f"this gateway does not serve the host name {shown}", hint=_how_to_serve(name))
+
+
+def _check_local(headers: Headers, *, is_write: bool) -> None:
+    """Raise AccessRefusedError for a request that may not come from a user of this machine."""
+    if any(name in headers for name in _FORWARDING_HEADERS):
+        remedy = "its operator must create one first: fedbus token create --role admin"
+        raise AccessRefusedError("token", f"this gateway has no tokens, so it refuses forwarded requests; {remedy}")
+    if is_write and is_foreign(headers):
+        raise AccessRefusedError("origin_refused", "only the gateway's own pages may change anything; open its address")
 
 
 def _how_to_serve(name: str) -> str:

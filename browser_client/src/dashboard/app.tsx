@@ -14,6 +14,8 @@ import { View } from './view';
 
 export function App({ model }: { model: Model }): JSX.Element {
   const run = runOf(model.route);
+  const isLimited = model.isOnlyTraining || model.isViewer;
+  const mayCompare = !isLimited && (model.sweep === null || model.comparable.length > 1);
   return (
     <ModelContext.Provider value={model}>
       <a class="skip" href="#main" onClick={skip}>
@@ -26,11 +28,9 @@ export function App({ model }: { model: Model }): JSX.Element {
         </Link>
         <nav aria-label="Main">
           {model.sweep !== null && <NavLink to={{ view: 'sweep' }}>Sweep</NavLink>}
-          <NavLink to={{ view: 'runs' }}>Runs</NavLink>
-          {(model.sweep === null || model.comparable.length > 1) && (
-            <NavLink to={{ view: 'compare', runs: run === null ? [] : [run] }}>Compare</NavLink>
-          )}
-          {model.tab !== null && <NavLink to={{ view: 'train' }}>Take part</NavLink>}
+          {!model.isOnlyTraining && <NavLink to={{ view: 'runs' }}>Runs</NavLink>}
+          {mayCompare && <NavLink to={{ view: 'compare', runs: run === null ? [] : [run] }}>Compare</NavLink>}
+          {model.tab !== null && !model.isViewer && <NavLink to={{ view: 'train' }}>Take part</NavLink>}
         </nav>
         {model.sweep === null && <StatusChip />}
       </header>

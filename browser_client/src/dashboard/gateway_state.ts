@@ -78,6 +78,16 @@ export class GatewayState {
     return this.me !== null && ROLES.indexOf(this.me.role) >= ROLES.indexOf(role);
   }
 
+  /** True with an invitation for phones, which shows nothing but the pages for training. */
+  get isOnlyTraining(): boolean {
+    return this.me?.only === 'training';
+  }
+
+  /** True with a token for the pooled results of one run at sites. */
+  get isViewer(): boolean {
+    return this.me?.only === 'pooled results';
+  }
+
   protected get isPollDue(): boolean {
     return this.api !== null && performance.now() >= this.#pollAt;
   }
@@ -102,10 +112,9 @@ export class GatewayState {
         this.isRunListOld = false;
       }
       if (wanted().clients) this.clients = this.hasRole('admin') ? await api.clients() : null;
-      // A token for a single run cannot list the sites. Pages also work without this list, so a failure is ignored,
-      // such as that of a proxy which does not forward the path.
-      if (wanted().sites && this.me.run === null) this.sites = await api.sites().catch(() => []);
-      if (this.me.run === null) await this.#pollStatus(api, wanted().diagnosed);
+      // Pages also work without this list, so a failure is ignored, such as that of a proxy which does not forward it.
+      if (wanted().sites && this.hasRole('admin')) this.sites = await api.sites().catch(() => []);
+      if (this.me.run === null && !this.isOnlyTraining) await this.#pollStatus(api, wanted().diagnosed);
     } catch (error) {
       if (!(error instanceof GatewayError)) throw error;
       this.sites = [];

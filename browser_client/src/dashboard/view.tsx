@@ -10,6 +10,7 @@ import { ComparePage } from './pages/compare';
 import { EventsPage } from './pages/events';
 import { FitPage } from './pages/fit';
 import { NewRunPage } from './pages/new_run';
+import { PooledPage } from './pages/pooled';
 import { RoundPage } from './pages/round';
 import { RunPage } from './pages/run';
 import { RunsPage } from './pages/runs';
@@ -26,7 +27,8 @@ import { hrefOf, type Route } from './route';
 const MANY_EVENTS = 1_000;
 
 export function View({ route }: { route: Route }): JSX.Element {
-  const { visitedRun, tab, runList, link } = useModel();
+  const { visitedRun, tab, runList, link, isOnlyTraining } = useModel();
+  if (isOnlyTraining && route.view !== 'own') route = { view: 'train' };
   switch (route.view) {
     case 'runs':
       return <RunsPage />;
@@ -108,6 +110,8 @@ function whyMissing(run: OpenRun, name: string): string {
 }
 
 function PageOfRun({ route, run }: { route: Extract<Route, { run: string }>; run: OpenRun }): JSX.Element {
+  const showsUsers = !['settings', 'events'].includes(route.view);
+  if (useModel().isViewer && run.feed !== null && showsUsers) return <PooledPage run={run} />;
   switch (route.view) {
     case 'run':
       if (run.playback.view.has.study) return <StudyPage run={run} />;

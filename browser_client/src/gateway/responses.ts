@@ -14,10 +14,10 @@ import {
 import { ROLES } from '../schemas/generated/constants';
 
 /**
- * What the gateway reports about the caller's token: its role, and the run to which it is limited, if any. `steers` is
- * true if administrators may start and end runs through this gateway.
+ * What the gateway reports about the caller's token: its role, and the run and the purpose (`only`) to which it is
+ * limited, if any. `steers` is true if administrators may start and end runs through this gateway.
  */
-export const Me = record({ role: literal(...ROLES), run: optional(text()), steers: flag });
+export const Me = record({ role: literal(...ROLES), run: optional(text()), only: optional(text()), steers: flag });
 export type Me = Checked<typeof Me>;
 
 /** Return whether a run of the gateway's list is unfinished. */

@@ -16,6 +16,7 @@ from typing import Literal
 from starlette.responses import FileResponse, PlainTextResponse, Response
 from starlette.types import Receive, Scope, Send
 
+from fedbus.agents.core.client_protocol.grants import Grant
 from fedbus.agents.core.client_protocol.site_data import SiteData
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.transport.access import GRANT
@@ -53,7 +54,7 @@ class Downloads:
             with temporary_folder("download") as folder:
                 try:
                     async with asyncio.timeout(WRITING_S), self._turn:
-                        response = await self._written(folder / name, **scope["path_params"])
+                        response = await self._written(folder / name, scope[GRANT], **scope["path_params"])
                 except TimeoutError:
                     response = _unavailable(f"the file was not ready within {WRITING_S:g} s")
                 if isinstance(response, FileResponse):
@@ -66,12 +67,13 @@ class Downloads:
             results = [SiteData(site, started.run, f"results ({name})") for site in started.config.sites]
             await self._driver.access_log.read(scope[GRANT], results)
 
-    async def _written(self, file: Path, run: str, round: int | None = None) -> Response:
+    async def _written(self, file: Path, grant: Grant, run: str, round: int | None = None) -> Response:
         """Let the other process write a file. Return a response with it, or with the reason why there is none."""
         settings = self._bus.connection.settings
         # ``model_dump`` masks token and password, but the other process needs them to connect to the broker.
         broker = settings.model_dump(mode="json") | {key: settings.login[key] for key in ("token", "password")}
-        request = json.dumps({"broker": broker, "run": run, "round": round, "file": str(file)})
+        is_pooled = grant.bearer == "viewer"
+        request = json.dumps({"broker": broker, "run": run, "round": round, "file": str(file), "pooled": is_pooled})
         process = await asyncio.create_subprocess_exec(
             *(sys.executable, "-P", "-m", WRITER), stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE
         )

@@ -45,8 +45,9 @@ class Invitations:
         invitation = await read_body(request, Invitation)
         address = reachable(invitation.address, self._driver.settings.host)
         until = datetime.now(UTC) + timedelta(hours=INVITED_H)
+        limits = TokenLimits(clients=INVITED_CLIENTS)
         token, record = new_token(
-            "train", note="invited in the dashboard", limits=TokenLimits(clients=INVITED_CLIENTS), expires=until
+            "train", only="training", note="invited in the dashboard", limits=limits, expires=until
         )
         # Only the operator's login at the broker may store tokens.
         await self._runs.as_operator(lambda bus: store_token(bus, record, request.scope[GRANT].person))

@@ -41,16 +41,17 @@ class Research:
         self._starting: set[str] = set()
         """The researchers whose upload is under way. Each may have only one, which limits the temporary files."""
 
-    def for_own_run(self, handler: Handler) -> Handler:
-        """Wrap a handler so that it serves only researchers. If the path names a run, it must be their own."""
+    async def not_own(self, request: Request) -> Response:
+        """Refuse a request about a run that the researcher has not started."""
+        raise RunUnknownError(f"you have no run {request.path_params['run']!r}", hint="fedbus run list")
+
+    def served(self, handler: Handler) -> Handler:
+        """Wrap a handler so that it serves only researchers."""
 
         async def handled(request: Request) -> Response:
-            if (researcher := request.scope[GRANT].researcher) is None:
+            if request.scope[GRANT].researcher is None:
                 # A gateway without tokens lets everybody get this far, but nobody has a name there.
                 return PlainTextResponse("this gateway has no researchers [role]\n", 403)
-            run = request.path_params.get("run")
-            if run is not None and await self._driver.documents.researcher_of(run) != researcher:
-                raise RunUnknownError(f"you have no run {run!r}", hint="fedbus run list")
             try:
                 # After its start, the gateway needs a moment to read the finished runs from the broker.
                 await self._driver.wait_for_recall()

@@ -1,8 +1,4 @@
-"""List the dashboard's paths, each with the role that it needs.
-
-The role comes from a request's token: ``watch`` sees results, ``train`` also sees examples and models, and ``admin``
-manages runs. ``research`` manages only its own runs at sites.
-"""
+"""List the dashboard's paths, each with the kind of thing that it serves. ``rights`` says who gets each kind."""
 
 from __future__ import annotations
 
@@ -12,7 +8,7 @@ from functools import partial
 
 from starlette.routing import BaseRoute, Route, request_response
 
-from fedbus.agents.core.client_protocol.grants import Required
+from fedbus.agents.core.client_protocol.rights import Kind
 from fedbus.agents.core.schemas.spelling import as_labels
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.transport.access import aborted_with_token
@@ -48,32 +44,29 @@ async def with_dashboard(driver: CoreDriver, gateway_routes: list[BaseRoute]) ->
     embedding = Embedding(driver, runs)
     labels = RunLabels(driver.bus)
 
-    def route(method: str, path: str, handler: Handler, role: Required = "admin", *, one_run: bool = False) -> Route:
-        """Return a route that needs this role. Its errors name settings by their labels in the dashboard's form.
-
-        With ``one_run``, it also accepts a token that is limited to the run in the path. Anybody may have such a token.
-        """
+    def route(method: str, path: str, handler: Handler, kind: Kind = "administration") -> Route:
+        """Return a route for this kind of thing. Its errors name settings by their labels in the dashboard's form."""
         endpoint = reporting_errors(handler, not_found=(RunUnknownError, DataUnknownError), spell=as_labels)
-        return Route(path, guard(role, request_response(endpoint), one_run=one_run), methods=[method])
+        return Route(path, guard(kind, request_response(endpoint)), methods=[method])
 
     def of_researcher(method: str, path: str, handler: Handler) -> Route:
         """Return a route below /research. A run in its path must be one that the same researcher has started."""
-        endpoint = reporting_errors(research.for_own_run(handler), not_found=(RunUnknownError,))
-        return Route(
-            f"/research/{path}", guard("research", aborted_with_token(request_response(endpoint))), methods=[method]
-        )
+        endpoint = request_response(reporting_errors(research.served(handler), not_found=(RunUnknownError,)))
+        not_own = request_response(reporting_errors(research.not_own, not_found=(RunUnknownError,)))
+        guarded = guard("research paths", aborted_with_token(endpoint), without_run=not_own)
+        return Route(f"/research/{path}", guarded, methods=[method])
 
-    def download(role: Required, name: FileName, folder: str = "/runs/{run}") -> Route:
+    def download(kind: Kind, name: FileName, folder: str = "/runs/{run}") -> Route:
         """Return the route of a file. Its transfer is aborted if the token expires or is revoked meanwhile."""
-        # A download starts a process on the server, so the public tokens for one run are not accepted.
-        return Route(f"{folder}/{name}", guard(role, aborted_with_token(partial(downloads.serve, name))))
+        return Route(f"{folder}/{name}", guard(kind, aborted_with_token(partial(downloads.serve, name))))
 
     async with data.running(), diagnosing(driver.bus) as diagnosis:
         status = StatusPaths(driver, diagnosis).status
+        of_run = request_response(reporting_errors(status, spell=as_labels))
         yield [
-            # Obstacles quote the server's errors, so the public tokens for one run are not accepted.
-            route("GET", "/status", status, "watch"),
-            route("GET", "/runs/{run}/status", status, "watch"),
+            route("GET", "/status", status, "monitoring"),
+            # The response for an unknown run still has the server's obstacles.
+            Route("/runs/{run}/status", guard("monitoring", of_run, without_run=of_run), methods=["GET"]),
             route("GET", "/runs/new", runs.form),
             route("POST", "/runs/check", runs.check),
             route("POST", "/runs", runs.start),
@@ -101,15 +94,15 @@ async def with_dashboard(driver: CoreDriver, gateway_routes: list[BaseRoute]) ->
             route("POST", "/data/{id}/files", data.receive),
             route("POST", "/data/{id}/prepare", data.prepare),
             route("POST", "/data/{id}/delete", data.delete),
-            route("GET", "/runs/{run}/rounds/{round:int}/users/{user}/audit", PrivacyAudits(driver.bus), "train"),
-            route("GET", "/runs/{run}/photos", RunPhotos(driver.bus), "train", one_run=True),
+            route("GET", "/runs/{run}/rounds/{round:int}/users/{user}/audit", PrivacyAudits(driver.bus), "exports"),
+            route("GET", "/runs/{run}/photos", RunPhotos(driver.bus), "photos"),
             route("GET", "/runs/{run}/labels", labels.review),
             route("POST", "/runs/{run}/labels", labels.correct),
             route("GET", "/runs/{run}/labels/{photo}", labels.thumbnail),
-            download("train", "model.zip", "/runs/{run}/rounds/{round:int}"),
-            download("watch", "rounds.csv"),
-            download("watch", "report.html"),
-            download("train", "report-with-photos.html"),
+            download("exports", "model.zip", "/runs/{run}/rounds/{round:int}"),
+            download("monitoring", "rounds.csv"),
+            download("report", "report.html"),
+            download("exports", "report-with-photos.html"),
             # Earlier names of paths above, for dashboards that were opened before an upgrade.
             route("GET", "/form", runs.form),
             route("POST", "/runs/{run}/end", runs.cancel),

@@ -9,8 +9,10 @@ import time
 from starlette.requests import Request
 from starlette.responses import Response
 
+from fedbus.agents.core.client_protocol.rights import knows
 from fedbus.agents.core.schemas.obstacles import RunObstacles, ServerStatus
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
+from fedbus.agents.gateway.transport.access import GRANT
 from fedbus.bus.interface import JSON_TYPE
 from fedbus.tools.status.diagnosis import MAX_RUNS, Diagnosis
 from fedbus.tools.status.recent_view import RecentView
@@ -50,7 +52,8 @@ class StatusPaths:
         open_runs = self._driver.runs.open_names
         self._runs = {run: diagnosed for run, diagnosed in self._runs.items() if run in open_runs}
         only = request.path_params.get("run")
-        wanted = [run for run in open_runs if only in (None, run)]
+        known = (run for run in open_runs if knows(request.scope[GRANT], self._driver.runs.scope_of(run)))
+        wanted = [run for run in known if only in (None, run)]
         runs = [await self._diagnose(run) for run in wanted[-MAX_RUNS:]]
         status = ServerStatus(obstacles=tuple(self._diagnosis.of_server()), runs=tuple(runs))
         return Response(status.model_dump_json(), media_type=JSON_TYPE)

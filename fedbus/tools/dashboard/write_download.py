@@ -19,21 +19,26 @@ from fedbus.tools.analysis.model_export import write_model
 from fedbus.tools.analysis.run_model import fetched_model
 from fedbus.tools.analysis.saved_report import rounds_csv, save_report
 from fedbus.tools.dashboard.downloads import EXIT_REFUSED, EXIT_UNKNOWN
+from fedbus.tools.dashboard.pooled_paper import pooled_paper
 from fedbus.tools.run_control.run_lookup import CONNECT_S, RunUnknownError, find_run
 from fedbus.tools.run_control.run_models import ModelUnknownError
 
 
-async def write(broker: BusSettings, run: str, number: int | None, file: Path) -> None:
+async def write(broker: BusSettings, run: str, number: int | None, file: Path, *, is_pooled: bool = False) -> None:
     """Write the download that the name of ``file`` selects.
 
     Args:
         number: the round of the model, which only ``model.zip`` needs.
         file: ``model.zip``, ``rounds.csv``, ``report.html`` or ``report-with-photos.html``. Other files may be written
             into its folder too.
+        is_pooled: write the report for a viewer, who gets no figure of a single site.
     """
     async with Bus.connect(broker, name="download", wait_s=CONNECT_S, create_streams=False) as bus:
         started = await find_run(bus, run)
-        if file.suffix == ".zip":
+        if is_pooled:
+            saved = await save_report(bus, run, out=None)
+            await asyncio.to_thread(file.write_text, pooled_paper(saved.view).page(), "utf-8")
+        elif file.suffix == ".zip":
             async with fetched_model(bus, started, number) as model:
                 paths = await asyncio.to_thread(write_model, model, file.parent, (model.main_format,))
             with ZipFile(file, "w") as archive:
@@ -55,7 +60,10 @@ async def write(broker: BusSettings, run: str, number: int | None, file: Path) -
 if __name__ == "__main__":
     request = json.load(sys.stdin)
     try:
-        asyncio.run(write(BusSettings(**request["broker"]), request["run"], request["round"], Path(request["file"])))
+        settings = BusSettings(**request["broker"])
+        asyncio.run(
+            write(settings, request["run"], request["round"], Path(request["file"]), is_pooled=request["pooled"])
+        )
     except FedbusError as error:
         sys.stdout.write(f"{error.with_hint} [{error.code}]\n")
         sys.exit(EXIT_UNKNOWN if isinstance(error, RunUnknownError | ModelUnknownError) else EXIT_REFUSED)

@@ -19,10 +19,11 @@ from starlette.requests import Request
 from starlette.responses import FileResponse, JSONResponse, PlainTextResponse, RedirectResponse, Response
 from starlette.routing import BaseRoute, Mount, Route, request_response
 
-from fedbus.agents.core.client_protocol.grants import AccessRefusedError, Required
+from fedbus.agents.core.client_protocol.grants import AccessRefusedError
 from fedbus.agents.core.client_protocol.rate_limits import WrongTokens
+from fedbus.agents.core.client_protocol.rights import Kind
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
-from fedbus.agents.gateway.transport.access import GRANT, address_of, refusal
+from fedbus.agents.gateway.transport.access import GRANT, address_of, public, refusal
 from fedbus.agents.gateway.transport.request_body import Handler, read_body, read_bytes, reporting_errors
 from fedbus.agents.runtime.network import network_addresses
 from fedbus.bus.schemas.tokens import TokenLimits, new_token
@@ -56,23 +57,24 @@ class LessonRoutes:
     def among(self, usual: list[BaseRoute]) -> list[BaseRoute]:
         """Return the lesson's routes, and those of the gateway's ``usual`` routes that phones need for training."""
 
-        def route(method: str, path: str, handler: Handler, role: Required | None = None) -> Route:
-            """Return a route that needs a token with this role, or a public route if there is no role."""
-            app = request_response(reporting_errors(handler))
-            endpoint = reporting_errors(handler) if role is None else self._driver.access.guard(role, app)
-            return Route(path, endpoint, methods=[method])
+        def route(method: str, path: str, handler: Handler, kind: Kind | None = None) -> BaseRoute:
+            """Return a route that needs a token for this kind of thing, or a public route if there is no kind."""
+            endpoint = reporting_errors(handler)
+            if kind is None:
+                return public(Route(path, endpoint, methods=[method]))
+            return Route(path, self._driver.access.guard(kind, request_response(endpoint)), methods=[method])
 
         return [
             route("GET", "/", self._page),
             route("GET", "/{code:int}", self._short_address),
-            route("GET", "/lesson", self._teacher_view, "admin"),
-            route("POST", "/lesson/orders", self._order, "admin"),
-            route("POST", "/lesson/photos", self._add_photo, "admin"),
+            route("GET", "/lesson", self._teacher_view, "administration"),
+            route("POST", "/lesson/orders", self._order, "administration"),
+            route("POST", "/lesson/photos", self._add_photo, "administration"),
             route("GET", "/lesson/photos/{photo}", self._photo),
-            route("GET", "/lesson/model.html", self._kept_model, "admin"),
+            route("GET", "/lesson/model.html", self._kept_model, "administration"),
             route("POST", "/lesson/join", self._join),
-            route("GET", "/lesson/phone", self._phone_view, "train"),
-            route("POST", "/lesson/phone", self._report, "train"),
+            route("GET", "/lesson/phone", self._phone_view, "tasks"),
+            route("POST", "/lesson/phone", self._report, "tasks"),
             *filter(_serves_clients, usual),
         ]
 

@@ -85,7 +85,7 @@ async def test_a_new_token_works_immediately_and_wrong_ones_cause_a_limited_numb
         serving(bus, tmp_path, join_token=JOIN, max_failures=100_000) as gateway,
         reading(gateway, JOIN) as http,
     ):
-        for role, status in (("watch", 403), ("train", 200)):
+        for role, status in (("watch", 404), ("train", 200)):
             token = await granted(bus, cast(Role, role))
             answer = await http.get(f"/objects/{gateway.base.sha256}", headers={"Authorization": f"Bearer {token}"})
             assert answer.status_code == status

@@ -104,17 +104,17 @@ async def test_a_helpers_token_allows_only_its_own_part(bus: Bus, tmp_path: Path
     token, record = new_token("help", helper="north")
     await bus.tokens.put(record)
     others = [await granted(bus, role) for role in ("watch", "train", "admin")]
-    spec = await bus.objects.put(b"{}", media_type="application/json")
+    of_no_run = await bus.objects.put(b"{}", media_type="application/json")
     async with serving(bus, tmp_path, protected_config(), parameters=4) as gateway, reading(gateway, token) as http:
         await bus.publish(gateway.started.model_copy(update={"run": "plain", "config": config()}))
         statuses = {
             "/helpers/north/runs": 200,
             "/runs/shop/events": 200,
-            f"/objects/{spec.sha256}": 200,
+            f"/objects/{gateway.started.artifacts.sha256}": 200,
+            f"/objects/{of_no_run.sha256}": 404,
             "/runs/plain/events": 404,
             "/helpers/own/runs": 403,
-            f"/objects/{gateway.base.sha256}": 403,
-            f"/objects/{gateway.dataset.users[0].shard.sha256}": 403,
+            f"/objects/{gateway.base.sha256}": 404,
             **dict.fromkeys(("/runs", "/clients", "/metrics", "/runs/shop/schema"), 403),
         }
         assert {path: (await http.head(path)).status_code for path in statuses} == statuses

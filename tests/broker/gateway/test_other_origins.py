@@ -80,7 +80,7 @@ async def test_a_listed_origin_can_do_what_a_client_does_and_no_more(bus: Bus, t
         errors = [
             (MISSING, token, 404),
             ("/ws", token, 426),
-            (model, watcher, 403),
+            ("/runs/shop/model", watcher, 403),
             ("/me", "x", 401),
             ("/me", "x", 429),
         ]

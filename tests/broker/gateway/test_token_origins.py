@@ -10,6 +10,7 @@ from typer.testing import CliRunner
 from websockets.exceptions import InvalidStatus
 
 from fedbus.agents.core.client_protocol.messages import ErrorMessage
+from fedbus.agents.gateway.driver.run_documents import RunDocuments
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.transport.access import Access
 from fedbus.bus.broker.server import EmbeddedServer
@@ -50,7 +51,7 @@ async def test_an_origin_is_admitted_only_with_its_token_and_until_that_is_revok
             assert f"--origin {SHOP}" in (await talk.receive_a(ErrorMessage)).message
             assert await talk.closed_with() == 1008
 
-        of_later_gateway = Access(GatewaySettings())
+        of_later_gateway = Access(GatewaySettings(), RunDocuments(bus).scope_of)
         async with of_later_gateway.following(bus):
             assert of_later_gateway.origins.is_named_by(SHOP, record.id)
 

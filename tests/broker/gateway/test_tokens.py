@@ -34,7 +34,7 @@ from tests.support import builders
     ("role", "statuses"),
     [
         (None, (401, 401, 401, 401)),
-        ("watch", (200, 200, 403, 403)),
+        ("watch", (200, 200, 404, 403)),
         ("train", (200, 200, 200, 403)),
         ("admin", (200, 200, 200, 200)),
     ],
@@ -123,7 +123,7 @@ async def test_revoking_a_token_ends_its_event_feeds(bus: Bus, tmp_path: Path) -
 
 
 async def test_revoking_a_token_aborts_its_downloads(bus: Bus, tmp_path: Path) -> None:
-    token, big = await granted(bus, "train"), await bus.objects.put(os.urandom(32 << 20))
+    token, big = await granted(bus, "admin"), await bus.objects.put(os.urandom(32 << 20))
     async with serving(bus, tmp_path, join_token=JOIN) as gateway, reading(gateway, token) as http:
         async with http.stream("GET", f"/objects/{big.sha256}") as answer:
             blocks = answer.aiter_raw()

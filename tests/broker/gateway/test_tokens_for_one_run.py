@@ -47,8 +47,6 @@ OF_RUN = (
     "standardisation",
     "scaling",
     "photos",
-    "rounds.csv",
-    "rounds/1/users/u0/audit",
 )
 
 
@@ -140,14 +138,14 @@ async def test_objects_are_those_of_its_run_without_updates_also_after_the_run_a
         assert await statuses(http, *shown, *hidden) == [200] * 5 + [404] * 5
         assert (await http.get(f"/objects/{shop.base.sha256}")).text == (await http.get(f"/objects/{'0' * 64}")).text
         async with reading(shop, await granted(bus, "train")) as for_all_runs:
-            assert await statuses(for_all_runs, shop.base, submitted.update) == [200, 200]
+            assert await statuses(for_all_runs, shop.base, submitted.update) == [200, 404]
         for run in ("shop", "blog"):
             await bus.publish(RunFinished(run=run, status="cancelled", rounds=0))
     async with running_gateway(bus, shop.settings, with_dashboard) as url:
         async with reading(replace(shop, url=url), token) as http:
             assert await statuses(http, *shown, *hidden) == [200] * 5 + [404] * 5
         async with reading(replace(shop, url=url), watching) as http:
-            assert await statuses(http, blog.manifest, blog.gateway.base, shop.base) == [200, 403, 404]
+            assert await statuses(http, blog.manifest, blog.gateway.base, shop.base) == [200, 404, 404]
 
 
 async def test_a_client_gets_only_tasks_of_its_run_even_behind_many_others(gateway: Gateway) -> None:

@@ -48,12 +48,15 @@ export function paperOf(playback: Playback, result: FitResult, only: string | un
   const { round } = playback.latestData('fedbus.model.published')!;
   const usesAllRows = estimatesFromAllRows(playback.latestData('fedbus.run.started')!);
   const sites = visibleSites(playback, only);
+  const minima = sites.map(({ joined }) => joined?.fit?.min_count ?? MIN_COUNT);
+  // A viewer sees no site, and so not its minimum.
+  if (sites.length === 0 && playback.view.real_users.size > 0) minima.push(MIN_COUNT);
   return {
     result,
     usesAllRows,
     isMasked: playback.view.has.masks,
     sites: sites.map((site) => siteAfter(round, site, result)),
-    minimum: Math.max(1, ...sites.map(({ joined }) => joined?.fit?.min_count ?? MIN_COUNT)),
+    minimum: Math.max(1, ...minima),
     evaluation: playback.latestData('fedbus.model.evaluated', round),
   };
 }

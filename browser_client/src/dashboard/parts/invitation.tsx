@@ -28,8 +28,8 @@ export function Invitation(): JSX.Element {
       {created === null ? (
         <>
           <p class="lead">
-            Let phones or other people train. Anyone with the link can watch all runs, and download the examples of the
-            simulated users.
+            Let phones or other people train. Anyone with the link can download the models and the simulated users'
+            examples of open runs, but nothing of runs at sites.
           </p>
           <button type="button" class="quiet" onClick={() => void invite()}>
             Show a QR code

@@ -13,7 +13,7 @@ import { Card, Chip, Link } from './elements';
 
 /**
  * Return the state of each site's connection, by name. The states describe the present, so the map is empty for a run
- * from a file (no `feed`), during a replay, and after the run's end. A token for only one run gets no states either.
+ * from a file (no `feed`), during a replay, and after the run's end. Only administrators get the states.
  */
 export function useConnections({ feed, playback }: OpenRun): ReadonlyMap<string, SiteState['state']> {
   const { sites } = useModel();

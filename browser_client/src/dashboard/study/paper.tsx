@@ -12,8 +12,8 @@ export function StudyPaper({ run, digest }: { run: OpenRun; digest: string }): J
   const dashboard = useModel();
   const name = run.playback.view.run;
   const [attempt, setAttempt] = useState(0);
-  // The gateway serves no files for a recording, nor to a token that is limited to one run.
-  const isServed = run.feed !== null && dashboard.me?.run === null;
+  // The gateway serves no files for a recording, nor to a token for one run that may be public.
+  const isServed = run.feed !== null && (dashboard.me?.run === null || dashboard.isViewer);
   const loaded = useLoaded(isServed ? `${name} ${digest} ${attempt}` : null, async () => {
     const file = await dashboard.api!.file(`runs/${name}/report.html`);
     return { file, page: await file.text() };
@@ -32,7 +32,7 @@ export function StudyPaper({ run, digest }: { run: OpenRun; digest: string }): J
   return (
     <>
       <Card title="Report" id="downloads" aside={buttons}>
-        <p class="lead">
+        <p class="lead" hidden={dashboard.isViewer}>
           <code>fedbus report {run.feed === null ? 'RECORDING' : name} -o report</code> writes the report, with its
           tables as CSV and its figures as SVG.
         </p>

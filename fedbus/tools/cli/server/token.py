@@ -15,6 +15,7 @@ from fedbus.agents.core.schemas.run_config import UNCLIPPED
 from fedbus.agents.gateway.origins import page_origin
 from fedbus.agents.gateway.routes.embed_code import PAGE_CLIENTS, embed_code
 from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_URL, read_connection
+from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.bus.schemas.subjects import valid_token
 from fedbus.bus.schemas.tokens import MAX_ORIGINS, ROLES_FOR_ONE_RUN, TokenLimits, TokenRecord, TokenRole, new_token
 from fedbus.tools.analysis.terminal_tables import plain_table
@@ -118,6 +119,14 @@ async def create(
             "Repeat it for several sites.",
         ),
     ] = None,
+    pooled: Annotated[
+        bool,
+        typer.Option(
+            "--pooled",
+            help="With --role watch and --run: show the pooled results of this run at sites, and no figure of a "
+            "single site.",
+        ),
+    ] = False,
     note: Annotated[
         str, typer.Option("--note", help="Note about the token's purpose, shown by fedbus token list.")
     ] = "",
@@ -143,6 +152,8 @@ async def create(
         raise typer.BadParameter(f"--run needs --role watch or --role train: the role {role} is not for one run")
     if origin and run is None:
         raise typer.BadParameter("--origin needs --run: everybody can read a token in a page")
+    if pooled and (role != "watch" or run is None or origin):
+        raise typer.BadParameter("--pooled needs --role watch and --run, and takes no --origin")
     origins = parse_origins(origin or [])
     run = None if run is None else valid_token(run)
     helper = valid_token(name) if role == "help" else None
@@ -155,15 +166,39 @@ async def create(
         researcher=researcher,
         run=run,
         origins=origins,
+        only="pooled results" if pooled else None,
         note=note[:100],
         limits=limits,
         expires=until,
     )
     async with connected("token", writes=True) as bus:
-        await store_token(bus, record)
         first = None if run is None else await first_event(bus, run)
+        if first is not None and isinstance(first.event.data, RunStarted):
+            _check_run(first.event.data, is_pooled=pooled)
+        await store_token(bus, record)
     typer.echo(token)
     _explain(token, record, first.event.data if first else None)
+
+
+def _check_run(started: RunStarted, *, is_pooled: bool) -> None:
+    """Raise WrongUsageError if the gateway would not open this run to a token for one run."""
+    # Imported here, because it needs numpy, which loads slowly.
+    from fedbus.agents.core.client_protocol.rights import FEWEST_POOLED
+
+    run = started.run
+    sites = started.config.sites
+    if sites and not is_pooled:
+        raise WrongUsageError(
+            f"{run} is a run at sites, and a token for one run may be public",
+            hint=f"to show somebody its pooled results: fedbus token create --role watch --run {run} --pooled",
+        )
+    if is_pooled and not sites:
+        raise WrongUsageError(f"{run} is not a run at sites", hint="omit --pooled")
+    if is_pooled and len(sites) < FEWEST_POOLED:
+        raise WrongUsageError(
+            f"{run} has only one site, so its results are that site's figures",
+            hint=f"if the site agrees, pass on the files of: fedbus report {run}",
+        )
 
 
 def _explain(token: str, record: TokenRecord, first_of_run: object) -> None:
@@ -266,6 +301,8 @@ def _limits(record: TokenRecord) -> str:
         text += f", researcher {record.researcher}"
     if record.run is not None:
         text += f", only run {record.run}"
+    if record.only is not None:
+        text += f", only {record.only}"
     if record.origins:
         text += f", for {' and '.join(record.origins)}"
     if limits.clients is not None:

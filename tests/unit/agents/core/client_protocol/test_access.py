@@ -12,6 +12,7 @@ from fedbus.agents.core.client_protocol import rate_limits
 from fedbus.agents.core.client_protocol.access import AccessTable
 from fedbus.agents.core.client_protocol.grants import JOIN, OPEN, ROLES, AccessRefusedError, Grant
 from fedbus.agents.core.client_protocol.rate_limits import BURST_S, TokenBucket, WrongTokens
+from fedbus.agents.core.client_protocol.rights import Kind
 from fedbus.bus.schemas.tokens import COMMAND_NOTE, Role, TokenLimits, TokenRecord, digest_of, id_of, new_token
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -23,9 +24,9 @@ def table(*records: TokenRecord, join_token: str = "", open_without: bool = Fals
     return created
 
 
-def refusal_code(access_table: AccessTable, token: str, role: Role = "watch", now: datetime = NOW) -> str:
+def refusal_code(access_table: AccessTable, token: str, kind: Kind = "list", now: datetime = NOW) -> str:
     with pytest.raises(AccessRefusedError) as caught:
-        access_table.check(token, role, now)
+        access_table.check(token, kind, now)
     return caught.value.code
 
 
@@ -35,8 +36,8 @@ def test_the_token_of_a_command_does_not_lock_out_clients() -> None:
     revoked = record.model_copy(update={"revoked": NOW})
     for records in ([record], [revoked]):
         known.update(records, NOW)
-        assert known.check("", "train", NOW).name == OPEN
-        assert known.check(token, "admin", NOW).name == OPEN
+        assert known.check("", "tasks", NOW).name == OPEN
+        assert known.check(token, "administration", NOW).name == OPEN
     known.update([revoked, new_token("train")[1]], NOW)
     assert refusal_code(known, "") == "token"
 
@@ -54,10 +55,11 @@ def test_a_record_does_not_contain_the_secret() -> None:
 @pytest.mark.parametrize("required", ROLES)
 def test_a_role_includes_the_lower_ones(role: Role, required: Role) -> None:
     token, record = new_token(role)
+    kinds: dict[Role, Kind] = {"watch": "list", "train": "tasks", "admin": "administration"}
     if ROLES.index(role) >= ROLES.index(required):
-        assert table(record).check(token, required, NOW).role == role
+        assert table(record).check(token, kinds[required], NOW).role == role
     else:
-        assert refusal_code(table(record), token, required) == "role"
+        assert refusal_code(table(record), token, kinds[required]) == "role"
 
 
 @pytest.mark.parametrize("text", ["", "x", "fb_", "fb__", "fb_000000000000_x"])
@@ -76,15 +78,15 @@ def test_a_token_with_one_changed_character_is_refused(at: int, instead: str) ->
 def test_a_token_expires_at_its_time_and_not_before() -> None:
     token, record = new_token("train", expires=NOW + timedelta(seconds=10))
     known = table(record)
-    assert known.check(token, "train", NOW + timedelta(seconds=9.999)).name == record.id
-    assert refusal_code(known, token, "train", NOW + timedelta(seconds=10)) == "token"
+    assert known.check(token, "tasks", NOW + timedelta(seconds=9.999)).name == record.id
+    assert refusal_code(known, token, "tasks", NOW + timedelta(seconds=10)) == "token"
 
 
 def test_only_the_connections_of_a_token_are_notified_of_its_end() -> None:
     (one, first), (two, second) = new_token("train"), new_token("train", expires=NOW + timedelta(seconds=5))
     known, reasons = table(first, second), list[str]()
-    known.check(one, "train", NOW).on_end.add(lambda reason: reasons.append(f"first: {reason}"))
-    with known.check(two, "train", NOW).notifying(lambda reason: reasons.append(f"second: {reason}")):
+    known.check(one, "tasks", NOW).on_end.add(lambda reason: reasons.append(f"first: {reason}"))
+    with known.check(two, "tasks", NOW).notifying(lambda reason: reasons.append(f"second: {reason}")):
         known.expire(NOW + timedelta(seconds=4.9))
         assert reasons == []
         known.expire(NOW + timedelta(seconds=5))
@@ -97,7 +99,7 @@ def test_only_the_connections_of_a_token_are_notified_of_its_end() -> None:
 def test_a_token_ends_if_its_record_disappears() -> None:
     token, record = new_token("train")
     known, reasons = table(record), list[str]()
-    known.check(token, "train", NOW).on_end.add(reasons.append)
+    known.check(token, "tasks", NOW).on_end.add(reasons.append)
     known.update([], NOW)
     assert reasons == ["the token does not exist any more"]
 
@@ -105,7 +107,7 @@ def test_a_token_ends_if_its_record_disappears() -> None:
 def test_all_clients_of_a_token_count_towards_its_limit() -> None:
     token, record = new_token("train", limits=TokenLimits(clients=2))
     known = table(record)
-    grants = [known.check(token, "train", NOW) for _ in range(3)]
+    grants = [known.check(token, "tasks", NOW) for _ in range(3)]
     grants[0].enter()
     grants[1].enter()
     with pytest.raises(AccessRefusedError) as caught:
@@ -117,21 +119,21 @@ def test_all_clients_of_a_token_count_towards_its_limit() -> None:
 
 def test_the_join_token_allows_training_but_not_administration() -> None:
     known = table(join_token="secret")
-    assert known.check("secret", "train", NOW).name == JOIN
-    assert refusal_code(known, "secret", "admin") == "role"
+    assert known.check("secret", "tasks", NOW).name == JOIN
+    assert refusal_code(known, "secret", "administration") == "role"
     assert refusal_code(known, "Secret") == "token"
     assert refusal_code(known, "") == "token"
 
 
 def test_a_gateway_without_tokens_is_open_only_if_that_is_allowed() -> None:
     assert refusal_code(table(), "") == "token"
-    assert table(open_without=True).check("", "admin", NOW).name == OPEN
+    assert table(open_without=True).check("", "administration", NOW).name == OPEN
     assert refusal_code(table(join_token="secret", open_without=True), "") == "token"
 
 
 def test_the_first_token_closes_an_open_gateway_even_if_it_is_revoked() -> None:
     known, reasons = table(open_without=True), list[str]()
-    known.check("", "train", NOW).on_end.add(reasons.append)
+    known.check("", "tasks", NOW).on_end.add(reasons.append)
     _, record = new_token("watch")
     known.update([record.model_copy(update={"revoked": NOW})], NOW)
     assert reasons == ["a join token is required now"]
