@@ -103,4 +103,4 @@ async def test_a_viewer_of_a_fit_sees_the_estimates_and_no_site(chromium: Browse
     await federation.until("fit")
     async with as_viewer(chromium, shell, "fit") as page:
         await expect(page.locator("#scores")).to_contain_text("All sites together")
-        await expect(page.locator("main")).not_to_contain_text(re.compile("bern|lyon"))
+        await expect(page.locator("main")).not_to_contain_text(re.compile("bern|lyon|Held-out rows are not included"))

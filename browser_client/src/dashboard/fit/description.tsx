@@ -22,7 +22,7 @@ export function Description({ paper }: { paper: Paper }): JSX.Element {
   const pooled = paper.result.description;
   const isMerged = paper.sites.some((site) => site.mergesValues);
   const sources: Source[] = [
-    { name: paper.sites.length > 0 ? 'All sites' : 'All rows', description: pooled, isMerged },
+    { name: paper.isAtSites ? 'All sites' : 'All rows', description: pooled, isMerged },
   ];
   for (const { name, evaluation, mergesValues } of paper.sites) {
     if (evaluation?.description) sources.push({ name, description: evaluation.description, isMerged: mergesValues });
@@ -34,7 +34,7 @@ export function Description({ paper }: { paper: Paper }): JSX.Element {
   }));
   const hidesCells = columns.some(({ cells }) => cells.flat().includes(`< ${paper.minimum}`));
   // Some fits also use the rows that sites hold out for scoring. A simulation, which has no sites, never does.
-  const includesHeldOut = paper.usesAllRows && paper.sites.length > 0;
+  const includesHeldOut = paper.usesAllRows && paper.isAtSites;
   const [shown, moreButton] = useFirstRows(sources, FIRST_COLUMNS, 'columns');
   return (
     <Card title="Rows in the fit (Table 1)" id="description">

@@ -24,6 +24,8 @@ export interface Paper {
   readonly usesAllRows: boolean;
   /** Whether the run is protected, so that the server has seen only the total of all sites' sums. */
   readonly isMasked: boolean;
+  /** Whether the rows are at sites, even if the reader sees none of these. */
+  readonly isAtSites: boolean;
   /** The sites that the reader may see. A simulation with prepared data has none. */
   readonly sites: readonly PaperSite[];
   /** The largest minimum of rows among the sites, or 1 without sites. */
@@ -48,12 +50,14 @@ export function paperOf(playback: Playback, result: FitResult, only: string | un
   const { round } = playback.latestData('fedbus.model.published')!;
   const usesAllRows = estimatesFromAllRows(playback.latestData('fedbus.run.started')!);
   const sites = visibleSites(playback, only);
+  const isAtSites = playback.view.real_users.size > 0;
   const minima = sites.map(({ joined }) => joined?.fit?.min_count ?? MIN_COUNT);
   // A viewer sees no site, and so not its minimum.
-  if (sites.length === 0 && playback.view.real_users.size > 0) minima.push(MIN_COUNT);
+  if (isAtSites && sites.length === 0) minima.push(MIN_COUNT);
   return {
     result,
     usesAllRows,
+    isAtSites,
     isMasked: playback.view.has.masks,
     sites: sites.map((site) => siteAfter(round, site, result)),
     minimum: Math.max(1, ...minima),

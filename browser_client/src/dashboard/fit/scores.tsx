@@ -38,7 +38,7 @@ export function Scores({ paper, view }: { paper: Paper; view: RunView }): JSX.El
       </p>
       {sites.length === 0 ? (
         <Table label="Scores" head={['Model', 'Held-out rows', name]}>
-          <Row name={`All ${view.real_users.size > 0 ? 'sites' : 'users'} together`} cells={pooledCells} />
+          <Row name={`All ${paper.isAtSites ? 'sites' : 'users'} together`} cells={pooledCells} />
         </Table>
       ) : (
         <Table label="Scores" head={['Site', 'Rows', 'Together', 'Alone', 'Gain']}>

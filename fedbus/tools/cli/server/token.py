@@ -183,10 +183,10 @@ async def create(
 def _check_run(started: RunStarted, *, is_pooled: bool) -> None:
     """Raise WrongUsageError if the gateway would not open this run to a token for one run."""
     # Imported here, because it needs numpy, which loads slowly.
-    from fedbus.agents.core.client_protocol.rights import FEWEST_POOLED
+    from fedbus.agents.core.client_protocol.rights import FEWEST_POOLED, RunScope
 
     run = started.run
-    sites = started.config.sites
+    sites = RunScope.of(started).sites
     if sites and not is_pooled:
         raise WrongUsageError(
             f"{run} is a run at sites, and a token for one run may be public",
