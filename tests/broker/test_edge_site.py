@@ -189,7 +189,10 @@ async def test_a_site_says_what_a_labeller_and_a_gateway_say_and_nothing_else(tm
         embedded_server(tmp_path / "hub", passwords=passwords, edges=("127.0.0.1", port)) as hub,
         Bus.connect(hub.settings, name="cli", wait_s=10) as bus,
         embedded_server(tmp_path / "site", hubs=[address]) as broker,
-        Bus.connect(broker.settings.model_copy(update={"inbox_prefix": inbox_prefix(EDGE)}), name="site") as site,
+        # The broker takes the token. The name tells fedbus what the hub allows.
+        Bus.connect(
+            broker.settings.model_copy(update={"user": EDGE, "inbox_prefix": inbox_prefix(EDGE)}), name="site"
+        ) as site,
         Bus.connect(hub.settings_for("gateway"), name="gateway", wait_s=10) as gateway,
         gateway.pull("gateway", "ev.>") as tasks,
     ):
@@ -246,8 +249,8 @@ async def test_a_site_can_read_what_its_guide_says(tmp_path: Path) -> None:
         assert [stored.event.data async for stored in stored_events(oslo, events_of("run"))] == [started, labelled]
         assert await oslo.objects.get(update) == b"an update"
         dataset = RunDataset.model_validate_json(await oslo.objects.get(started.dataset))
-        for ref in (dataset.users[0].shard, dataset.held_out):
-            assert await oslo.objects.get(ref) == await bus.objects.get(ref)
+        assert await oslo.objects.get(dataset.users[0].shard) == await bus.objects.get(dataset.users[0].shard)
+        assert await oslo.objects.info(dataset.held_out.name) is None
         assert await oslo.objects.info(user.shard.name) is None
 
 

@@ -134,15 +134,11 @@ async def test_a_login_is_refused_tokens_audit_entries_and_others_subjects(serve
             assert subject.lower() in await refusal(lambda nc, to=subject: nc.publish(to, b"{}"))
 
 
-async def test_reply_subjects_escape_the_permissions_as_the_manual_warns(server: EmbeddedServer, operator: Bus) -> None:
-    """If a newer nats-server fails this test, shorten "What logins do not prevent" in docs/operate/security.md."""
-
-    async def is_deleted() -> bool:
-        return "DLQ" not in [info.config.name for info in await operator.connection.js.streams_info()]
-
-    async with Bus.connect(server.settings_for("reader"), name="reader", wait_s=10) as reader:
-        await reader.connection.nc.publish("$JS.API.DIRECT.GET.EVENTS", b'{"seq":1}', "$JS.API.STREAM.DELETE.DLQ")
-        await wait_for(is_deleted)
+async def test_nats_py_gets_held_out_examples_as_the_evaluator(server: EmbeddedServer, operator: Bus) -> None:
+    ref = await operator.objects.put(b"examples", bucket="held_out")
+    async with stock_client(server, "evaluator") as js:
+        store = await js.object_store(ref.bucket)
+        assert (await store.get(ref.name)).data == b"examples"
 
 
 async def test_the_javascript_client_may_do_only_its_work(server: EmbeddedServer, operator: Bus, shell: Shell) -> None:

@@ -114,7 +114,7 @@ async def read_audit_trail(bus: Bus) -> Trail:
     if extent.removed and extent.has_reached_limit:
         trail.limits.append(f"it keeps {KEPT_ENTRIES:,} reads of a token and site, and has dropped {extent.removed:,}")
     elif extent.removed:
-        trail.losses.append(f"{extent.removed:,} of its entries were removed")
+        trail.losses.append(f"it has lost {extent.removed:,} of its entries")
     return trail
 
 

@@ -12,6 +12,7 @@ from fedbus.agents.core.client_protocol.site_data import SiteDataIndex
 from fedbus.agents.core.schemas.events import ROLES, UserEvaluated
 from fedbus.agents.gateway.driver.access_log import AccessLog
 from fedbus.bus.broker import login_checks, permissions, topology
+from fedbus.bus.broker.accounts import new_passwords
 from fedbus.bus.broker.audit import AuditTrail
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
@@ -66,7 +67,7 @@ async def test_a_gateway_goes_on_and_warns_at_an_earlier_broker(
     remedy: str,
 ) -> None:
     monkeypatch.setattr(module, name, earlier)
-    async with asyncio.timeout(30), embedded_server(tmp_path, passwords=permissions.new_passwords()) as server:
+    async with asyncio.timeout(30), embedded_server(tmp_path, passwords=new_passwords()) as server:
         async with Bus.connect(server.settings, name="cli"):
             monkeypatch.undo()
         async with Bus.connect(server.settings_for("gateway"), name="gateway") as bus:

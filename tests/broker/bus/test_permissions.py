@@ -12,7 +12,7 @@ from nats.aio.client import Client
 from pydantic import SecretStr
 
 from fedbus.agents.core.schemas.events import ROLES, Heartbeat, ImagesLabelled, Progress, RoundStarted
-from fedbus.bus.broker.accounts import new_passwords
+from fedbus.bus.broker.accounts import new_passwords, single_account
 from fedbus.bus.broker.permissions import numbered_consumers
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.broker.settings import BusSettings, inbox_prefix
@@ -22,7 +22,7 @@ from fedbus.bus.errors import BrokerUnavailableError, FedbusError, PermissionDen
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored, new_event
 from fedbus.bus.schemas.payload import GC, OPERATOR, READER, payloads, roles
-from fedbus.bus.schemas.subjects import OBJECT_STREAM, DlqSubject, event_subject, events_of, live_subject
+from fedbus.bus.schemas.subjects import DlqSubject, event_subject, events_of, live_subject
 from fedbus.bus.stream.dead_letters import DeadLetter
 from fedbus.bus.stream.event_reader import EventReader
 from fedbus.bus.workers.retry_requests import RetryConsumer, read_event_at
@@ -202,10 +202,11 @@ async def logged_in(server: EmbeddedServer, role: str) -> AsyncIterator[Refusal]
 @pytest.mark.parametrize("role", roles())
 async def test_no_agent_can_change_the_streams_or_delete_from_them(guarded: EmbeddedServer, role: str) -> None:
     forbidden = [f"$JS.API.STREAM.DELETE.{stream}" for stream in STREAM_NAMES]
-    erasable = {GC: [OBJECT_STREAM], OPERATOR: [OBJECT_STREAM, "EVENTS", "DLQ"]}.get(role, [])
+    buckets = [stream for stream in STREAM_NAMES if stream.startswith("OBJ_")]
+    erasable = {GC: buckets, OPERATOR: [*buckets, "EVENTS", "DLQ"]}.get(role, [])
     forbidden += [f"$JS.API.STREAM.MSG.DELETE.{stream}" for stream in STREAM_NAMES if stream not in erasable]
     purges = [f"$JS.API.STREAM.PURGE.{stream}" for stream in STREAM_NAMES]
-    forbidden += [subject for subject in purges if not (erasable and subject.endswith(OBJECT_STREAM))]
+    forbidden += [subject for subject in purges if not (erasable and subject.endswith(tuple(buckets)))]
     if role != OPERATOR:
         forbidden += [f"$JS.API.STREAM.UPDATE.{stream}" for stream in STREAM_NAMES]
     if not erasable:
@@ -249,13 +250,21 @@ async def test_a_role_cannot_hear_the_answers_to_another(guarded: EmbeddedServer
             assert f'subscription to "{subject.lower()}"' in await refusal(lambda nc, to=subject: nc.subscribe(to))
 
 
-async def test_what_the_broker_copied_as_an_answer_is_no_event(guarded: EmbeddedServer, unique_run: str) -> None:
+@pytest.fixture
+async def one_account(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[EmbeddedServer]:
+    """A broker whose logins share an account, as in a cluster of an earlier version."""
+    monkeypatch.setattr("fedbus.bus.broker.server.separate_accounts", single_account)
+    async with embedded_server(tmp_path, passwords=new_passwords()) as server, Bus.connect(server.settings, name="cli"):
+        yield server
+
+
+async def test_what_the_broker_copied_as_an_answer_is_no_event(one_account: EmbeddedServer, unique_run: str) -> None:
     """A client chooses the subject for a reply, and the broker may publish on any subject."""
     forged = event_subject(failed(unique_run))
     async with contextlib.AsyncExitStack() as stack:
         await stack.enter_async_context(asyncio.timeout(30))
         attacker, reader = [
-            await stack.enter_async_context(Bus.connect(guarded.settings_for(role), name=role, wait_s=10))
+            await stack.enter_async_context(Bus.connect(one_account.settings_for(role), name=role, wait_s=10))
             for role in ("labeller", "evaluator")
         ]
         own = event_subject(subject_example(ImagesLabelled))
@@ -269,12 +278,12 @@ async def test_what_the_broker_copied_as_an_answer_is_no_event(guarded: Embedded
 
 
 async def test_no_reader_takes_what_the_broker_copied_for_what_stands_there(
-    guarded: EmbeddedServer, unique_run: str
+    one_account: EmbeddedServer, unique_run: str
 ) -> None:
     async with contextlib.AsyncExitStack() as stack:
         await stack.enter_async_context(asyncio.timeout(60))
         attacker, worker, operator = [
-            await stack.enter_async_context(Bus.connect(guarded.settings_for(role), name=role, wait_s=10))
+            await stack.enter_async_context(Bus.connect(one_account.settings_for(role), name=role, wait_s=10))
             for role in ("labeller", "evaluator", OPERATOR)
         ]
         own = event_subject(subject_example(ImagesLabelled))

@@ -9,11 +9,12 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import nats.errors
+import pytest
 import pytest_asyncio
 from nats.aio.client import Client
 from pydantic import SecretStr
 
-from fedbus.bus.broker.accounts import authorization, new_passwords
+from fedbus.bus.broker.accounts import new_passwords, separate_accounts, single_account
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.topology import EVENT_STREAM, STREAMS
@@ -27,8 +28,9 @@ STREAM_NAMES = [str(stream.name) for stream in STREAMS]
 
 
 @pytest_asyncio.fixture
-async def guarded(tmp_path: Path) -> AsyncIterator[EmbeddedServer]:
+async def guarded(tmp_path: Path, request, monkeypatch) -> AsyncIterator[EmbeddedServer]:
     """A broker with one user for each role, an event and an object."""
+    monkeypatch.setattr("fedbus.bus.broker.server.separate_accounts", getattr(request, "param", separate_accounts))
     async with embedded_server(tmp_path / "nats", passwords=new_passwords()) as server:
         async with Bus.connect(server.settings, name="cli", wait_s=10) as bus:
             await bus.publish(run_started(config()))
@@ -79,6 +81,7 @@ async def is_answered(nc: Client, subject: str) -> bool:
     return True
 
 
+@pytest.mark.parametrize("guarded", [separate_accounts, single_account], indirect=True)
 async def test_the_operator_may_back_up_the_broker_and_restore_it_elsewhere(
     guarded: EmbeddedServer, tmp_path: Path
 ) -> None:
@@ -86,7 +89,7 @@ async def test_the_operator_may_back_up_the_broker_and_restore_it_elsewhere(
         infos = [json.loads((await nc.request(f"$JS.API.STREAM.INFO.{name}")).data) for name in STREAM_NAMES]
         backups = [await snapshot(nc, name) for name in STREAM_NAMES]
     # An empty nats-server with the same logins.
-    config = f"jetstream {{ store_dir: {json.dumps(str(tmp_path / 'new'))} }}\n{authorization(guarded.passwords)}"
+    config = f"jetstream {{ store_dir: {json.dumps(str(tmp_path / 'new'))} }}\n{separate_accounts(guarded.passwords)}"
     async with any_server(tmp_path / "other", config) as url:
         nc = Client()
         await nc.connect(url, user=OPERATOR, password=guarded.passwords[OPERATOR])
