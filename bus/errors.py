@@ -95,8 +95,8 @@ class BrokerReplacedError(BrokerUnavailableError):
 class BrokerOutdatedError(BrokerUnavailableError):
     """An earlier version of fedbus started this broker, and its logins lack permissions.
 
-    Restart the broker with this version. For your own nats-server, repeat `fedbus nats-config` with `--force`, and
-    reload it. Waiting agents then continue. See [upgrading](../operate/upgrading.md).
+    Restart the broker with this version. For your own nats-server, repeat your `fedbus nats-config`, and restart
+    it. Waiting agents then continue. See [upgrading](../operate/upgrading.md).
     """
 
     code = "broker_outdated"

@@ -58,8 +58,10 @@ subject in the stream `EVENTS`, and the broker rejects a second write."""
 LIVE = "## Live events\n\nPublished to current subscribers and not stored."
 OBJECTS = """## Objects
 
-A [Ref](#ref) with the bucket `objects` gives the `name` of an object in that JetStream object store. Other buckets stay
-at an edge. Compare the SHA-256 of what you read with the reference.
+A [Ref](#ref) gives the `name` of an object in the JetStream object store `bucket`, which
+[only some logins may read](../operate/security.md#what-each-login-reads). A bucket `site-NAME` stays at an edge. If an
+upgrade has moved an object, its reference still names `objects`. Compare the SHA-256 of what you read with the
+reference.
 
 | reference | content |
 | --- | --- |
@@ -70,7 +72,16 @@ at an edge. Compare the SHA-256 of what you read with the reference.
 | `artifacts` of `run.started` | JSON: the [manifest](protocol.md#model). Each file is the object `sha256-DIGEST` |
 | `base_model`, `model` | the trainable parameters, little-endian float32, in the manifest's order |
 | `sums` of `user.evaluated` | JSON: [UserSums](#usersums) |
-| `details` of `model.evaluated` | JSON: [EvaluationDetails](#evaluationdetails). An evaluator may leave it out |"""
+| `details` of `model.evaluated` | JSON: [EvaluationDetails](#evaluationdetails). An evaluator may leave it out |
+
+## Private fields
+
+On a broker with a login for each role, `user.joined`, `user.evaluated` and the `update.submitted` of sites and visitors
+are stored without their figures. The attribute `privatedata` has them, in base64: a nonce of 12 bytes, and then the
+output of AES-256-GCM, with the event's subject as associated data. The key is the message on `$O.sites.K.events` in the
+stream `OBJ_sites`. The plaintext is JSON that zlib has compressed, and its fields replace those of `data`.
+
+Recordings and the gateway's feeds have the decrypted events."""
 DOCUMENTS = (RunDataset, UserSums, EvaluationDetails)
 VALUES = """## Values
 

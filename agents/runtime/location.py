@@ -23,8 +23,8 @@ EDGE_FILE = "site.json"
 TRUTH_FILE = "truth.json"
 """The file beside it with the true labels."""
 SEEN_BY_EDGES = (
-    "Every edge site can read the labels, predictions and updates of all users in all runs of the hub, and the "
-    "examples that the hub stores. A site's examples stay there, but updates can reveal them."
+    "Every edge site can read the labels, predictions and updates of the hub's simulated users and other edges, and "
+    "the examples that the hub stores. A site's examples stay there, but updates can reveal them."
 )
 """A warning for operators. The broker cannot prevent this: edges share a login, whose rights cover whole streams."""
 _CHUNK_BYTES = 1 << 17

@@ -30,7 +30,7 @@ def has_global_streams(store: Path) -> bool:
 def move_streams(store: Path) -> None:
     """Give the streams of a single server to their own account. One atomic step does that, so a kill does no harm."""
     old, new = store / "jetstream" / GLOBAL_ACCOUNT, store / "jetstream" / STREAM_ACCOUNT
-    if not has_global_streams(store) or new.is_symlink():
+    if not has_global_streams(store):
         return
     if new.exists():
         log.warning("an earlier version has created %s after the upgrade; only the streams in %s are used", old, new)

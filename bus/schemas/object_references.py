@@ -47,6 +47,19 @@ def references(value: BaseModel) -> Iterator[Reference]:
         yield from _inside(getattr(value, name), *marks[name])
 
 
+def differ_only_in_buckets(one: BaseModel, other: BaseModel) -> bool:
+    """Return whether two models are equal apart from where their objects are stored, which an upgrade can change."""
+    return _without_buckets(one) == _without_buckets(other)
+
+
+def _without_buckets(value: object) -> object:
+    if isinstance(value, Ref):
+        return value if value.edge else value.model_copy(update={"bucket": ""})
+    if isinstance(value, BaseModel) and any(references(value)):
+        return value.model_copy(update={name: _without_buckets(field) for name, field in value})
+    return value
+
+
 def _inside(value: object, document: type[BaseModel] | None, bulk: bool) -> Iterator[Reference]:
     """Yield the references in a field's value. Containers pass the field's marks on, but a nested model has its own."""
     if isinstance(value, Ref):

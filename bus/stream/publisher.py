@@ -20,6 +20,7 @@ from fedbus.bus.errors import ConflictingEventError
 from fedbus.bus.interface import Published, conflict_error
 from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.schemas.envelope import Event, message_body
+from fedbus.bus.schemas.object_references import differ_only_in_buckets
 from fedbus.bus.schemas.subjects import event_subject
 from fedbus.bus.stream.foreign_checks import ForeignChecks
 from fedbus.bus.stream.valid_events import find_event
@@ -151,7 +152,7 @@ class Publisher:
             # The broker stored this event earlier, and its acknowledgement was lost.
             self.published += 1
             return Published(sequence, existing, created=True)
-        if existing.data == item.event.data:
+        if existing.data == item.event.data or differ_only_in_buckets(existing.data, item.event.data):
             self.repeated += 1
             return Published(sequence, existing, created=False)
         self.conflicts += 1

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
+import re
 import signal
 
 import pytest
@@ -69,11 +69,14 @@ async def test_a_store_with_unfinished_runs_and_a_site_moves_despite_kills(
     (shell.folder / "study.py").write_text(STUDY)
     patients(0).to_csv(shell.folder / "lyon.csv", index=False)
     (shell.folder / "hold-lyon-2").touch()
-    invitation = next(line for line in (await old.run(shell, "site invite lyon")).splitlines() if "site join" in line)
-    url, _, token = invitation.partition("site join")[2].split()[:3]
-    site = await old.start(shell, "site", "join", url, "--token", token, "--data", "lyon.csv", "--code", "study.py")
+    (url, lyon), (_, bern) = re.findall(r"site join (\S+) --token (\S+)", await old.run(shell, "site invite lyon bern"))
+    # A site without own code sends a summary of its table.
+    with_table = await old.start(shell, "site", "join", url, "--token", bern, "--data", "lyon.csv", "-o", "bern")
+    await with_table.says("is connected")
+    await with_table.stop()
+    site = await old.start(shell, "site", "join", url, "--token", lyon, "--data", "lyon.csv", "--code", "study.py")
     await site.says("is connected")
-    await old.run(shell, "run start --name study --sites all --code study.py --rounds 3 --start-round")
+    await old.run(shell, "run start --name study --sites lyon --code study.py --rounds 3 --start-round")
     await old.run(shell, OPEN_RUN)
     await wait_for((shell.folder / "held-lyon-2").exists, within_s=60)
     assert await server.stop() == 0
@@ -118,7 +121,7 @@ async def test_released_agents_go_on_with_their_passwords_at_an_own_server(shell
     await shell.close()
 
     # The steps of "Accounts" in docs/operate/upgrading.md.
-    os.symlink("$G", shell.folder / "data/jetstream/FEDBUS")
+    (shell.folder / "data/jetstream/$G").rename(shell.folder / "data/jetstream/FEDBUS")
     (shell.folder / "separate_accounts.conf").replace(shell.folder / "authorization.conf")
     broker = {"NATS_URL": await start_broker(shell)}
     operator = broker | logins["cli"]

@@ -210,9 +210,10 @@ class GatewayCore:
         # ``take_result`` clears the flag.
         connection.busy = True
         fields = lease.about | {"client": connection.client, "phase": message.phase, "images_seen": 0}
-        details = message.model_dump(exclude={"type", "lease"})
-        # A protected run publishes neither counts nor losses, because they describe one user's examples.
-        fields |= self.runs.protection_of(lease.record.task.run).public(details) or {}
+        run = lease.record.task.run
+        # Counts and losses describe one user's examples, so neither real users nor protected runs publish them.
+        if self.runs.has_public_progress(run):
+            fields |= self.runs.protection_of(run).public(message.model_dump(exclude={"type", "lease"})) or {}
         self.effects.add(PublishProgress(connection, Progress.model_validate(fields)))
 
     def take_result(self, effect: FrameEffect, result: Result, now: float) -> ClientSession | None:

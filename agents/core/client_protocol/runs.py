@@ -226,6 +226,10 @@ class Runs:
         """
         return self._open[name].protection if name in self._open else STRICTEST_PROTECTION
 
+    def has_public_progress(self, name: str) -> bool:
+        """Return whether every login may know the counts and losses of single users in an open run."""
+        return name in self._open and not self._open[name].config.population.keeps_examples
+
     def admits(self, client: ClientSession, run: str) -> bool:
         """Return whether a client can get tasks of a run."""
         return self._is_meant_for(client, run) and not self._unknown_setting(client, run)

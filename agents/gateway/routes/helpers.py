@@ -30,6 +30,7 @@ from fedbus.agents.core.schemas.events import (
     SealsChecked,
 )
 from fedbus.agents.core.schemas.protection import MAX_LISTED_RUNS, HelpedRuns
+from fedbus.agents.core.schemas.storage import bucket_of_updates
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.routes.party_responses import HelperMessageError, error_response
 from fedbus.agents.gateway.routes.run_polling import when_changed
@@ -114,10 +115,11 @@ class HelperPaths:
         if len(total) != size:
             raise HelperMessageError(f"a sum of this run has {size} bytes, not {len(total)}")
         digest = (await asyncio.to_thread(hashlib.sha256, total)).hexdigest()
-        summed = summed.model_copy(update={"sum": reference_to(digest, size, DEFAULT_TYPE)})
+        bucket = bucket_of_updates(started.config)
+        summed = summed.model_copy(update={"sum": reference_to(digest, size, DEFAULT_TYPE, bucket)})
         # A second sum for the round must not fill the object store.
         if await self._bus.find(event_subject(summed)) is None:
-            await self._bus.objects.put(total, sha256=digest)
+            await self._bus.objects.put(total, sha256=digest, bucket=bucket)
             crash_point("gateway.sum_put")
         return await self._publish(summed, closing)
 

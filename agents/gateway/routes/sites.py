@@ -41,6 +41,7 @@ from fedbus.agents.gateway.transport.request_body import Handler, InvalidRequest
 from fedbus.agents.runtime.pooling import scored_classes
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import JSON_TYPE, reference_to
+from fedbus.bus.schemas.buckets import SITE_RESULTS, UPDATES
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import event_subject, filter_of
 from fedbus.bus.schemas.values import Ref
@@ -111,7 +112,7 @@ class SitePaths:
             if self._summaries[site] >= MAX_SUMMARIES:
                 raise InvalidRequestError(f"a site sends {MAX_SUMMARIES} summaries at most, until the gateway restarts")
             self._summaries[site] += 1
-            self._presence.summaries[site] = await self._bus.objects.put(content, media_type=JSON_TYPE)
+            self._presence.summaries[site] = await self._bus.objects.put(content, media_type=JSON_TYPE, bucket=UPDATES)
         return PlainTextResponse("stored\n", 201)
 
     async def status(self, request: Request) -> Response:
@@ -166,11 +167,11 @@ class SitePaths:
             if not fits_classes(sums, scored_classes(started.config.kind, classes)):
                 raise InvalidRequestError("the sums have a class that the run lacks")
             content = sums.model_dump_json().encode()
-            ref = reference_to(hashlib.sha256(content).hexdigest(), len(content), JSON_TYPE)
+            ref = reference_to(hashlib.sha256(content).hexdigest(), len(content), JSON_TYPE, SITE_RESULTS)
             event = event.model_copy(update={"sums": ref})
             # Only a round's first evaluation is stored. Otherwise a site could fill the store with ever new sums.
             if await self._bus.find(event_subject(event)) is None:
-                await self._bus.objects.put(content, media_type=JSON_TYPE)
+                await self._bus.objects.put(content, media_type=JSON_TYPE, bucket=ref.bucket)
         return await self._publish(event)
 
     async def _model_to_evaluate(self, started: RunStarted, event: UserEvaluated) -> Ref:

@@ -10,7 +10,7 @@ from fedbus.agents.core.schemas.results import Score, UploadTimings
 from fedbus.bus.broker.accounts import new_passwords
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
-from fedbus.bus.errors import ObjectMissingError, PermissionDeniedError
+from fedbus.bus.errors import ConflictingEventError, ObjectMissingError, PermissionDeniedError
 from fedbus.bus.interface import stored_events
 from fedbus.bus.recording.files import record
 from fedbus.bus.schemas.buckets import BUCKETS, SITE_RESULTS, UPDATES, stream_of
@@ -135,3 +135,15 @@ async def test_events_are_encrypted_only_where_logins_differ(tmp_path, has_roles
         assert (await bus.find(event_subject(joined))).event.data == joined
         stored = json.loads((await bus.connection.last_message("EVENTS", event_subject(joined))).data)
         assert ("privatedata" in stored) == ("examples" not in stored["data"]) == has_roles
+
+
+async def test_an_event_that_is_repeated_after_an_upgrade_is_no_conflict(
+    guarded: EmbeddedServer, unique_run: str
+) -> None:
+    *_, before = figures_of_a_site(unique_run)
+    after = before.model_copy(update={"sums": before.sums.model_copy(update={"bucket": SITE_RESULTS})})
+    async with Bus.connect(guarded.settings_for("gateway"), name="gateway") as gateway:
+        await gateway.publish(before)
+        assert (await gateway.publish(after)).event.data == before
+        with pytest.raises(ConflictingEventError):
+            await gateway.publish(after.model_copy(update={"sums": ref_of(b"other")}))
