@@ -90,10 +90,9 @@ class Rows:
 
 
 class Additive(NamedTuple):
-    """A fit's score on all held-out rows, the score that the run itself reports, and its rounds."""
+    """A fit's score on all held-out rows, and its rounds."""
 
     score: float
-    reported: float
     rounds: int
 
 
@@ -166,10 +165,8 @@ def additive(schema: Path, files: Mapping[str, Path], held_out: Rows, **settings
     fitted = Fitted.of(run)
     session = InferenceSession(graph_of(fitted.model).SerializeToString())
     outputs = session.run(None, {INPUTS: held_out.in_own_units(dataset)})[0].astype(np.float64)
-    final = run.report().final
     return Additive(
         score=score(outputs if dataset.quantity else softmax(outputs, axis=1), held_out.labels),
-        reported=(final.accuracy if dataset.quantity else final.auc) or 0.0,
         rounds=fitted.rounds,
     )
 

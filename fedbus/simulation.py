@@ -175,8 +175,8 @@ def simulate(
         model: The model to train, as for ``Fedbus.start``.
         sites: The data of each site by its name, to rehearse a run at sites. Add ``plan``, ``like`` or ``code``, as
             for ``Fedbus.start``. The sites take turns, and ``python`` is their interpreter too.
-        approve_small_cells: In a plan, a linear or an additive model, each site acts as after ``fedbus site approve
-            --small-cells``. For the other way to the exact model, pass ``masked=True, share_min_count=10``.
+        approve_small_cells: Each site acts as after ``fedbus site approve --small-cells``, for the sums of a plan or
+            fit, and for all scores. For the other way to the exact model, pass ``masked=True, share_min_count=10``.
         workers: Largest number of worker processes. By default, there is one for each core.
         cluster: A Dask cluster whose workers train the users: the address of its scheduler, a cluster or a client.
         devices: The users' devices, which decide in virtual time which updates are late or lost: a name such as

@@ -45,7 +45,7 @@ from fedbus.agents.core.schemas.photo_labels import WHOLE_WEIGHT
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM
 from fedbus.agents.core.schemas.real_users import DOUBTS, EXCUSED, PROBLEMS, WITHHELD, SiteState
 from fedbus.agents.core.schemas.receipts import Receipt
-from fedbus.agents.core.schemas.results import LARGEST_LOSS, MAX_LOSSES
+from fedbus.agents.core.schemas.results import LARGEST_LOSS, LEFT_OUT, MAX_LOSSES
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.core.schemas.shared_model import SharedModel
@@ -210,6 +210,7 @@ MODULES = {
             "WITHHELD": ("Why a site does not send its summary.", WITHHELD),
             "PROBLEMS": ("Why a real user does not train, or sends no scores.", PROBLEMS),
             "OBSTACLES": ("The remarks of a site that stop a linear fit.", OBSTACLES),
+            "LEFT_OUT": ("What a site can leave out of its scores to hide small cells.", LEFT_OUT),
             "MIN_COUNT": ("The default minimum of rows at a site.", MIN_COUNT),
             "DOUBTS": ("Why a real user's scores may mean little.", DOUBTS),
             "NO_LAST_ROUND": ("The `rounds` of a run that goes on until it is cancelled.", NO_LAST_ROUND),

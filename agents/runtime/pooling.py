@@ -2,6 +2,7 @@
 
 Each site scores the model on its own held-out examples and sends sums, such as a confusion matrix. Their total gives
 the scores of all examples together. A site that trains with its own code sends only means, such as its loss.
+A site without approved small cells may withhold its matrix, and the evaluation then has no results by class.
 
 Each evaluation has the scores of two models: the base model, and the round's own model, which is called *updated*.
 """
@@ -17,8 +18,9 @@ from fedbus.agents.core.learning.score_sums import PooledSums, with_training
 from fedbus.agents.core.learning.task_types import traits_of
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import EvaluationFailed, ModelEvaluated, RunStarted, UserEvaluated
+from fedbus.agents.core.schemas.measures import LOSS
 from fedbus.agents.core.schemas.real_users import PROBLEMS, UserSums
-from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.results import Halves, Score
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.interface import Objects, put_document
 from fedbus.bus.schemas.values import MAX_SHORT_TEXT
@@ -27,11 +29,7 @@ from fedbus.bus.schemas.values import MAX_SHORT_TEXT
 def score_of_sums(config: RunConfig, classes: tuple[str, ...], sums: UserSums) -> Score:
     """Return the score that follows from the sums of one user."""
     pool = PooledSums(scored_classes(config.kind, classes), [sums])
-    if scores := pool.scores():
-        # If the run selects its best round by one class, as in ``recall:fraud``, this adds the value of that class.
-        score, _halves = scores.for_criterion(config.criterion, classes)
-        return with_training(score, pool.training)
-    return pool.score()
+    return pool.score(config.criterion, classes).model_copy(update={"left_out": sums.left_out})
 
 
 async def pooled_evaluation(
@@ -73,8 +71,40 @@ async def pooled_evaluation(
         event = event.model_copy(update={"users": users, "updated": with_training(event.updated, updated.training)})
     else:
         event = evaluation_of_means(started, number, model, base, updated, users)
+    if base.is_guarded or updated.is_guarded:
+        event = _under_minimum(event, config, classes, base, updated)
     # In a fit, the sites also compare predicted and observed outcomes.
     return event.model_copy(update={"calibration": pooled_calibration(updated.calibration)}) if config.fit else event
+
+
+def _under_minimum(
+    event: ModelEvaluated, config: RunConfig, classes: tuple[str, ...], base: PooledSums, updated: PooledSums
+) -> ModelEvaluated:
+    """Return the evaluation with all that follows from the tables that the sites have not withheld."""
+    criterion = config.criterion
+    score = updated.score(criterion, classes)
+    halves = updated.halves(criterion, classes)
+    base_score = base.score(criterion, classes)
+    base_halves = base.halves(criterion, classes)
+    is_by_loss = _lacks(criterion, score, halves)
+    if config.stop_after is not None:
+        # This rule needs one measure in all rounds, and skips those without it. Most rounds can lack the matrix.
+        is_from_matrix = criterion.base_measure.class_formula is not None
+        is_by_loss = is_from_matrix or _lacks(criterion, base_score, base_halves)
+    completed = {
+        "base": base_score,
+        "updated": score,
+        "base_halves": base_halves,
+        "updated_halves": halves,
+        # The number of a target refers to the original measure.
+        "best_by": LOSS.key if is_by_loss and config.stop_at is None else config.best_by,
+    }
+    return event.model_copy(update=completed)
+
+
+def _lacks(criterion: Criterion, score: Score, halves: Halves | None) -> bool:
+    scores = (score, halves.selection, halves.report) if halves else (score,)
+    return None in map(criterion.value, scores)
 
 
 def _by_user(events: Sequence[UserEvaluated]) -> list[UserEvaluated]:

@@ -54,7 +54,6 @@ def compare(name: str, seed: int, work: Path) -> dict[str, float]:
     return {
         "without the rules": approved.score,
         "with the rules": default.score,
-        "as the run reports it": default.reported,
         "masked total": masked.score,
         "pooled linear": tables.linear(tables.Rows.joined([parts[0] for parts in sites]), held_out, dataset),
     }

@@ -120,9 +120,11 @@ async def test_four_tables_give_each_site_a_model_and_nothing_of_their_rows_leav
         assert answer.score.accuracy == (logits[answer.user].argmax(1) == tests[answer.user].ill).mean()
         assert answer.alone.loss != answer.score.loss
     joined = scores(np.concatenate([*logits.values()]), pd.concat(tests.values()).ill.to_numpy()).score
-    assert (last.updated.accuracy, last.updated.f1) == (joined.accuracy, joined.f1)
+    assert (last.updated.accuracy, last.updated.f1) == (pytest.approx(joined.accuracy), None)
     assert last.updated.loss == pytest.approx(joined.loss, rel=1e-4)
     assert last.updated.auc == pytest.approx(joined.auc, abs=0.01)
+
+    assert "hold back the confusion matrix" in await shell.run("report", "heart", "-o", "report", COLUMNS="200")
 
     messages = messages_in(traffic)
     assert len(messages) == sum(len(federation.sent(name)) for name in SITES)
@@ -134,7 +136,7 @@ async def test_four_tables_give_each_site_a_model_and_nothing_of_their_rows_leav
         assert b"north" in everything
         for secret in (b"leprosy", b"Zebulon", b"117.625", struct.pack("<d", 117.625), b"bern.csv"):
             assert secret not in everything
-        assert not re.search(rb'"(labels|predictions|losses)":\s*\[\s*[^\]\s]', everything)
+        assert not re.search(rb'"(labels|predictions|losses|bins)":\s*\[\s*[^\]\s]', everything)
     numbers = set(re.findall(rb"\d+\.\d+", b"".join(messages)))
     assert not numbers & {str(value).encode() for value in (*rows.age, *rows.pressure)}
 

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import re
 
 import pandas as pd
 import pytest
 
-from fedbus.agents.core.schemas.events import ModelPublished, UserJoined
+from fedbus.agents.core.schemas.events import ModelPublished, UserEvaluated, UserJoined
 from tests.commands.conftest import Shell
 from tests.commands.federation import Federation, only
 from tests.support.fits import exposed_rows, odds_ratio
@@ -75,3 +76,21 @@ async def test_small_cells_stop_a_fit_until_they_are_approved_or_the_minimum_is_
     await shell.run("report", "total", "-o", "total")
     assert estimate(shell, "total") == pytest.approx(odds_ratio(tables), rel=1e-5)
     await shell.run("verify", "total")
+
+
+@pytest.mark.full
+@pytest.mark.usefixtures("programs_with_torch")
+async def test_a_network_gets_exact_tables_of_scores_from_the_site_that_approves_them(shell: Shell) -> None:
+    federation = await Federation.of(shell, "bern", "lyon")
+    await asyncio.gather(federation.join("bern"), federation.join("lyon", "--ask"))
+    await shell.run("site", "schema", "--label", "ill")
+    await federation.start("net", "--like", "schema.json", "--rounds", "1")
+    await federation.until("net", UserJoined, user="lyon", problem="undecided")
+    assert "--small-cells\n" in await shell.run("site", "studies", "net", "-o", "lyon")
+    await shell.run("site", "approve", "net", "--small-cells", "-o", "lyon")
+
+    last = {event.user: event.score for event in only(UserEvaluated, await federation.until("net"))}
+    assert "matrix" in last["bern"].left_out
+    assert last["lyon"].f1 is not None
+    assert ['"bins"' in json.dumps(federation.sent(site)) for site in ("bern", "lyon")] == [False, True]
+    await shell.run("verify", "net")

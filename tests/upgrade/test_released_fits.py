@@ -10,11 +10,14 @@ import pytest
 
 import fedbus
 from fedbus.agents.core.schemas.events import UserJoined
+from fedbus.tools.sites.common_schema import merged_schema
+from fedbus.tools.sites.learner import SiteSetup
+from fedbus.tools.sites.summaries import summary_of
 from tests.commands.conftest import Shell, command_environment
 from tests.commands.conftest import shell as shell
 from tests.commands.federation import Federation
 from tests.conftest import BuiltOnce
-from tests.support.fits import exposed_rows, odds_ratio
+from tests.support.fits import cohort, exposed_rows, odds_ratio
 from tests.upgrade.releases import Version, released
 
 pytestmark = [pytest.mark.upgrade, pytest.mark.timeout(400)]
@@ -35,6 +38,14 @@ Path("old.json").write_bytes(merged_schema(summaries, "ill")[0])
 for model in ("linear", "additive"):
     run = fedbus.simulate(sites=sites, like="old.json", model=model, masked=model == "linear", updates=True)
     run.record(f"{model}.jsonl")
+"""
+RECORD_SHARED = """
+import fedbus
+from pathlib import Path
+
+sites = {file.stem: file for file in Path().glob("*.csv")}
+run = fedbus.simulate(sites=sites, like="cost.json", model="linear", masked=True, share_min_count=10, updates=True)
+run.record("shared.jsonl")
 """
 
 
@@ -88,3 +99,20 @@ def test_released_fits_replay_to_their_old_bits_and_their_schema_still_works(she
     ratios = [run.table("coefficients").set_index("column").odds_ratio["exposed"] for run in (linear, today)]
     assert ratios[0] < 0.9 * ratios[1]
     assert ratios[1] == pytest.approx(odds_ratio(TABLES), rel=1e-5)
+
+
+def test_a_released_fit_that_today_s_rules_would_stop_still_replays(shell: Shell, built_once: BuiltOnce) -> None:
+    old = released("c3590a83f", built_once)
+    sites = {name: shell.folder / f"{name}.csv" for name in SITES}
+    rows = cohort(0, "cost")
+    rows.to_csv(sites["bern"], index=False)
+    schema = shell.folder / "cost.json"
+    schema.write_bytes(merged_schema({"bern": summary_of(SiteSetup(sites["bern"]))}, "cost")[0])
+    for file in sites.values():
+        rows.assign(cost=rows.cost.where(rows.index == 1, 1000)).to_csv(file, index=False)
+    environment = command_environment() | old.environment
+    subprocess.run([old.python, "-c", RECORD_SHARED], cwd=shell.folder, env=environment, check=True)
+
+    assert fedbus.load_recording(shell.folder / "shared.jsonl").replay().differences == []
+    with pytest.raises(fedbus.FedbusError, match="'cost' differs from its usual value"):
+        fedbus.simulate(sites=sites, like=schema, model="linear", masked=True, share_min_count=10, updates=True)

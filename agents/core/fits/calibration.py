@@ -13,6 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.learning.small_cells import Mask
 from fedbus.agents.core.schemas.fits import CALIBRATION_GROUPS, CalibrationGroup
 from fedbus.agents.core.schemas.results import LARGEST_COUNT
 
@@ -28,18 +29,42 @@ def mean_of(outcomes: Floats) -> Observer:
 
 
 def calibration_groups(
-    predicted: Floats, observe: Observer, min_count: int, outcome: int = 0
+    predicted: Floats, observe: Observer, min_count: int, outcome: int = 0, has_event: Mask | None = None
 ) -> Iterator[CalibrationGroup]:
-    """Yield equally large groups of rows with similar predictions. Each has at least ``min_count`` rows.
+    """Yield groups of at least ``min_count`` rows with similar predictions.
 
-    ``outcome`` is the index of the predicted class, or 0 if the label is a number or a survival time.
+    Args:
+        outcome: the index of the predicted class, or 0 if the label is a number or a survival time.
+        has_event: which rows have the predicted event. A group's observed share tells their number, so groups are
+            joined until neither that nor the rest is small.
     """
     count = min(CALIBRATION_GROUPS, len(predicted) // max(min_count, _FEWEST_ROWS))
     if not count:
         return
-    for group in np.array_split(np.argsort(predicted, kind="stable"), count):
+    groups = np.array_split(np.argsort(predicted, kind="stable"), count)
+    if has_event is not None and min_count > 1 and 0 < has_event.sum() < len(has_event):
+        groups = _with_both_outcomes(groups, has_event, min_count)
+    for group in groups:
         mean = float(predicted[group].mean())
         yield CalibrationGroup(outcome=outcome, rows=len(group), predicted=mean, observed=observe(group))
+
+
+def _with_both_outcomes(groups: list[NDArray[np.intp]], has_event: Mask, min_count: int) -> list[NDArray[np.intp]]:
+    """Join each group to the next ones until both outcomes have ``min_count`` rows, and any rest to the last.
+
+    A group without events is joined too. Keeping only those apart would make low risks look too low.
+    """
+    joined = []
+    waiting = groups[0][:0]
+    for group in groups:
+        waiting = np.append(waiting, group)
+        events = int(has_event[waiting].sum())
+        if min(events, len(waiting) - events) >= min_count:
+            joined.append(waiting)
+            waiting = waiting[:0]
+    if joined:
+        joined[-1] = np.append(joined[-1], waiting)
+    return joined
 
 
 def pooled_calibration(groups: Iterable[CalibrationGroup]) -> tuple[CalibrationGroup, ...]:

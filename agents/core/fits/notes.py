@@ -59,9 +59,12 @@ def _changes_by_rules(description: Description) -> Iterator[str]:
     totals = description.totals
     if totals.abstaining:
         yield f"{number_of(totals.abstaining, 'sites')} sent no sums, for lack of rows, of events or of rows in a class"
-    if sites := round(description.label.merging):
+    label = description.label
+    if label.variable.levels and (sites := round(label.merging)):
         yield f"{number_of(sites, 'sites')} left out the rows of a class with fewer than --min-count rows"
     merged = [tally.variable.name for tally in description.inputs if tally.merging]
+    if label.merging and not label.variable.levels:
+        merged.append(label.variable.name)
     if merged:
         yield f"in {some_of(merged, _SHOWN_NAMES)}, values with fewer than --min-count rows have joined others"
     if totals.coarsening:

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from fedbus.agents.core.fits.noisy.fit import NoisyFit, noisy_fit_of
 from fedbus.agents.core.fits.registry import fit_named
 from fedbus.agents.core.fits.shared_minimum import SharedMinimumFit, shared_minimum_fit_of
 from fedbus.agents.core.fits.table_fit import TableFit
+from fedbus.agents.core.schemas.fits import FitAnswer
 from fedbus.agents.core.schemas.run_config import RunConfig
 
 
-def fit_of(config: RunConfig) -> NoisyFit | SharedMinimumFit | TableFit:
+def fit_of(config: RunConfig, answers: Iterable[FitAnswer] = ()) -> NoisyFit | SharedMinimumFit | TableFit:
     """Return the fit with noise, with a minimum for the total, or else the plain one."""
     assert config.table_fit is not None
-    return noisy_fit_of(config) or shared_minimum_fit_of(config) or fit_named(config.table_fit)
+    return noisy_fit_of(config) or shared_minimum_fit_of(config, answers) or fit_named(config.table_fit)

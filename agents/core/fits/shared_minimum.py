@@ -7,7 +7,7 @@ difference between two totals could be a single site's small cells.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from fedbus.agents.core.fits.contributor import Contributor
 from fedbus.agents.core.fits.formula import Formula
@@ -18,6 +18,7 @@ from fedbus.agents.core.fits.registry import fit_named
 from fedbus.agents.core.fits.row_support import fewest_rows
 from fedbus.agents.core.fits.table_fit import TableFit
 from fedbus.agents.core.fits.total_counts import TotalCounts, counts_length
+from fedbus.agents.core.schemas.fits import FitAnswer
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.data.wording import first_of
 
@@ -26,9 +27,15 @@ _SHOWN_CAUSES = 12
 
 
 class SharedMinimumFit(Fit[Contributor]):
-    """Puts a round of counts before the rounds of ``exact``."""
+    """Puts a round of counts before the rounds of ``exact``.
 
-    def __init__(self, exact: TableFit, minimum: int) -> None:
+    Args:
+        guards_label: whether a nearly constant label stops it. Released sites do not ask for that, so that their
+            recordings replay.
+    """
+
+    def __init__(self, exact: TableFit, minimum: int, *, guards_label: bool = False) -> None:
+        self._guards_label = guards_label
         self._exact = exact
         self._minimum = minimum
 
@@ -66,14 +73,18 @@ class SharedMinimumFit(Fit[Contributor]):
         if counts.rows < needed:
             yield f"the fit has fewer than the {needed} rows that it needs"
         yield from counts.small_outcomes(self._minimum)
+        if self._guards_label:
+            yield from counts.nearly_constant_label(self._minimum)
         if self._exact.is_for_estimates:
             yield from counts.small_inputs(self._minimum)
 
 
-def shared_minimum_fit_of(config: RunConfig) -> SharedMinimumFit | None:
+def shared_minimum_fit_of(config: RunConfig, answers: Iterable[FitAnswer] = ()) -> SharedMinimumFit | None:
     """Return the run's fit if its minimum applies to the total, and otherwise None."""
     minimum = config.share_min_count
     if config.table_fit is None or minimum is None:
         return None
     exact = fit_named(config.table_fit)
-    return SharedMinimumFit(exact if exact.is_for_estimates else MergingAdditiveFit(minimum), minimum)
+    if not exact.is_for_estimates:
+        return SharedMinimumFit(MergingAdditiveFit(minimum), minimum)
+    return SharedMinimumFit(exact, minimum, guards_label=any(answer.guards_label for answer in answers))

@@ -1,32 +1,20 @@
-"""Count rows for the first round of a fit whose minimum applies to the total, and find the total's small cells."""
+"""Count rows for the first round of a fit whose minimum applies to the total, and find the total's small cells.
+
+Released sites send these counts, so they cannot gain one for dominating values. Each site looks for those itself.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import NamedTuple
 
 import numpy as np
 
 from fedbus.agents.core.fits.families import family_of
 from fedbus.agents.core.fits.formula import LABEL, Formula, Rows, Variable
 from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.learning.small_cells import Spread, is_nearly_constant, is_small
 from fedbus.data.wording import quoted, some_of
-
-
-class Spread(NamedTuple):
-    """Counts of a number's values: on each side of the schema's centre, and those unlike their site's usual value."""
-
-    below: float
-    at_centre: float
-    above: float
-    unusual: float
-
-    @property
-    def differing(self) -> float:
-        """A lower limit of the rows that differ from the most frequent value of all sites."""
-        sides = self.below, self.at_centre, self.above
-        return max(sum(sides) - max(sides), self.unusual)
 
 
 @dataclass(frozen=True)
@@ -73,28 +61,30 @@ class TotalCounts:
             # A right guess of a rare class would remove this clause. So it is left out after any guess.
             yield f"{name} has a class that the schema does not list"
 
+    def nearly_constant_label(self, minimum: int) -> Iterator[str]:
+        """Yield a clause if the label is a number that differs from its usual value in only a few rows."""
+        label = self.formula.label
+        counts = self.of_variables[self.formula.index_of(LABEL)]
+        if not label.levels and is_nearly_constant(self.rows, Spread(*counts).differing, minimum):
+            yield f"{quoted(label.name)} differs from its usual value in fewer than {minimum} rows"
+
     def small_inputs(self, minimum: int) -> Iterator[str]:
         """Yield a clause for each input with a small cell. Empty and rare categories get the same words."""
         for variable, counts in zip(self.formula.inputs, self.of_variables, strict=False):
             name = quoted(variable.name)
             if not variable.levels:
+                # Even 0 does not pass, because a tiny site may have another constant than all others.
                 if Spread(*counts).differing < minimum:
                     yield f"{name} differs from its usual value in fewer than {minimum} rows"
             elif rare := _rare(variable.levels[:-1], counts, minimum):
                 yield f"{name} has fewer than {minimum} rows of {rare}"
-            elif 0 < counts[-1] < minimum:
+            elif is_small(counts[-1], minimum):
                 yield f"{name} has fewer than {minimum} rows with values that the schema does not list"
 
 
 def counts_length(formula: Formula) -> int:
     """Return the length of ``TotalCounts.packed``."""
     return 2 + sum(map(_length, formula.variables))
-
-
-def unusual_count(numbers: Floats) -> int:
-    """Return how many numbers differ from the most frequent one."""
-    _, counts = np.unique(numbers, return_counts=True)
-    return len(numbers) - int(counts.max(initial=0))
 
 
 def _length(variable: Variable) -> int:
@@ -105,8 +95,7 @@ def _counts(variable: Variable, values: Floats) -> Floats:
     values = values[~np.isnan(values)]
     if variable.levels:
         return np.bincount(variable.codes(values), minlength=len(variable.levels)).astype(np.float64)
-    sides = values < variable.centre, values == variable.centre, values > variable.centre
-    return np.array([*map(np.count_nonzero, sides), unusual_count(values)], np.float64)
+    return np.array([*map(np.count_nonzero, Spread.masks(values, variable.centre))], np.float64)
 
 
 def _rare(levels: tuple[str, ...], counts: Floats, minimum: int) -> str:

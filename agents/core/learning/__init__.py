@@ -9,4 +9,5 @@ The files by subject:
   ``local_method.py``, and for simulations ``tasks_together.py``.
 - Updates: ``encodings.py``, ``limits.py``, ``fixed_point.py``, ``class_sums.py``, ``label_weights.py``.
 - Scores: ``scores.py``, ``class_measures.py``, ``evaluation.py``, and for sites ``score_sums.py``.
+- What a site's minimum of rows forbids, in scores, fits and plans: ``small_cells.py``.
 """

@@ -10,18 +10,20 @@ The parts of a bin are numbered as in a binary heap: 1 is the whole bin, and the
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import pairwise
 
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.schemas.real_users import BINS, MAX_HALVINGS, Bin, BinPart, ScoreSums
+from fedbus.agents.core.schemas.real_users import BINS, MAX_HALVINGS, Bin, BinPart, ScoreSums, Span
 
 _EDGES = np.sinh(np.linspace(-8, 8, BINS - 1)) / 8
 """Limits of the bins, in log-odds minus those of a uniform guess. They are dense near 0, for untrained models."""
 _BIN_WIDTH = 1 << MAX_HALVINGS
 """The width of a bin, measured in its smallest parts."""
+_DENSITY_UNIT = _BIN_WIDTH << 48
+"""The integer for a density of one example in each position. It is exact for bins, and has 11 digits for any span."""
 FEW_EXAMPLES = 10
 """A part with at most this many examples is not halved, because finer parts would reveal the outputs of single ones."""
 ENOUGH_PARTS = 128
@@ -51,6 +53,16 @@ def histogram(label: int, odds: NDArray[np.float64], is_own: NDArray[np.bool_]) 
             positions = (odds[inside] - low) / (high - low)
             parts += [(label, index, *part) for part in _parts(positions, is_own[inside], most)]
     return bins, parts
+
+
+def within_axis(odds: NDArray[np.float64]) -> NDArray[np.float64]:
+    """Move the log-odds of the two endless bins to the limits of these."""
+    return np.asarray(odds.clip(_EDGES[0], _EDGES[-1]))
+
+
+def positions_of(odds: NDArray[np.float64]) -> NDArray[np.int64]:
+    """Return where log-odds lie on the axis of all bins, in smallest parts."""
+    return np.interp(odds, _EDGES, np.arange(1, BINS) * _BIN_WIDTH).astype(np.int64)
 
 
 def _counts(is_own: NDArray[np.bool_]) -> tuple[int, int]:
@@ -85,6 +97,7 @@ class PooledHistograms:
         # Each class has two counters, for its examples and for the others. They map a position on the axis of all bins,
         # in smallest parts, to the step that the density of examples takes there.
         self._changes: dict[int, tuple[Counter[int], Counter[int]]] = {}
+        self._examples = Counter[int]()
 
     def __bool__(self) -> bool:
         return bool(self._changes)
@@ -94,22 +107,36 @@ class PooledHistograms:
         halved = {(label, index) for label, index, *_ in sums.parts_of_bins}
         for part in sums.parts_of_bins:
             self._add_part(*part)
+        self.add_spans(sums.spans)
         for label, index, own, others in sums.bins:
+            self._examples[label] += own + others
             if (label, index) not in halved:
                 self._add_part(label, index, part=1, own=own, others=others)
 
-    def _add_part(self, label: int, index: int, part: int, own: int, others: int) -> None:
-        """Spread a part's examples evenly over its width, by raising the densities from its start to its end.
+    def add_spans(self, spans: Iterable[Span]) -> None:
+        """Add the groups that a site sends in place of bins."""
+        for label, own, others, limits in spans:
+            self._examples[label] += own + others
+            for first, last in pairwise(limits):
+                self._spread(label, range(first, last + 1), own, others, pieces=len(limits) - 1)
 
-        A density is ``count / width`` times ``_BIN_WIDTH``, which is an integer. That factor cancels in the AUC.
-        """
+    def _add_part(self, label: int, index: int, part: int, own: int, others: int) -> None:
         # After h halvings, a bin has 2**h parts, whose numbers begin at 2**h.
         siblings = 1 << _halvings(part)
         width = _BIN_WIDTH // siblings
         start = index * _BIN_WIDTH + (part - siblings) * width
+        self._spread(label, range(start, start + width), own, others)
+
+    def _spread(self, label: int, positions: range, own: int, others: int, pieces: int = 1) -> None:
+        """Spread one of several equal pieces of some examples evenly. The unit of the densities cancels in the AUC."""
+        density = _DENSITY_UNIT // (pieces * len(positions))
         for changes, count in zip(self._changes.setdefault(label, (Counter(), Counter())), (own, others), strict=True):
-            changes[start] += count * siblings
-            changes[start + width] -= count * siblings
+            changes[positions.start] += count * density
+            changes[positions.stop] -= count * density
+
+    def examples(self, label: int) -> int:
+        """Return the number of examples in the histogram of a class, with those of the other classes."""
+        return self._examples[label]
 
     def auc(self, label: int) -> float | None:
         """Return the AUC of a class against the rest, or None if either has no examples."""

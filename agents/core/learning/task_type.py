@@ -84,9 +84,9 @@ class TaskType(ABC):
         """
         return scores(self.logits(outputs), labels)
 
-    def sums(self, outputs: NDArray[np.float32], labels: NDArray[np.int64]) -> ScoreSums:
-        """Return the counts and means that a site sends, so that the server can pool the scores of all sites."""
-        return classifier_sums(self.logits(outputs), labels)
+    def sums(self, outputs: NDArray[np.float32], labels: NDArray[np.int64], minimum: int) -> ScoreSums:
+        """Return the means and the counts of at least ``minimum`` that a site sends, for the server to pool."""
+        return classifier_sums(self.logits(outputs), labels, minimum)
 
     def targets(self, examples: Tensor, labels: NDArray[np.int64]) -> NDArray[np.int64]:
         """Return the targets of the loss for examples [k, ...] with these labels [k]."""

@@ -48,8 +48,9 @@ class FitSum(IntegerSum):
 
         if np.abs(total).max() > LARGEST_TOTAL:
             raise FitFailedError(_NOT_FROM_ROWS)
+        fit = fit_of(self._config, filter(None, self._state.fit_answers.values()))
         with np.errstate(all="raise", under="ignore"):
-            solved = fit_of(self._config).solve(total, parent, absent)
+            solved = fit.solve(total, parent, absent)
         if solved.result and not self._config.row_epsilon:
             answers = {site: self._state.fit_answers.get(site) for site in self._config.sites if site not in absent}
             solved = solved._replace(result=with_site_notes(solved.result, answers))

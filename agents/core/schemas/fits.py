@@ -72,12 +72,14 @@ RemarkKind = Literal[
     "unfit",
     "kept_scores",
     "may_be_unlisted",
+    "outliers",
 ]
 OBSTACLES: dict[RemarkKind, str] = {
     "rare_values": "{column} has a value with fewer than {minimum} complete rows",
     "rare_class": "{column} has a class with fewer than {minimum} complete rows",
     "few_events": "{column} has fewer than {minimum} events among the complete rows",
     "few_rows": "the complete rows are too few for a minimum of {minimum}, or for so many coefficients",
+    "outliers": "{column} has fewer than {minimum} numbers that are far beyond all others",
     "misfits": "{column} has cells that do not fit the schema",
     "small_cells": "{column} has a group of fewer than {minimum} rows",
     "rare_words": "{column} has a word with fewer than {minimum} rows",
@@ -90,7 +92,10 @@ OBSTACLES: dict[RemarkKind, str] = {
 """The remarks that stop a linear fit, or some analyses of a plan, in words."""
 BEYOND_APPROVAL: frozenset[RemarkKind] = frozenset({"misfits", "missing_column", "unfit", "kept_scores"})
 """The obstacles that remain if the operator approves the small cells."""
+BEYOND_TOTAL: frozenset[RemarkKind] = frozenset({"earlier_subsets", "outliers"})
+"""The small cells that a masked total has no counts for, so that they remain with a shared minimum."""
 PLAN_ADVICE: dict[RemarkKind, str] = {
+    "outliers": "if such a number means 'missing', declare that under [variables], or exclude its rows with 'where'",
     "small_cells": "for fewer small cells, merge levels, leave the variable out, or give a curve a larger 'every'",
     "rare_words": "a plan cannot merge a site's rare words without its approval, but the site can, with --map",
     "close_subsets": "give close analyses the same rows, for example with !is.na(COLUMN) in the plan's 'where'",
@@ -139,7 +144,8 @@ class Remark(Frozen):
     """A site's remark on its rows, for the analyst. It quotes no cell."""
 
     kind: RemarkKind = Field(
-        description="rare_values, rare_class, few_events, few_rows: small cells; misfits: cells that do not fit; "
+        description="rare_values, rare_class, few_events, few_rows, outliers: small cells; "
+        "misfits: cells that do not fit; "
         "missing_misfits: such cells that count as missing; mostly_gaps: most rows have a gap; codes: a number that "
         "seems to mean missing; repeated: persons with several rows. Only for a plan: small_cells, rare_words: small "
         "cells; close_subsets, earlier_subsets: nearly equal sets of rows; missing_column, unfit, kept_scores: other "
@@ -161,6 +167,7 @@ class FitAnswer(Frozen):
         (), "while the site waits: the names of the plan's analyses", max_length=MAX_REMARKED_ANALYSES
     )
     has_approved_small_cells: bool = optional(False, "for a plan: true if its operator has approved small cells")
+    guards_label: bool = optional(False, "with a shared minimum: true if the total's label must not be nearly constant")
 
 
 class Effect(Frozen):

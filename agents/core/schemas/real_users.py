@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from typing import Annotated, Literal, Self, get_args
 
-from pydantic import FailFast, Field, StringConstraints, model_validator
+from pydantic import AfterValidator, FailFast, Field, StringConstraints, model_validator
 
 from fedbus.agents.core.schemas.fits import MAX_ROW_EPSILON, Calibration
-from fedbus.agents.core.schemas.results import MAX_METRICS, Count, Loss, MetricName
+from fedbus.agents.core.schemas.results import LEFT_OUT, MAX_METRICS, Count, LeftOut, Loss, MetricName
 from fedbus.agents.core.schemas.site_limits import MAX_SITES
 from fedbus.bus.schemas.values import Frozen, Name, Ref, Sha256, optional
 
@@ -31,6 +31,25 @@ Bin = tuple[Count, Count, Count, Count]
 """A class, a bin of its histogram, and the numbers of examples in that bin: those of the class, and the others."""
 BinPart = tuple[Count, Count, Annotated[int, Field(ge=2, lt=2 << MAX_HALVINGS)], Count, Count]
 """A class, a bin, a part of it, and the same two counts. The bin is part 1, and part p splits into 2p and 2p + 1."""
+POSITIONS = BINS << MAX_HALVINGS
+"""The length of the histograms' axis, in the smallest parts of bins."""
+SPAN_LIMITS = 9
+
+
+def _ascending(limits: tuple[int, ...]) -> tuple[int, ...]:
+    if list(limits) != sorted(limits):
+        raise ValueError("the limits of a span must ascend")
+    return limits
+
+
+_Position = Annotated[int, Field(ge=0, lt=POSITIONS)]
+_Limits = Annotated[
+    tuple[_Position, ...], Field(min_length=SPAN_LIMITS, max_length=SPAN_LIMITS), AfterValidator(_ascending)
+]
+Span = tuple[Count, Count, Count, _Limits]
+"""A class, the same two counts for a group of examples, and the positions that divide the group into eighths."""
+Spans = Annotated[tuple[Span, ...], Field(max_length=MAX_CELLS), FailFast()]
+Cells = Annotated[tuple[tuple[Count, Count, Count], ...], Field(max_length=MAX_CELLS), FailFast()]
 TRAINING_PREFIX = "train_"
 """Marks a metric of the training whose name would otherwise stand for a score on held-out examples."""
 
@@ -147,14 +166,24 @@ DOUBTS: dict[Doubt, str] = {
 ColumnName = Annotated[str, StringConstraints(max_length=200)]
 
 
+class GuardedTables(Frozen):
+    """The tables of counts that a site's minimum allows."""
+
+    cells: Cells = optional((), "the confusion matrix as in ScoreSums, unless it has a small cell")
+    spans: Spans = optional(
+        (),
+        "groups of similar log-odds: class, examples of the class, other examples, and the positions of the limits of "
+        "the group's eighths. A bin has 65,536 positions",
+    )
+    left_out: tuple[LeftOut, ...] = optional((), "the tables that are missing or incomplete", max_length=len(LEFT_OUT))
+
+
 class ScoreSums(Frozen):
     """The results of a model on some held-out examples, in a form that can be added to those of other users."""
 
     examples: Count = Field(ge=1, description="number of the examples")
     means: dict[MetricName, Loss] = Field(max_length=MAX_METRICS, description="means over them, such as the loss")
-    cells: Annotated[tuple[tuple[Count, Count, Count], ...], Field(max_length=MAX_CELLS), FailFast()] = optional(
-        (), "the confusion matrix without its zeros: true class, predicted class, count"
-    )
+    cells: Cells = optional((), "the confusion matrix without its zeros: true class, predicted class, count")
     bins: Annotated[tuple[Bin, ...], Field(max_length=MAX_CELLS), FailFast()] = optional(
         (), "histograms of each class's log-odds: class, bin, examples of the class, other examples"
     )
@@ -163,10 +192,24 @@ class ScoreSums(Frozen):
         "the parts of crowded bins: class, bin, part, examples of the class, other examples. The whole bin is part 1, "
         "and part p has the halves 2p and 2p + 1",
     )
+    # A server that does not know this field then pools only the means, and computes no AUC of just the other sites.
+    guarded: GuardedTables | None = optional(None, "in place of the three tables, unless small cells are approved")
+
+    @property
+    def matrix(self) -> tuple[tuple[int, int, int], ...]:
+        """The cells of the confusion matrix, or none if it is unknown."""
+        return self.guarded.cells if self.guarded else self.cells
+
+    @property
+    def spans(self) -> tuple[Span, ...]:
+        """The groups that take the place of the histograms."""
+        return self.guarded.spans if self.guarded else ()
 
     @model_validator(mode="after")
     def _adds_up(self) -> Self:
-        if self.cells and sum(count for _, _, count in self.cells) != self.examples:
+        if self.guarded and (self.cells or self.bins or self.parts_of_bins):
+            raise ValueError("guarded tables replace the others")
+        if self.matrix and sum(count for _, _, count in self.matrix) != self.examples:
             raise ValueError("the confusion matrix has another number of examples")
         if any(bin_index >= BINS for _, bin_index, *_ in (*self.bins, *self.parts_of_bins)):
             raise ValueError(f"a histogram has {BINS} bins")
@@ -181,6 +224,13 @@ class UserSums(Frozen):
     )
     training: ScoreSums | None = optional(None, "the metrics of its own code's training in the model's round")
     calibration: Calibration = optional((), "only for the last model of a fit: groups of its held-out rows")
+    spans: Spans = optional((), "as in GuardedTables, for both halves together, if each has too few examples for them")
+
+    @property
+    def left_out(self) -> tuple[LeftOut, ...]:
+        """The tables that any part withholds."""
+        of_parts = {table for part in self.parts if part.guarded for table in part.guarded.left_out}
+        return tuple(table for table in LEFT_OUT if table in of_parts)
 
 
 class SiteBudget(Frozen):

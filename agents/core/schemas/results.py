@@ -33,6 +33,14 @@ Loss = Annotated[float, Field(ge=-LARGEST_FLOAT, le=LARGEST_FLOAT)]
 MetricName = Annotated[str, Field(pattern=NAME_PATTERN)]
 MAX_METRICS = 32
 """Most named means in an evaluation."""
+LeftOut = Literal["matrix", "auc", "auc_of_halves", "calibration"]
+LEFT_OUT: dict[LeftOut, str] = {
+    "matrix": "the confusion matrix, so the run has none, and a classifier no precision, recall or F1",
+    "auc": "the outputs for a class, so the run's AUC leaves these out, or is missing",
+    "auc_of_halves": "the outputs of each half, so the AUC of a half leaves these out, or is missing",
+    "calibration": "calibration groups, so the plot leaves these out",
+}
+"""What a site can leave out of its scores to hide small cells, with the consequence."""
 
 
 class UpdateMetrics(Frozen):
@@ -110,6 +118,9 @@ class Score(ModelFigures):
     )
     metrics: dict[MetricName, Loss] = optional(
         {}, "further means that the users' own code reports, by name", max_length=MAX_METRICS
+    )
+    left_out: tuple[LeftOut, ...] = optional(
+        (), "only in a site's own score: the tables that it withholds because of small cells", max_length=len(LEFT_OUT)
     )
 
     @property

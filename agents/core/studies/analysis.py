@@ -47,6 +47,10 @@ class Part(ABC, Generic[State]):
     def counts(self) -> Floats:
         """Return the counts from which ``Analysis.small_cells`` decides. Those of several sites add up."""
 
+    def outliers(self, minimum: int) -> Iterator[SmallCount]:
+        """Yield the few rows that dominate a sum, if ``counts`` lacks them. A shared minimum does not cover these."""
+        return iter(())
+
     @abstractmethod
     def sums(self, state: State, guard: StepGuard) -> Floats:
         """Return the sums that a state asks for. Raise AnalysisRefusedError if they must not or cannot be sent."""

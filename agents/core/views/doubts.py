@@ -131,7 +131,8 @@ def _unbeaten_guess(evaluation: ModelEvaluated, details: EvaluationDetails | Non
         # For a numeric label, ``accuracy`` is R² cut off at 0. Any positive value beats guessing the mean.
         return "" if score.accuracy else f"the mean of the held-out examples: {R2.named(score.value or 0)}"
     if details is None:
-        return ""
+        # Sites can withhold the confusion matrix, and with it the sizes of the classes.
+        return f"at random: AUC {score.auc:.3f}" if score.auc is not None and score.auc <= GUESSED_AUC else ""
     recalls = [recall for recall in details.updated.per_class if recall is not None]
     if len(recalls) < 2:
         return ""

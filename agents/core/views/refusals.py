@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from fedbus.agents.core.schemas.events import UserJoined
-from fedbus.agents.core.schemas.fits import BEYOND_APPROVAL, OBSTACLES, PLAN_ADVICE, FitAnswer
+from fedbus.agents.core.schemas.fits import BEYOND_APPROVAL, BEYOND_TOTAL, OBSTACLES, PLAN_ADVICE, FitAnswer
 from fedbus.agents.core.schemas.protection import FEWEST_MASKED_SITES
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.views.run import RunView
@@ -92,7 +92,7 @@ def _plan_lines(refusals: Sequence[UserJoined], config: RunConfig, steps: NextCo
     yield "ways on:"
     yield f"- to get these analyses too, {steps.approve.format_map(values)}"
     yield f"- to get only the other analyses, they run fedbus site approve {run}"
-    if config.users >= FEWEST_MASKED_SITES and "earlier_subsets" not in kinds:
+    if config.users >= FEWEST_MASKED_SITES and kinds.isdisjoint(BEYOND_TOTAL):
         yield f"- to apply the minimum to the total under masks, {steps.share.format_map(values)}"
     yield from (f"- {advice}" for kind, advice in PLAN_ADVICE.items() if kind in kinds)
 
@@ -146,8 +146,10 @@ def _ways_on(
         )
     if kinds - {"misfits"}:
         yield f"to approve the small cells for this study, {steps.approve.format_map(values)}"
-        if config.users >= FEWEST_MASKED_SITES:
+        if config.users >= FEWEST_MASKED_SITES and kinds.isdisjoint(BEYOND_TOTAL):
             yield f"to apply the minimum to the total under masks, {steps.share.format_map(values)}"
+    if "outliers" in kinds:
+        yield "if a far number means 'missing', add it to the column's gap_codes in the schema; the site's log names it"
     if "rare_values" in kinds:
         yield (
             "in the schema, merge rare categories for all sites by deleting them, or delete their columns. For the "

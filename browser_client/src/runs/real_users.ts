@@ -4,13 +4,21 @@
  * A site answers the start of a run with `user.joined`. In each round, it sends an update, and then scores the new
  * model on its held-out examples. It can also score a model that it has trained alone.
  */
-import { type FitAnswer, OBSTACLES, PROBLEMS, type UserEvaluated, type UserJoined } from '../schemas/generated/events';
+import {
+  type FitAnswer,
+  LEFT_OUT,
+  OBSTACLES,
+  PROBLEMS,
+  type UserEvaluated,
+  type UserJoined,
+} from '../schemas/generated/events';
 import { isMoreBetter, valueIn } from './criterion';
 import { isCounted } from './round_view';
 import { currentRound, roundsDone, type RunView } from './run_view';
 import type { RealUser } from './site_joins';
 
 const problemTexts = new Map<string, string>(Object.entries(PROBLEMS));
+const leftOutTexts = new Map<string, string>(Object.entries(LEFT_OUT));
 const obstacleTexts = new Map<string, string>(Object.entries(OBSTACLES));
 
 type JoinDetails = Pick<UserJoined, 'column' | 'fit'>;
@@ -22,6 +30,13 @@ export function problemOf(data: (Pick<UserEvaluated, 'problem'> & Partial<JoinDe
   const causes = data.fit ? obstaclesOf(data.fit) : [];
   if (causes.length > 0) return `${text}: ${causes.join('; ')}. fedbus watch prints the ways on`;
   return data.column ? `${text} (“${data.column}”)` : text;
+}
+
+/** Return which tables a site has withheld from its scores, or an empty text. */
+export function leftOutOf(evaluation: UserEvaluated | undefined): string {
+  const tables = evaluation?.score?.left_out ?? [];
+  const texts = tables.map((table) => leftOutTexts.get(table) ?? table);
+  return texts.length > 0 ? `its small cells hold back ${texts.join('; ')}` : '';
 }
 
 /** Return why a site sends no sums for a linear fit. */

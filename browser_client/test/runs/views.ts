@@ -28,7 +28,9 @@ const without = (object: object, ...keys: string[]): object =>
 /** Python leaves out the parts that a score does not have. */
 const scoreJson = (score: Score | null): object | null =>
   score &&
-  Object.fromEntries(Object.entries(score).filter(([, value]) => !['null', '{}'].includes(JSON.stringify(value))));
+  Object.fromEntries(
+    Object.entries(score).filter(([, value]) => !['null', '{}', '[]'].includes(JSON.stringify(value))),
+  );
 
 /** Round to microseconds, the precision of times. */
 const costJson = (cost: Cost): object => ({ ...cost, seconds: cost.seconds.toFixed(6) });

@@ -15,6 +15,7 @@ import numpy as np
 
 from fedbus.agents.core.learning.encodings import decode_state, encode_state
 from fedbus.agents.core.learning.local_method import UserVectors, personal_parameters
+from fedbus.agents.core.learning.score_sums import sums_of_halves
 from fedbus.agents.core.learning.task import TaskInputs, run_task
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import TaskAssigned
@@ -37,6 +38,7 @@ class GraphLearner:
         held_out = data.held_out
         self._halves = data.halves
         """The indices of the two halves of the held-out examples, or None if they are too few to score a model."""
+        self._minimum_of_scores = setup.minimum_of_scores(run)
         self._has_full_class = data.has_full_class
         self._training_examples = training.examples
         self.examples = training, held_out
@@ -107,7 +109,8 @@ class GraphLearner:
         if self._halves is None:
             return "too_few"
         outputs = self._scorer.outputs_now(np.array(parameters), task.check)
-        return UserSums(parts=tuple(self._type.sums(outputs[half], labels[half]) for half in self._halves))
+        minimum = self._minimum_of_scores
+        return sums_of_halves(lambda rows: self._type.sums(outputs[rows], labels[rows], minimum), self._halves)
 
     def save(self, parameters: Vector, folder: Path) -> None:
         """Add nothing, because the exported model is complete."""

@@ -86,6 +86,10 @@ class SiteSetup:
         """Return whether the site has agreed that this run's minimum for the total replaces its own."""
         return self.shares_min_count and (config.share_min_count or 0) >= self.min_count
 
+    def minimum_of_scores(self, run: SiteRun) -> int:
+        """Return the smallest count that a table of scores may have. Scores have no masks, so it is never shared."""
+        return 1 if run.has_approved_small_cells or self.keeps_scores else self.min_count
+
 
 @dataclass(frozen=True)
 class SiteRun:
@@ -96,7 +100,8 @@ class SiteRun:
         file_of: returns a local file with an object of the run. It can wait for a download.
         check: raises an error if the site stops. Slow work calls it at least every second.
         split_file: records how the site divides its examples, also for later runs. A simulated site has none.
-        has_approved_small_cells: whether the operator has waived ``--min-count`` for the sums of this fit.
+        has_approved_small_cells: whether the operator has waived ``--min-count`` for this run's scores, and for its
+            sums if it is a fit.
         is_approved: whether the operator has approved the run, with or without its small cells.
         site_folder: contains the site's records of earlier runs. A simulated site has none.
     """

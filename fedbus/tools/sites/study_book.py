@@ -257,7 +257,8 @@ class StudyBook:
         choices = content["site"]
         has_enough_in_total = (config.get("share_min_count") or 0) >= choices["min_count"]
         is_shared = choices.get("shares_min_count") and has_enough_in_total
-        return config.get("fit") == "linear" and not is_shared
+        # Outliers stop a site under a shared minimum too.
+        return config.get("fit") == "linear" and (not is_shared or request.progress == INEXACT)
 
     def verdict(self, request: Request) -> Verdict:
         """Return the decision that applies to a request now. The site may answer if it is approved or unasked."""

@@ -110,6 +110,9 @@ def run_request(terms: SiteTerms, run: SiteRun, start_id: str) -> Request:
     }
     request = _request(started.run, by, lines, json.dumps(content, indent=1, sort_keys=True), terms)
     request.is_plan = started.config.is_study
+    if not (started.config.fit or adds_noise(terms.setup, run)):
+        # Only its scores can have small cells, and these are not known beforehand.
+        request.small_cells = []
     if run.dataset.table:
         request.misfits = _misfits(terms.setup, run.dataset.table)
     return request
@@ -229,7 +232,7 @@ def _sent_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
     if terms.setup.keeps_scores:
         yield "scores: stay at the site"
         return
-    scores = "losses, counts and histograms"
+    scores = "mean loss, accuracy, and tables of counts"
     if config.code_digest:
         scores += ", or the means that your code returns"
     alone = "" if config.skip_alone else ", also for a model that it trains alone"
@@ -237,6 +240,10 @@ def _sent_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
     yield f"sends up to {config.rounds + 1:,} times: a model's scores on its held-out examples ({scores}){alone}"
     if config.fit:
         yield "sends with the last scores: predicted and observed means in groups of held-out rows"
+    yield (
+        f"scores: their tables have no count below {terms.setup.min_count}, so they are coarser or left out. With "
+        "--small-cells, the confusion matrix and histograms of the outputs are exact, and can show single examples"
+    )
 
 
 def _minimum_lines(setup: SiteSetup, config: RunConfig) -> Iterator[str]:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 
+import numpy as np
+
 from fedbus.agents.core.fits import survival
 from fedbus.agents.core.fits.calibration import calibration_groups
 from fedbus.agents.core.fits.concordance import concordance
@@ -12,6 +14,7 @@ from fedbus.agents.core.fits.families.family import WALD_TESTS, ExportedOutput, 
 from fedbus.agents.core.fits.formula import LABEL, Formula, Rows
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.model import TableModel
+from fedbus.agents.core.learning.small_cells import Mask, are_small
 from fedbus.agents.core.schemas.fits import CONCORDANCE, CalibrationGroup
 from fedbus.agents.core.schemas.real_users import ScoreSums
 from fedbus.artifacts.fit_manifest import FitManifest
@@ -20,19 +23,28 @@ from fedbus.data.tables.schema import EVENT, TableSchema
 from fedbus.data.wording import number_of, quoted
 
 
+def _have_early_event(rows: Rows) -> Mask:
+    """Return which rows have the event by the time for which the calibration compares risks."""
+    return (rows.outcome(EVENT) > 0) & (rows.labels <= survival.horizon_of(rows.formula))
+
+
 class _Cox(Family):
     derivatives = staticmethod(survival.cox_derivatives)
 
     def predictions(self, model: TableModel, rows: Rows) -> Floats:
         return model.predictors(rows).ravel()
 
-    def score_sums(self, manifest: FitManifest, model: TableModel, rows: Rows) -> ScoreSums | None:
+    def score_sums(self, manifest: FitManifest, model: TableModel, rows: Rows, minimum: int) -> ScoreSums | None:
         share = concordance(rows.labels, rows.outcome(EVENT), self.predictions(model, rows))
         return None if share is None else ScoreSums(examples=len(rows), means={CONCORDANCE: share})
 
+    def has_small_outcome(self, rows: Rows, minimum: int) -> bool:
+        return bool(are_small(np.bincount(_have_early_event(rows)), minimum).any())
+
     def calibration(self, model: TableModel, rows: Rows, training: Rows, min_count: int) -> Iterator[CalibrationGroup]:
         risks = survival.predicted_risks(self.predictions(model, rows), training, self.predictions(model, training))
-        return calibration_groups(risks, lambda group: survival.observed_risk(rows[group]), min_count)
+        has_event = _have_early_event(rows)
+        return calibration_groups(risks, lambda group: survival.observed_risk(rows[group]), min_count, 0, has_event)
 
     def titles(self, formula: Formula) -> Titles:
         event = formula.outcomes[EVENT].name

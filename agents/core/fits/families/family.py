@@ -109,10 +109,14 @@ class Family(ABC):
     def predictions(self, model: TableModel, rows: Rows) -> Floats:
         """Return what is scored, such as logits [classes, n], or estimates [n] in the label's unit."""
 
-    def score_sums(self, manifest: FitManifest, model: TableModel, rows: Rows) -> ScoreSums | None:
-        """Return the sums from which the scores follow, or None if the rows allow no score."""
+    def score_sums(self, manifest: FitManifest, model: TableModel, rows: Rows, minimum: int) -> ScoreSums | None:
+        """Return the sums of the scores, without counts below ``minimum``, or None if the rows allow no score."""
         outputs, labels = outputs_and_labels(manifest, rows, self.predictions(model, rows))
-        return open_task_type(manifest.kind, manifest.model).sums(outputs, labels)
+        return open_task_type(manifest.kind, manifest.model).sums(outputs, labels, minimum)
+
+    def has_small_outcome(self, rows: Rows, minimum: int) -> bool:
+        """Return whether so few held-out rows have a class or an event that ``calibration`` leaves out groups."""
+        return False
 
     def calibration(self, model: TableModel, rows: Rows, training: Rows, min_count: int) -> Iterator[CalibrationGroup]:
         """Yield the groups of held-out rows. The site's ``training`` rows give the baseline of a stratum."""

@@ -14,14 +14,19 @@ from fedbus.agents.core.fits.derivatives import Derivatives
 from fedbus.agents.core.fits.description import Description
 from fedbus.agents.core.fits.families.family import WALD_TESTS, ExportedOutput, Family, Titles
 from fedbus.agents.core.fits.formula import LABEL, Formula, Rows
-from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.fits.interface import Floats, Integers
 from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.fits.row_support import Support
 from fedbus.agents.core.fits.row_terms import log_probabilities, logistic_terms, logits_of, weighted_squares
+from fedbus.agents.core.learning.small_cells import are_shown, are_small
 from fedbus.agents.core.schemas.fits import CalibrationGroup
 from fedbus.artifacts.graph_names import LOGITS
 from fedbus.data.tables.schema import ClassLabel, TableSchema
 from fedbus.data.wording import number_of, quoted
+
+
+def _class_counts(rows: Rows) -> Integers:
+    return np.bincount(rows.labels.astype(np.int64), minlength=len(rows.formula.label.levels))
 
 
 class _Logistic(Family):
@@ -55,12 +60,17 @@ class _Logistic(Family):
     def predictions(self, model: TableModel, rows: Rows) -> Floats:
         return logits_of(model.predictors(rows))
 
+    def has_small_outcome(self, rows: Rows, minimum: int) -> bool:
+        return bool(are_small(_class_counts(rows), minimum).any())
+
     def calibration(self, model: TableModel, rows: Rows, training: Rows, min_count: int) -> Iterator[CalibrationGroup]:
         probabilities = np.exp(log_probabilities(model.predictors(rows)))
         # With two classes, the plot of class 0 would only mirror that of class 1.
         classes = [1] if len(probabilities) == 2 else range(len(probabilities))
-        for index in classes:
-            yield from calibration_groups(probabilities[index], mean_of(rows.labels == index), min_count, index)
+        is_shown = are_shown(_class_counts(rows), min_count)
+        for index in filter(is_shown.__getitem__, classes):
+            has_class = rows.labels == index
+            yield from calibration_groups(probabilities[index], mean_of(has_class), min_count, index, has_class)
 
     def titles(self, formula: Formula) -> Titles:
         name = quoted(formula.label.name)

@@ -14,7 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.ranges import range_indices
-from fedbus.agents.core.learning.score_sums import LABEL, SQUARED_LABEL, cells_of
+from fedbus.agents.core.learning.score_sums import LABEL, SQUARED_LABEL, cells_of, guarded_matrix
 from fedbus.agents.core.learning.scores import MAX_LOSS, GoodnessOfFit, ModelScores, scores_of_counts, scores_of_halves
 from fedbus.agents.core.learning.task_types.vectors import Vectors
 from fedbus.agents.core.schemas.measures import MEAN_ERROR
@@ -78,7 +78,7 @@ class Regression(Vectors):
             halves=scores_of_halves(lambda half: self._score(errors[half], true[half]), len(labels)),
         )
 
-    def sums(self, outputs: NDArray[np.float32], labels: NDArray[np.int64]) -> ScoreSums:
+    def sums(self, outputs: NDArray[np.float32], labels: NDArray[np.int64], minimum: int) -> ScoreSums:
         """Return the means and counts of one user's examples, from which the server pools the scores of all users.
 
         The means of the labels and of their squares give the pooled variance, which R² needs.
@@ -91,11 +91,11 @@ class Regression(Vectors):
             LABEL: true,
             SQUARED_LABEL: true**2,
         }
-        return ScoreSums(
-            examples=len(labels),
-            means={name: float(by_example.mean()) for name, by_example in values.items()},
-            cells=cells_of(self._ranges[labels], self._ranges[self.predictions(outputs)]),
-        )
+        means = {name: float(by_example.mean()) for name, by_example in values.items()}
+        cells = cells_of(self._ranges[labels], self._ranges[self.predictions(outputs)])
+        if minimum > 1:
+            return ScoreSums(examples=len(labels), means=means, guarded=guarded_matrix(cells, minimum))
+        return ScoreSums(examples=len(labels), means=means, cells=cells)
 
     def _score(self, errors: NDArray[np.float64], true: NDArray[np.float64]) -> Score:
         return self._fit(errors, true).score(float((errors**2).mean()))

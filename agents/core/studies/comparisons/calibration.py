@@ -15,6 +15,8 @@ from statistics import NormalDist
 import numpy as np
 
 from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.fits.risk_sets import Indices
+from fedbus.agents.core.learning.small_cells import is_small
 from fedbus.agents.core.studies.analysis import Analysis, Part, SmallCount, StepGuard
 from fedbus.agents.core.studies.comparisons.predictions import PredictorCounts, expected_outcomes, predictor_of
 from fedbus.agents.core.studies.expressions import Frame, Mask, values_of
@@ -63,8 +65,14 @@ class _CalibrationPart(Part[CalibrationState]):
         return self._rows.subsets() | self._masks
 
     def counts(self) -> Floats:
-        patients = [self._rows.patients(members) for members in self._members]
+        patients = [*map(self._fewest_patients, self._members)]
         return np.append(patients, PredictorCounts(self._rows.regression).of(self._rows))
+
+    def _fewest_patients(self, band: Indices) -> int:
+        """Count the patients of a band's smaller filled cell: those with the event, or those without."""
+        has_event = self._rows.events[band] > 0
+        cells = self._rows.patients(band[has_event]), self._rows.patients(band[~has_event])
+        return min(filter(None, cells), default=0)
 
     def sums(self, state: CalibrationState, guard: StepGuard) -> Floats:
         events, risks = self._rows.events, expected_outcomes(self._rows, guard)
@@ -99,12 +107,14 @@ class CalibrationAnalysis(Analysis[CalibrationEntry, CalibrationState]):
         return len(_NAMES) + self._counts.length
 
     def small_cells(self, counts: Floats, minimum: int) -> Iterator[SmallCount]:
-        """Yield the small cells of the validation, and then the bands with few patients."""
+        """Yield the small cells of the validation, and then the bands in which few patients have an outcome."""
         of_bands, of_predictor = np.split(counts, [len(_NAMES)])
         yield from self._counts.small_cells(of_predictor, minimum)
         unit = "rows" if self.entry.regression.cluster is None else "patients"
         named = zip(_NAMES, map(round, of_bands.tolist()), strict=True)
-        small = [f"{name} in {number_of(count, unit)}" for name, count in named if 0 < count < minimum]
+        small = [
+            f"one outcome with {name} in {number_of(count, unit)}" for name, count in named if is_small(count, minimum)
+        ]
         if small:
             yield SmallCount(predictor_of(self.entry.regression).text, ", ".join(small))
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import numpy as np
 
 from fedbus.agents.core.fits.interface import Floats, Integers
-from fedbus.agents.core.studies.descriptions.counting import are_small
+from fedbus.agents.core.learning.small_cells import are_small
 from fedbus.agents.core.studies.expressions import Mask
 
 _COST_IF_HIDDEN = 0.001

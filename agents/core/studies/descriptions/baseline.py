@@ -12,12 +12,11 @@ from functools import cached_property, partial
 import numpy as np
 
 from fedbus.agents.core.fits.interface import Floats, Integers
-from fedbus.agents.core.fits.total_counts import unusual_count
+from fedbus.agents.core.learning.small_cells import are_small, dominating, is_nearly_constant, is_small, unusual_count
 from fedbus.agents.core.studies.analysis import Analysis, Part, SmallCount, StepGuard, are_complete, are_selected
-from fedbus.agents.core.studies.descriptions.baseline_cells import BaselineCells, Cells, is_nearly_constant
+from fedbus.agents.core.studies.descriptions.baseline_cells import BaselineCells, Cells
 from fedbus.agents.core.studies.descriptions.counting import (
     ALL_ROWS,
-    are_small,
     as_counts,
     cross_table,
     group_indices,
@@ -64,6 +63,7 @@ class _BaselinePart(Part[BaselineState]):
     moments: list[SiteMoments]
     row_sets: Mapping[str, Mask]
     summed: Mapping[str, Sequence[PlanVariable]]
+    dominating_rows: Sequence[tuple[PlanVariable, int]]
 
     def subsets(self) -> Mapping[str, Mask]:
         return self.row_sets
@@ -73,6 +73,11 @@ class _BaselinePart(Part[BaselineState]):
 
     def counts(self) -> Floats:
         return self.table.ravel().astype(np.float64)
+
+    def outliers(self, minimum: int) -> Iterator[SmallCount]:
+        small = {variable: rows for variable, rows in self.dominating_rows if is_small(rows, minimum)}
+        for variable, rows in small.items():
+            yield SmallCount(variable.text, f"values far beyond all others in {number_of(rows, 'rows')}")
 
     def sums(self, state: BaselineState, guard: StepGuard) -> Floats:
         if not state.counts:
@@ -115,6 +120,7 @@ class BaselineAnalysis(Analysis[BaselineEntry, BaselineState]):
         width = len(self._groups)
         lines = [cross_table([groups[is_used]], (width,))]
         moments: list[SiteMoments] = []
+        dominating_rows = []
         row_sets = group_subsets(by, frame, is_used)
         factors = tuple(variable for variable in self.entry.variables if variable.levels)
         summed = dict.fromkeys(row_sets, factors)
@@ -131,6 +137,7 @@ class BaselineAnalysis(Analysis[BaselineEntry, BaselineState]):
                 numbers = values[is_summed]
                 counts.append((len(numbers), unusual_count(numbers)))
                 moments.append(SiteMoments.of(numbers))
+                dominating_rows.append((variable, len(dominating(numbers))))
                 phrase = f"with a value of {quoted(variable.text)}{self._in_group(group)}"
                 # Texts can be equal, and no set may replace another.
                 while phrase in row_sets:
@@ -139,7 +146,7 @@ class BaselineAnalysis(Analysis[BaselineEntry, BaselineState]):
                 summed[phrase] = (variable,)
             lines.append(np.transpose(counts))
         ungrouped = int(np.count_nonzero(is_selected & ~is_used))
-        return _BaselinePart(ungrouped, np.vstack(lines), moments, row_sets, summed)
+        return _BaselinePart(ungrouped, np.vstack(lines), moments, row_sets, summed, dominating_rows)
 
     def _in_group(self, group: int) -> str:
         return f" in the group {quoted(self._groups[group])}" if self.entry.by else ""
@@ -158,7 +165,7 @@ class BaselineAnalysis(Analysis[BaselineEntry, BaselineState]):
     def small_cells(self, counts: Floats, minimum: int) -> Iterator[SmallCount]:
         """Yield one summary for the small groups, and one for each variable with small cells."""
         sizes, blocks = self._unpacked(counts.astype(np.int64))
-        if 0 < sizes.sum() < minimum:
+        if is_small(sizes.sum(), minimum):
             yield SmallCount("", number_of(int(sizes.sum()), "usable rows"))
             return
         if self.entry.by and (texts := list(self._small_counts("only", sizes, are_small(sizes, minimum)))):

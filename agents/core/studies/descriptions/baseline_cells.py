@@ -8,8 +8,8 @@ from collections.abc import Iterable, Sequence
 import numpy as np
 
 from fedbus.agents.core.fits.interface import Floats, Integers
+from fedbus.agents.core.learning.small_cells import are_small, is_nearly_constant
 from fedbus.agents.core.studies.descriptions.alternatives import with_alternatives
-from fedbus.agents.core.studies.descriptions.counting import are_small
 from fedbus.agents.core.studies.descriptions.moments import Moments
 from fedbus.agents.core.studies.results.descriptions import BaselineCell
 
@@ -19,11 +19,6 @@ _HIDDEN = BaselineCell(rows=None)
 _PERCENT_DECIMALS = (1, 0)
 _STEPS_IN_DEVIATION = 3
 """Rounding keeps at least so many steps in a standard deviation, so that a mean stays useful."""
-
-
-def is_nearly_constant(rows: int, unusual: int, minimum: int) -> bool:
-    """Return whether most rows have one value, so that a mean would describe the few others."""
-    return 0 < unusual < minimum and 2 * unusual <= rows
 
 
 class BaselineCells:

@@ -46,8 +46,3 @@ def as_counts(total: Floats) -> Integers:
     if (total < 0).any() or (total != np.rint(total)).any():
         raise ValueError("a count is negative or fractional")
     return total.astype(np.int64)
-
-
-def are_small(counts: Integers, minimum: int) -> Mask:
-    """Return which counts are small."""
-    return (counts > 0) & (counts < minimum)

@@ -16,9 +16,9 @@ from typing import NamedTuple
 import numpy as np
 
 from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.learning.small_cells import are_small, is_small
 from fedbus.agents.core.studies.analysis import Analysis, Part, SmallCount, StepGuard, are_complete, are_selected
 from fedbus.agents.core.studies.descriptions.counting import (
-    are_small,
     as_counts,
     group_indices,
     group_names,
@@ -153,15 +153,15 @@ class CurvesAnalysis(Analysis[CurvesEntry, CurvesState]):
         """Yield at most one summary for the events, and one for the numbers at risk."""
         events, at_risk = counts.astype(np.int64).reshape(2, *self._shape)
         rows = int(at_risk[:, 0].sum())
-        if 0 < rows < minimum:
+        if is_small(rows, minimum):
             yield SmallCount("", number_of(rows, "usable rows"))
             return
         for variable, cells, things in (self.entry.event, events, "events"), (self.entry.time, at_risk, "rows at risk"):
-            is_small = are_small(cells, minimum)
-            times = self._grid[is_small.any(axis=0)]
+            is_few = are_small(cells, minimum)
+            times = self._grid[is_few.any(axis=0)]
             if len(times):
                 amount = f"fewer than {minimum} {things} in {number_of(len(times), 'steps')} of a curve"
-                details = f"first at the time {times[0]:g}, and as few as {cells[is_small].min()}"
+                details = f"first at the time {times[0]:g}, and as few as {cells[is_few].min()}"
                 yield SmallCount(variable.text, f"{amount}, {details}")
 
     def sums_length(self, state: CurvesState) -> int:

@@ -9,6 +9,7 @@ from itertools import pairwise
 import numpy as np
 
 from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.learning.small_cells import is_small
 from fedbus.agents.core.studies.analysis import Analysis, Part, SmallCount, StepGuard, are_selected
 from fedbus.agents.core.studies.descriptions.counting import as_counts
 from fedbus.agents.core.studies.expressions import Frame, Mask
@@ -65,12 +66,12 @@ class FlowAnalysis(Analysis[FlowEntry, FlowState]):
     def small_cells(self, counts: Floats, minimum: int) -> Iterator[SmallCount]:
         """Yield each criterion that removes or leaves a small count."""
         left = [round(count) for count in counts]
-        if 0 < left[0] < minimum:
+        if is_small(left[0], minimum):
             yield SmallCount("", f"{number_of(left[0], 'rows')} in all")
             return
         for criterion, (before, after) in zip(self.criteria, pairwise(left), strict=True):
             removed = before - after
-            if removed and (removed < minimum or 0 < after < minimum):
+            if removed and (removed < minimum or is_small(after, minimum)):
                 yield SmallCount(criterion.text, f"removes {number_of(removed, 'rows')}, and leaves {after:,}")
 
     def sums_length(self, state: FlowState) -> int:

@@ -15,9 +15,9 @@ import numpy as np
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.risk_sets import Indices
 from fedbus.agents.core.fits.row_support import fewest_rows
-from fedbus.agents.core.fits.total_counts import Spread
+from fedbus.agents.core.learning.small_cells import Spread, dominating, is_nearly_constant, is_small
 from fedbus.agents.core.studies.analysis import SmallCount
-from fedbus.agents.core.studies.expressions import Call, ColumnValue
+from fedbus.agents.core.studies.expressions import Call
 from fedbus.agents.core.studies.models.design import cell_name, cell_shape, design_columns, factors_of, term_name
 from fedbus.agents.core.studies.models.families import FAMILIES
 from fedbus.agents.core.studies.models.rows import RegressionRows, events_name, is_flag
@@ -25,10 +25,6 @@ from fedbus.agents.core.studies.plan import PlanTerm, PlanVariable, Regression
 from fedbus.data.wording import number_of, some_of
 
 _SHOWN_CELLS = 20
-_DOMINANCE = 1e4
-"""Rows dominate if their squared deviations exceed those of all others so many times. A sum then shows two digits."""
-_FEWEST_DOMINATED = 10
-"""Among fewer other rows, some deviations are tiny by chance."""
 _OF_ALL_ROWS = 3
 """The counts begin with the patients, those with an event, and those with a row without one."""
 
@@ -54,7 +50,6 @@ class _TermCounts:
         self._flags = self._numbers if len(self._numbers) > 1 else []
         self._shape = cell_shape(self._factors) + (2,) * len(self._flags)
         self._width = len(_Cell._fields) if self._numbers else 1
-        self._is_computed = not all(isinstance(number.expression, ColumnValue) for number in self._numbers)
         self.length = math.prod(self._shape) * self._width
 
     def of(self, rows: RegressionRows) -> Floats:
@@ -72,13 +67,8 @@ class _TermCounts:
         return counts.ravel()
 
     def _of_numbers(self, rows: RegressionRows, members: Indices, numbers: Floats) -> _Cell:
-        distinct, frequencies = np.unique(numbers, return_counts=True)
-        is_unusual = numbers != distinct[frequencies.argmax()]
-        spread = [rows.patients(members[among]) for among in (numbers < 0, numbers == 0, numbers > 0, is_unusual)]
-        cell = _Cell(rows.patients(members), *spread)
-        if not self._is_computed:
-            return cell
-        return cell._replace(dominating=rows.patients(members[_dominating(numbers)]))
+        spread = [rows.patients(members[among]) for among in Spread.masks(numbers, centre=0)]
+        return _Cell(rows.patients(members), *spread)._replace(dominating=rows.patients(members[dominating(numbers)]))
 
     def small(self, counts: Floats, minimum: int, unit: str) -> Iterator[str]:
         """Yield each small count in words."""
@@ -87,26 +77,15 @@ class _TermCounts:
             name = cell_name(self._factors, index[: len(self._factors)])
             where = f" with {name}" if name else ""
             differing = Spread(cell.below, cell.at_zero, cell.above, cell.unusual).differing
-            if 0 < cell.patients < minimum:
+            if is_small(cell.patients, minimum):
                 # A single number has all rows in one cell, and too few of these are reported only once.
                 if self._shape:
                     subject = "a combination of values" if self._flags else name
                     yield f"{subject} in {number_of(round(cell.patients), unit)}"
-            elif 0 < differing < minimum and 2 * differing <= cell.patients:
+            elif is_nearly_constant(cell.patients, differing, minimum):
                 yield f"another value than the usual one in {number_of(round(differing), unit)}{where}"
-            elif 0 < cell.dominating < minimum:
+            elif is_small(cell.dominating, minimum):
                 yield f"values far beyond all others in {number_of(round(cell.dominating), unit)}{where}"
-
-
-def _dominating(numbers: Floats) -> Indices:
-    """Return the fewest rows that dominate the sum of squares, or none if they would not be a minority."""
-    squares = (numbers - np.median(numbers)) ** 2
-    order = np.argsort(squares)
-    # Rows at the median are left to the rule for nearly constant columns.
-    order = order[squares[order] > 0]
-    running = squares[order].cumsum()
-    dominated = int(np.count_nonzero(running * _DOMINANCE < squares.sum()))
-    return order[dominated:] if dominated >= max(_FEWEST_DOMINATED, len(order) / 2) else order[:0]
 
 
 class RegressionCounts:

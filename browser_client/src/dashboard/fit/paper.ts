@@ -1,7 +1,7 @@
 /** Collects the contents of a fit's report from the events of its run. */
 import { estimatesFromAllRows } from '../../runs/contents';
 import type { Playback } from '../../runs/playback';
-import { problemOf } from '../../runs/real_users';
+import { leftOutOf, problemOf } from '../../runs/real_users';
 import type { RealUser } from '../../runs/site_joins';
 import { MIN_COUNT, type ModelEvaluated, type UserEvaluated } from '../../schemas/generated/events';
 import type { Ref } from '../../schemas/generated/protocol';
@@ -70,7 +70,7 @@ function siteAfter(round: number, { user, joined, evaluations }: RealUser, resul
   const evaluation = evaluations.get(round);
   // A site with too few rows, or too few with the outcome (cases), sends no sums, and so stays out of the fit.
   const abstains = joined?.doubts.some((doubt) => doubt === 'few_rows' || doubt === 'few_cases');
-  const remarks = [abstains && 'it sent no sums', problemOf(joined) || problemOf(evaluation)];
+  const remarks = [abstains && 'it sent no sums', problemOf(joined) || problemOf(evaluation), leftOutOf(evaluation)];
   const mergesValues = warningsOf(result).some((warning) => warning.startsWith(ON_RULES));
   return { name: user, evaluation, remark: remarks.filter(Boolean).join('; '), mergesValues };
 }

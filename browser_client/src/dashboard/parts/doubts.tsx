@@ -62,12 +62,16 @@ export function unbeatenGuess(score: ScoredRound['score'], details: ClassResults
   const estimatesQuantity = score.mean_absolute_error !== null;
   // For a model that estimates a number, `accuracy` holds R², which is 0 for always guessing the mean.
   if (estimatesQuantity) return score.accuracy! > 0 ? '' : 'the mean of the held-out examples';
-  const classes = details === null ? [] : measuredClasses(details, 'updated');
+  if (details === null) {
+    // Sites can withhold the confusion matrix, and with it the sizes of the classes.
+    return score.auc !== null && score.auc <= GUESSED_AUC ? `at random: AUC ${score.auc.toFixed(3)}` : '';
+  }
+  const classes = measuredClasses(details, 'updated');
   if (classes.length < 2) return '';
 
   const sizes = classes.map(({ examples }) => examples);
   const total = sum(sizes);
-  const correct = sum(classes.map(({ index }) => details!.updated.confusion[index]![index] ?? 0));
+  const correct = sum(classes.map(({ index }) => details.updated.confusion[index]![index] ?? 0));
   const correctByGuess = Math.max(...sizes);
   // The model must beat the guess by more than chance: by one standard deviation of the guess's binomial count.
   const standardDeviation = Math.sqrt(correctByGuess * (1 - correctByGuess / total));

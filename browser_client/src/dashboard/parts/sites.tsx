@@ -3,7 +3,7 @@ import type { JSX } from 'preact';
 import { leastRange } from '../../runs/chance';
 import type { RunContents } from '../../runs/contents';
 import { isMoreBetter, needsClasses } from '../../runs/criterion';
-import { owedBy, problemOf, userCurves } from '../../runs/real_users';
+import { leftOutOf, owedBy, problemOf, userCurves } from '../../runs/real_users';
 import type { TaskView } from '../../runs/round_view';
 import { currentRound, roundsDone, roundsNeeded } from '../../runs/run_view';
 import type { RealUser } from '../../runs/site_joins';
@@ -132,10 +132,10 @@ function Site(props: SiteProps): JSX.Element {
   );
 }
 
-/** Say that a site has not joined, or why it has no scores. Returns an empty text if all is well. */
+/** Say that a site has not joined, or what its scores lack. Returns an empty text if all is well. */
 function whatIsMissing(site: RealUser, evaluation: UserEvaluated | undefined): string {
   if (site.joined === null) return site.withdrawn ? 'it was withdrawn' : 'it has not joined the run';
-  if (!evaluation?.problem) return '';
+  if (!evaluation?.problem) return leftOutOf(evaluation);
   return `no scores for ${roundName(evaluation.round)}: ${problemOf(evaluation)}`;
 }
 

@@ -89,6 +89,7 @@ export const OBSTACLES = {
   rare_class: '{column} has a class with fewer than {minimum} complete rows',
   few_events: '{column} has fewer than {minimum} events among the complete rows',
   few_rows: 'the complete rows are too few for a minimum of {minimum}, or for so many coefficients',
+  outliers: '{column} has fewer than {minimum} numbers that are far beyond all others',
   misfits: '{column} has cells that do not fit the schema',
   small_cells: '{column} has a group of fewer than {minimum} rows',
   rare_words: '{column} has a word with fewer than {minimum} rows',
@@ -97,6 +98,13 @@ export const OBSTACLES = {
   missing_column: 'the column {column} is missing or withheld',
   unfit: '{column} has values that are undefined, or that do not fit the plan',
   kept_scores: '--keep-scores rules out validations',
+};
+/** What a site can leave out of its scores to hide small cells. */
+export const LEFT_OUT = {
+  matrix: 'the confusion matrix, so the run has none, and a classifier no precision, recall or F1',
+  auc: 'the outputs for a class, so the run\'s AUC leaves these out, or is missing',
+  auc_of_halves: 'the outputs of each half, so the AUC of a half leaves these out, or is missing',
+  calibration: 'calibration groups, so the plot leaves these out',
 };
 /** The default minimum of rows at a site. */
 export const MIN_COUNT = 10;
@@ -173,6 +181,7 @@ export const Score = record({
   auc: optional(real),
   of_class: optional(real),
   metrics: withDefault(named(real), {}),
+  left_out: withDefault(list(literal('matrix', 'auc', 'auc_of_halves', 'calibration')), []),
 });
 export type Score = Checked<typeof Score>;
 
@@ -531,7 +540,7 @@ export type UserEvaluated = Checked<typeof UserEvaluated>;
 export const Remark = record({
   kind: literal('rare_values', 'rare_class', 'few_events', 'few_rows', 'misfits', 'missing_misfits', 'mostly_gaps',
     'codes', 'repeated', 'small_cells', 'rare_words', 'close_subsets', 'earlier_subsets', 'missing_column', 'unfit',
-    'kept_scores', 'may_be_unlisted'),
+    'kept_scores', 'may_be_unlisted', 'outliers'),
   column: withDefault(text(), ''),
   rows: optional(integer(0)),
   analyses: withDefault(list(integer(0)), []),
@@ -544,6 +553,7 @@ export const FitAnswer = record({
   remarks: withDefault(list(Remark), []),
   analyses: withDefault(list(text()), []),
   has_approved_small_cells: withDefault(flag, false),
+  guards_label: withDefault(flag, false),
 });
 export type FitAnswer = Checked<typeof FitAnswer>;
 

@@ -6,10 +6,10 @@ from collections.abc import Iterator, Sequence
 
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.measures import LOSS, Measure
-from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.results import LEFT_OUT, Score
 from fedbus.agents.core.views.contents import RunContents
 from fedbus.agents.core.views.metric import epsilon_text
-from fedbus.data.wording import first_of
+from fedbus.data.wording import first_of, some_of
 from fedbus.tools.analysis.report.content import RealUserReport, RoundReport, RunReport
 from fedbus.tools.analysis.report.visitor_text import MAX_ROUNDS, visitor_rounds
 from fedbus.tools.analysis.text_tables import NONE, TextTable
@@ -152,7 +152,10 @@ def fitting_sites_table(report: RunReport) -> TextTable:
 
 
 def absences(report: RunReport) -> Iterator[str]:
-    """Yield a line for each site that has a problem or no scores, and one for each reason for which it was excused."""
+    """Yield a line for each site that has a problem or no scores, and one for each reason for which it was excused.
+
+    The last lines name the tables that the scores lack.
+    """
     for site in report.real_users:
         if site.problem:
             yield f"{site.user} does not take part: {site.problem}"
@@ -164,3 +167,14 @@ def absences(report: RunReport) -> Iterator[str]:
         for reason, rounds in rounds_by_reason.items():
             noun = "rounds" if len(rounds) > 1 else "round"
             yield f"{site.user} was excused in {noun} {first_of(rounds, SHOWN_ABSENCES)}: {reason}"
+    yield from _left_out_lines(report.real_users)
+
+
+def _left_out_lines(sites: Sequence[RealUserReport]) -> Iterator[str]:
+    """Yield a line for each table that sites have withheld from their newest scores, and then the remedy."""
+    left_out = {site.user: site.together.left_out for site in sites if site.together}
+    for table, words in LEFT_OUT.items():
+        if names := [name for name, tables in left_out.items() if table in tables]:
+            yield f"small cells at {some_of(names, SHOWN_ABSENCES)} hold back {words}"
+    if any(left_out.values()):
+        yield "for complete scores, these sites approve a run with --small-cells (in Python: approve_small_cells=True)"

@@ -57,7 +57,7 @@ def approve(
         bool,
         typer.Option(
             "--small-cells",
-            help="For a plan, linear or additive model: also send sums that describe fewer rows than --min-count.",
+            help="Also send sums of a plan or fit, and tables of scores, that describe fewer rows than --min-count.",
         ),
     ] = False,
     out: Folder = Path(),
@@ -103,7 +103,7 @@ def _check_small_cells(book: StudyBook, request: Request) -> None:
     if request.has_sent_refusal:
         raise WrongUsageError(_TOO_LATE.format(analyses=request.at_stake), hint=_NEW_RUN.format(name=name))
     if request.small_cells is None:
-        message = f"{name} has no small cells to approve: only a plan or a fit without noise can have any"
+        message = f"{name} has no small cells to approve: only a study without noise can have any"
         raise WrongUsageError(message, hint="leave --small-cells out, or wait until the site has read its data")
     if not book.has_shown_small_cells(request):
         message = f"you have not seen the small cells of {name}, so nothing was approved"
@@ -198,6 +198,8 @@ def _print_study(book: StudyBook, request: Request) -> None:
         if request.small_cells and not request.is_plan:
             _print(_SMALL_CELLS)
             typer.echo(f"to allow that for this study only: {book.command('approve', name)} --small-cells")
+        elif request.small_cells is not None and not request.is_plan:
+            typer.echo(f"to send exact tables of scores too: {book.command('approve', name)} --small-cells")
 
 
 def _print_held_back(book: StudyBook) -> None:

@@ -1,7 +1,8 @@
 """Choose the rows that a site uses in a fit without noise, and its remarks for the analyst.
 
 A linear fit is exact or refused. Small cells stop it, unless the operator has approved them for this study, or the
-site's minimum applies to the masked total. Cells that do not fit stop it, unless the schema counts them as missing.
+site's minimum applies to the masked total, which does not cover outliers. Cells that do not fit stop it, unless the
+schema counts them as missing.
 """
 
 from __future__ import annotations
@@ -14,10 +15,12 @@ import numpy as np
 from fedbus.agents.core.fits.description import LONGEST_NAME
 from fedbus.agents.core.fits.formula import LABEL, Formula
 from fedbus.agents.core.fits.table_fit import TableFit
+from fedbus.agents.core.learning.small_cells import Mask
 from fedbus.agents.core.schemas.fits import MAX_REMARKS, OBSTACLES, FitAnswer, Remark
 from fedbus.data.findings import CODES, REPEATED_PERSONS
 from fedbus.data.tables.schema import CategoryColumn, TableSchema, names_of
 from fedbus.data.wording import listed, quoted
+from fedbus.tools.sites.fits.outliers import capped, outlier_cells, with_usual_label
 from fedbus.tools.sites.fits.reading import ReadRows
 from fedbus.tools.sites.fits.rows import SiteRows, are_offered, exact_rows, guarded_rows
 from fedbus.tools.sites.fits.small_cells import small_cells
@@ -62,14 +65,19 @@ def admission_of(read: ReadRows, fit: TableFit, setup: SiteSetup, run: SiteRun) 
         raise SiteProblemError("unfit_data", message, hint="name the table itself, and not the prepared folder")
     is_offered = are_offered(read, fit)
     cells = small_cells(read, is_offered, setup.min_count)
+    outliers = outlier_cells(read.rows, is_offered, setup.min_count)
     own_minimum = 1 if run.has_approved_small_cells else setup.min_count
     is_shared = own_minimum > 1 and setup.shares_min_count_in(run.started.config)
     applies_rules = own_minimum > 1 and not is_shared
 
+    changed = frozenset[int]()
+    if not fit.is_for_estimates:
+        read, changed = _without_outstanding_numbers(read, is_offered, own_minimum)
     if applies_rules and not fit.is_for_estimates:
         rows = guarded_rows(read, fit, own_minimum)
     else:
         rows = exact_rows(read, fit, own_minimum if applies_rules else 1)
+    rows = rows._replace(merged=rows.merged | changed)
     for_scores = rows
     # Scores have no masks, so they must hide the small cells that the sums may have.
     if is_shared and not fit.is_for_estimates:
@@ -80,6 +88,8 @@ def admission_of(read: ReadRows, fit: TableFit, setup: SiteSetup, run: SiteRun) 
     stops = _stopping_variables(run.dataset.table)
     refuses_small_cells = applies_rules and fit.is_for_estimates
     remarks = [cell.remark for cell in cells] if refuses_small_cells else []
+    if fit.is_for_estimates and own_minimum > 1:
+        remarks += [cell.remark for cell in outliers]
     remarks += _on_misfits(read, fit, stops, own_minimum, setup.min_count)
     remarks.sort(key=lambda remark: remark.kind not in OBSTACLES)
     remarks += _on_findings(read, fit)
@@ -91,10 +101,17 @@ def admission_of(read: ReadRows, fit: TableFit, setup: SiteSetup, run: SiteRun) 
         for_scores=for_scores,
         guards_steps=applies_rules,
         unlisted=int(np.count_nonzero(is_offered & np.isnan(read.rows.labels))) if counts_unlisted else 0,
-        answer=FitAnswer(min_count=setup.min_count, remarks=tuple(remarks[:MAX_REMARKS])),
-        small_cells=[cell.counts for cell in cells],
+        answer=FitAnswer(min_count=setup.min_count, remarks=tuple(remarks[:MAX_REMARKS]), guards_label=is_shared),
+        small_cells=[cell.counts for cell in (*cells, *outliers)],
         misfits=list(_misfits_in_words(read)),
     )
+
+
+def _without_outstanding_numbers(read: ReadRows, is_offered: Mask, min_count: int) -> tuple[ReadRows, frozenset[int]]:
+    """Return the rows for an additive model, and the indices of the variables that have changed."""
+    rows, with_outliers = capped(read.rows, is_offered, min_count)
+    rows, of_label = with_usual_label(rows, is_offered, min_count)
+    return read._replace(rows=rows), with_outliers | of_label
 
 
 def _stopping_variables(schema: TableSchema) -> set[int]:

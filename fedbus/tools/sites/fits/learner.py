@@ -18,8 +18,8 @@ from fedbus.agents.core.fits.shared_minimum import shared_minimum_fit_of
 from fedbus.agents.core.learning.task import NO_DELTA
 from fedbus.agents.core.learning.threads import one_thread
 from fedbus.agents.core.schemas.events import UserJoined
-from fedbus.agents.core.schemas.fits import MAX_ROWS_DESCRIPTION_BYTES, CalibrationGroup, FitName
-from fedbus.agents.core.schemas.real_users import PROBLEMS, Problem, ScoreSums, UserSums
+from fedbus.agents.core.schemas.fits import MAX_ROWS_DESCRIPTION_BYTES, FitName
+from fedbus.agents.core.schemas.real_users import PROBLEMS, GuardedTables, Problem, ScoreSums, UserSums
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.artifacts.fit_manifest import FitManifest
@@ -68,7 +68,7 @@ class FitLearner:
             raise SiteProblemError("unfit_data", f"the {name} model needs the schema of a table, and the run has none")
         self._run = run
         self._manifest = run.manifest
-        self._min_count = setup.min_count
+        self._minimum_of_scores = setup.minimum_of_scores(run)
         self._fit = fit_named(name)
         self._solver = shared_minimum_fit_of(run.started.config) or self._fit
         self._shares_min_count = setup.shares_min_count_in(run.started.config)
@@ -146,21 +146,26 @@ class FitLearner:
         sums = self.sums_of(model, rows)
         if sums is None:
             return "too_few"
-        return UserSums(parts=(sums,), calibration=self._calibration(model) if model.has_converged else ())
+        return self._with_calibration(sums, model) if model.has_converged else UserSums(parts=(sums,))
 
     def sums_of(self, model: TableModel, rows: Rows) -> ScoreSums | None:
         """Return the results of a model on held-out rows, or None if these allow no score."""
         if not self._allow_score(rows):
             return None
-        return self._family.score_sums(self._manifest, model, rows)
+        return self._family.score_sums(self._manifest, model, rows, self._minimum_of_scores)
 
     def _allow_score(self, rows: Rows) -> bool:
         return len(rows) >= 2 and len(self.admission.for_scores.training) > 0
 
-    def _calibration(self, model: TableModel) -> tuple[CalibrationGroup, ...]:
-        """Return groups of held-out rows with their predicted and observed outcomes."""
+    def _with_calibration(self, sums: ScoreSums, model: TableModel) -> UserSums:
+        """Add groups of held-out rows with their predicted and observed outcomes."""
         scored = self.admission.for_scores.held_out
-        return tuple(self._family.calibration(model, scored, self.rows.training, self._min_count))
+        groups = self._family.calibration(model, scored, self.rows.training, self._minimum_of_scores)
+        if self._family.has_small_outcome(scored, self._minimum_of_scores):
+            tables = sums.guarded or GuardedTables()
+            tables = tables.model_copy(update={"left_out": (*tables.left_out, "calibration")})
+            sums = sums.model_copy(update={"guarded": tables})
+        return UserSums(parts=(sums,), calibration=tuple(groups))
 
     def save(self, content: bytes, folder: Path) -> None:
         """Add nothing, because the exported model is complete."""

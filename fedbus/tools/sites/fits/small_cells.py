@@ -10,18 +10,17 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 import numpy as np
-from numpy.typing import NDArray
 
 from fedbus.agents.core.fits.description import LONGEST_NAME
 from fedbus.agents.core.fits.families import family_of
 from fedbus.agents.core.fits.formula import LABEL, MISSING, Variable
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.row_support import fewest_rows
+from fedbus.agents.core.learning.small_cells import Mask, are_small, is_nearly_constant, unusual_count, usual_value
 from fedbus.agents.core.schemas.fits import Remark, RemarkKind
 from fedbus.data.wording import number_of, quoted, some_of
 from fedbus.tools.sites.fits.reading import ReadRows, Words
 
-Mask = NDArray[np.bool]
 _SHOWN_CELLS = 20
 
 
@@ -50,11 +49,15 @@ def small_cells(read: ReadRows, is_offered: Mask, min_count: int) -> list[SmallC
         cells += _of_classes(read, is_counted, has_rare_class)
         # The other counts must be the same whether or not the schema lists a rare class.
         is_counted |= has_rare_class
+    else:
+        _, counts = _of_numbers(formula.label, read.rows.labels[is_counted], min_count)
+        if counts:
+            cells.append(small_cell("rare_values", formula.label, counts))
     family = family_of(formula)
     if role := family.role_of_events:
         events = int(np.count_nonzero(read.rows.outcome(role)[is_counted]))
         if events < min_count:
-            cells.append(_cell("few_events", formula.outcomes[role], number_of(events, "events")))
+            cells.append(small_cell("few_events", formula.outcomes[role], number_of(events, "events")))
     parameters = 1 if family.has_intercept else 0
     for index, variable in enumerate(formula.inputs):
         values = read.rows.columns[index][is_counted]
@@ -65,7 +68,7 @@ def small_cells(read: ReadRows, is_offered: Mask, min_count: int) -> list[SmallC
             width, counts = _of_numbers(variable, values, min_count)
         parameters += width
         if counts:
-            cells.append(_cell("rare_values", variable, counts))
+            cells.append(small_cell("rare_values", variable, counts))
     rows = int(np.count_nonzero(is_counted))
     if rows < (needed := fewest_rows(parameters, min_count)):
         cells.append(
@@ -74,7 +77,8 @@ def small_cells(read: ReadRows, is_offered: Mask, min_count: int) -> list[SmallC
     return cells
 
 
-def _cell(kind: RemarkKind, variable: Variable, counts: str) -> SmallCell:
+def small_cell(kind: RemarkKind, variable: Variable, counts: str) -> SmallCell:
+    """Return the small cell of a variable."""
     return SmallCell(Remark(kind=kind, column=variable.name[:LONGEST_NAME]), f"{quoted(variable.name)}: {counts}")
 
 
@@ -91,7 +95,7 @@ def _of_classes(read: ReadRows, is_counted: Mask, has_rare_class: Mask) -> Itera
         texts = [*map(_in_rows, label.levels, counts.tolist())]
         if unlisted:
             texts.append(f"other classes in {number_of(unlisted, 'rows')}")
-        yield _cell("rare_class", label, some_of(texts, _SHOWN_CELLS))
+        yield small_cell("rare_class", label, some_of(texts, _SHOWN_CELLS))
 
 
 def _of_categories(variable: Variable, values: Floats, is_rare: Mask, min_count: int) -> tuple[int, str]:
@@ -103,7 +107,7 @@ def _of_categories(variable: Variable, values: Floats, is_rare: Mask, min_count:
     of_frequent_words = np.bincount(codes[~is_rare], minlength=len(names))
     has_rare_words = bool(is_rare.any())
     groups = int(np.count_nonzero(of_frequent_words)) + int(has_rare_words and not of_frequent_words[other])
-    small = [index for index, count in enumerate(counts) if 0 < count < min_count]
+    small = np.flatnonzero(are_small(counts, min_count)).tolist()
     texts = [_in_rows(names[index], int(counts[index])) for index in small]
     may_be_guessed = has_rare_words and not of_frequent_words[:other].all()
     if may_be_guessed and not small:
@@ -117,11 +121,8 @@ def _of_numbers(variable: Variable, values: Floats, min_count: int) -> tuple[int
     values = values[~np.isnan(values)]
     if not len(values):
         return 0, ""
-    # A value that nearly all rows have is the median of any 2 * min_count + 1 of them.
-    usual = float(np.quantile(values[: 2 * min_count + 1], 0.5, method="higher"))
-    differing = int(np.count_nonzero(values != usual))
+    differing = unusual_count(values)
     # If most rows differ, the site has too few rows in all, which is reported separately.
-    is_nearly_constant = 0 < differing < min_count and 2 * differing <= len(values)
-    if not is_nearly_constant:
+    if not is_nearly_constant(len(values), differing, min_count):
         return min(1, differing), ""
-    return 1, f"another value than {variable.text(usual)} in {number_of(differing, 'rows')}"
+    return 1, f"another value than {variable.text(usual_value(values))} in {number_of(differing, 'rows')}"

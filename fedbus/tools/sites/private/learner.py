@@ -210,6 +210,6 @@ class NoisyParticipant(Participant):
 
     def _exact_score(self, model: TableModel) -> Score:
         assert isinstance(self.run.manifest, FitManifest)
-        sums = family_of(model.formula).score_sums(self.run.manifest, model, self.learner.rows.held_out)
+        sums = family_of(model.formula).score_sums(self.run.manifest, model, self.learner.rows.held_out, minimum=1)
         assert sums is not None, "the families that allow noise can score any rows"
         return self._score(UserSums(parts=(sums,)))

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from fedbus.agents.core.fits.row_support import Support
-from fedbus.agents.core.schemas.fits import BEYOND_APPROVAL, RemarkKind
+from fedbus.agents.core.schemas.fits import BEYOND_APPROVAL, BEYOND_TOTAL, RemarkKind
 from fedbus.agents.core.studies.analysis import Part
 from fedbus.agents.core.studies.model import StudyModel
 from fedbus.agents.core.studies.plan import ModelEntry, ValidationEntry
@@ -151,6 +151,7 @@ class StudyAdmission:
             return None
         if self.setup.min_count > 1:
             judged.found += self._small_cells(index, part)
+            judged.found += self._outliers(index, part)
             may_step = not judged.found and any(mask.any() for mask in part.subsets().values())
             if may_step and (objection := _first_step_objection(analysis, part, self.setup.min_count)):
                 judged.found.append(Obstacle("few_rows", "", objection))
@@ -170,6 +171,11 @@ class StudyAdmission:
                 yield Obstacle("small_cells", subject, heading + cell.counts)
             else:
                 yield Obstacle("few_rows", "", cell.counts)
+
+    def _outliers(self, index: int, part: Part[Any]) -> Iterator[Obstacle]:
+        for cell in part.outliers(self.setup.min_count):
+            sentence = f"{short(cell.subject, _SHOWN_VARIABLE)}: {cell.counts}"
+            yield Obstacle("outliers", self._as_asked(index, cell.subject), sentence)
 
     def _as_asked(self, index: int, text: str) -> str:
         """Return the analyst's text for a variable in the site's words."""
@@ -240,7 +246,7 @@ class StudyAdmission:
             return self._guess_in_total(index) if self.is_shared else guesses
         if self.is_shared:
             # The total has no counts of earlier studies, and all other sites may have the same rows as then.
-            return [obstacle for obstacle in found if obstacle.kind in (*BEYOND_APPROVAL, "earlier_subsets")]
+            return [obstacle for obstacle in found if obstacle.kind in BEYOND_APPROVAL | BEYOND_TOTAL]
         # The pair of an analysis that is stopped anyway has no subject, because its partner may have a guessed word.
         return [obstacle for obstacle in found if obstacle.subject or obstacle.kind != "close_subsets"]
 

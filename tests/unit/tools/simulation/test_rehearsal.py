@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 import fedbus
-from fedbus.agents.core.schemas.events import ModelPublished, UserEvaluated
+from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, UserEvaluated
 from fedbus.bus.errors import FedbusError
 from fedbus.tools.sites.common_schema import merged_schema
 from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
@@ -125,3 +125,16 @@ def test_a_model_above_the_upload_limit_is_refused(monkeypatch):
     monkeypatch.setenv("FEDBUS_GATEWAY_MAX_UPLOAD_BYTES", "11")
     with pytest.raises(FedbusError, match="has 12 bytes"):
         rehearse()
+
+
+@pytest.mark.large
+def test_a_network_sends_exact_tables_of_scores_only_with_an_approval(schema):
+    settings = {"sites": SITES, "like": schema, "rounds": 1, "updates": True}
+    guarded, approved = fedbus.simulate(**settings), fedbus.simulate(**settings, approve_small_cells=True)
+    ours, exact = (events(run, ModelEvaluated)[-1] for run in (guarded, approved))
+
+    assert all("matrix" in event.score.left_out for event in events(guarded, UserEvaluated) if event.round)
+    assert (ours.details, ours.updated.f1) == (None, None)
+    assert exact.details
+    assert ours.updated_halves.report.accuracy == pytest.approx(exact.updated_halves.report.accuracy)
+    assert guarded.replay().differences == []

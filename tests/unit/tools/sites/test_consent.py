@@ -90,6 +90,16 @@ def test_a_plain_approval_says_whether_the_site_waits_for_small_cells(
     assert "goes on" in capsys.readouterr().out
 
 
+def test_the_scores_of_a_network_have_small_cells_to_approve(run: SiteRun, capsys: pytest.CaptureFixture) -> None:
+    consent = asked(run)
+    studies("heart")
+    assert "fedbus site approve heart --small-cells" in capsys.readouterr().out
+    approve("heart")
+    assert not consent.approves_small_cells
+    approve("heart", small_cells=True)
+    assert consent.approves_small_cells
+
+
 def test_a_refusal_holds_at_a_site_that_no_longer_asks(run: SiteRun) -> None:
     BOOK.set_asking(False)
     assert asked(run).lacking is None

@@ -156,6 +156,16 @@ def test_the_plot_has_the_pooled_bands_and_merges_small_ones(table):
     assert "a predicted risk of 80 to 90 %" in cell.counts
 
 
+@pytest.mark.parametrize(("events", "is_small"), [(0, False), (1, True), (9, True), (10, False), (51, True)])
+def test_a_band_needs_the_minimum_of_each_outcome_that_it_has(table, events, is_small):
+    rows = table[:120].assign(x=np.linspace(0.01, 0.8, 120), binomial=np.arange(120) % 2)
+    rows.loc[rows.index[:60], "binomial"] = (np.arange(60) < events).astype(int)
+    entry = CalibrationEntry(name="plot", regression=regression_of())
+    analysis = CalibrationAnalysis(entry, StudyPlan.model_construct())
+    cells = analysis.small_cells(analysis.part_of(*frames_of([rows])).counts(), 10)
+    assert any("50 to 60 %" in cell.counts for cell in cells) == is_small
+
+
 def test_counts_over_different_times_get_no_concordance(table):
     scores, (note,) = validated(table, regression_of("poisson", offset=variable("log_time")))
     assert list(scores) == ["slope", "intercept", "observed_expected"]

@@ -1,0 +1,94 @@
+"""Decide which counts and numbers would describe fewer patients than a site's minimum.
+
+Fits, plans and scores all use these predicates, for one site's rows and for masked totals.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import ArrayLike, NDArray
+
+Mask = NDArray[np.bool]
+Numbers = NDArray[np.float64]
+_DOMINANCE = 1e4
+"""Rows dominate if their squared deviations exceed those of all others so many times. A sum then shows two digits."""
+_FEWEST_DOMINATED = 10
+"""Among fewer other rows, some deviations are tiny by chance."""
+
+
+def are_small(counts: ArrayLike, minimum: int) -> Mask:
+    """Return which counts are small. An empty cell describes nobody."""
+    counts = np.asarray(counts)
+    return np.asarray((counts > 0) & (counts < minimum))
+
+
+def is_small(count: float, minimum: int) -> bool:
+    """Return whether one count is small."""
+    return bool(are_small(count, minimum))
+
+
+def are_shown(counts: NDArray[np.integer], minimum: int) -> Mask:
+    """Return which parts of a known total may be shown.
+
+    Subtraction gives the sum of the hidden parts. So the smallest other parts are hidden too, until it is not small.
+    """
+    is_hidden = are_small(counts, minimum)
+    for index in np.argsort(counts, kind="stable"):
+        if counts[index] and is_small(counts[is_hidden].sum(), minimum):
+            is_hidden[index] = True
+    return ~is_hidden
+
+
+def usual_value(numbers: Numbers) -> float:
+    """Return the most frequent of at least one number."""
+    distinct, frequencies = np.unique(numbers, return_counts=True)
+    return float(distinct[frequencies.argmax()])
+
+
+def unusual_count(numbers: Numbers) -> int:
+    """Return how many numbers differ from the most frequent one."""
+    return int(np.count_nonzero(numbers != usual_value(numbers))) if len(numbers) else 0
+
+
+def is_nearly_constant(rows: float, unusual: float, minimum: int) -> bool:
+    """Return whether most rows have one value, so that a sum would describe the few others."""
+    return is_small(unusual, minimum) and 2 * unusual <= rows
+
+
+class Spread(NamedTuple):
+    """Counts of a number's values: on each side of a common centre, and those unlike their site's usual value.
+
+    Those of several sites add up.
+    """
+
+    below: float
+    at_centre: float
+    above: float
+    unusual: float
+
+    @staticmethod
+    def masks(numbers: Numbers, centre: float) -> tuple[Mask, ...]:
+        """Return the rows that each field counts."""
+        usual = usual_value(numbers) if len(numbers) else centre
+        return numbers < centre, numbers == centre, numbers > centre, numbers != usual
+
+    @property
+    def differing(self) -> float:
+        """A lower limit of the rows that differ from the most frequent value of all sites."""
+        sides = self.below, self.at_centre, self.above
+        return max(sum(sides) - max(sides), self.unusual)
+
+
+def dominating(numbers: Numbers) -> NDArray[np.intp]:
+    """Return the fewest rows that dominate the sum of squares, or none if they would not be a minority."""
+    if not len(numbers):
+        return np.arange(0)
+    with np.errstate(over="ignore"):
+        squares = (numbers - np.median(numbers)) ** 2
+        order = np.argsort(squares)
+        # Rows at the median are left to the rule for nearly constant columns.
+        order = order[squares[order] > 0]
+        dominated = int(np.count_nonzero(squares[order].cumsum() * _DOMINANCE < squares.sum()))
+    return order[dominated:] if dominated >= max(_FEWEST_DOMINATED, len(order) / 2) else order[:0]
