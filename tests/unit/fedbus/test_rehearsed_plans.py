@@ -37,10 +37,10 @@ def test_a_replay_notices_another_number_in_the_result(tmp_path, monkeypatch):
     run = fedbus.simulate(**write_trial(tmp_path, VARIABLES + MAIN), updates=True)
     store = DryRun.store_result
 
-    async def store_changed(driver, study):
+    async def store_changed(driver, study, bucket):
         (model,) = study.results
         changed = model.model_copy(update={"aic": model.aic + 0.001})
-        return await store(driver, study.model_copy(update={"results": (changed,)}))
+        return await store(driver, study.model_copy(update={"results": (changed,)}), bucket)
 
     monkeypatch.setattr(DryRun, "store_result", store_changed)
     assert "the result of the fit" in str(run.replay().differences)

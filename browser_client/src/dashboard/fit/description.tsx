@@ -21,9 +21,7 @@ const FIRST_COLUMNS = 2 * MOST_COLUMNS;
 export function Description({ paper }: { paper: Paper }): JSX.Element {
   const pooled = paper.result.description;
   const isMerged = paper.sites.some((site) => site.mergesValues);
-  const sources: Source[] = [
-    { name: paper.isAtSites ? 'All sites' : 'All rows', description: pooled, isMerged },
-  ];
+  const sources: Source[] = [{ name: paper.isAtSites ? 'All sites' : 'All rows', description: pooled, isMerged }];
   for (const { name, evaluation, mergesValues } of paper.sites) {
     if (evaluation?.description) sources.push({ name, description: evaluation.description, isMerged: mergesValues });
   }
