@@ -11,7 +11,7 @@ import asyncio
 import logging
 import time
 from collections import defaultdict
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Container, Coroutine
 from contextlib import AsyncExitStack, ExitStack, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -86,6 +86,7 @@ class CoreDriver:
         runs: the core's state of all runs.
         documents: reads the datasets and manifests of runs.
         earlier_objects: the objects of the runs for which ``runs`` has none.
+        offered_objects: the digests of models that a tool such as a lesson offers outside of any run.
         seats: which process uses the token of each site.
         open_runs_changed: is set, and replaced by a new event, when a run has started or finished.
     """
@@ -103,6 +104,7 @@ class CoreDriver:
         self.access_log = AccessLog(bus, self.runs.site_data)
         self.documents = RunDocuments(bus)
         self.earlier_objects = EarlierObjects(bus, self.documents)
+        self.offered_objects: Container[str] = ()
         self.object_cache = ObjectCache(bus.objects)
         self.open_runs_changed = asyncio.Event()
         self._connections: dict[ClientSession, _Connection] = {}

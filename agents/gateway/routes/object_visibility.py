@@ -1,7 +1,7 @@
 """Find out what an object is, so that ``rights`` can decide whether a token gets it from ``GET /objects/<sha256>``.
 
 Secret objects, such as held-out examples, are hidden from every token. Administrators get all others. Anybody else gets
-an object only as a part of a run, or as the summary that a site offers of its data.
+an object only as a part of a run, as the summary that a site offers of its data, or as a model that a tool offers.
 """
 
 from __future__ import annotations
@@ -40,6 +40,8 @@ class ObjectVisibility:
 
     async def _is_for(self, grant: Grant, sha256: str) -> bool:
         if rights.allows(grant, "administration") or self._gets_any(grant, self._runs.objects.find(sha256)):
+            return True
+        if rights.allows(grant, "models") and sha256 in self._driver.offered_objects:
             return True
         if rights.allows(grant, "summaries") and sha256 in offered_summaries(self._presence.states()):
             return True

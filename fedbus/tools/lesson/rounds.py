@@ -50,6 +50,7 @@ class Lesson:
     Attributes:
         room: the state. Its ``models`` begin with the untrained one, and each successful round adds another.
         photos: the JPEG file of each test photo, by ID.
+        model_objects: the digests of the models and their files, which phones also load outside of a run.
         ended: set when the teacher has ended the lesson.
     """
 
@@ -59,6 +60,7 @@ class Lesson:
     def __init__(self, bus: EventBus, room: Classroom, model_folder: Path) -> None:
         self.room = room
         self.photos: dict[str, bytes] = {}
+        self.model_objects: set[str] = set()
         self.ended = asyncio.Event()
         self._bus = bus
         self._model_folder = model_folder
@@ -94,6 +96,7 @@ class Lesson:
                 lambda: PhotoPredictor(ensure_lesson_artifacts(self._model_folder, len(things)))
             )
             artifacts = await put_artifacts(self._bus, predictor.manifest, predictor.folder)
+            self.model_objects.update(file.sha256 for file in predictor.manifest.files.values())
             weights = predictor.manifest.files[TRAINABLE].ref
             untrained = LessonModel(weights, await self._spec(artifacts, weights, len(things)))
             self.room.open(things, artifacts, untrained)
@@ -261,7 +264,9 @@ class Lesson:
             augmentation=config.training.augmentation,
             encoding=config.encoding,
         )
-        return await put_document(self._bus.objects, spec)
+        stored = await put_document(self._bus.objects, spec)
+        self.model_objects.update(ref.sha256 for ref in (stored, artifacts, weights))
+        return stored
 
     async def _guesses(self, model: LessonModel, features: dict[str, Tensor]) -> dict[str, int]:
         """Return the index of the thing that a model predicts for each test photo, by the photo's ID."""

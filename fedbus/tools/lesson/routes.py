@@ -51,6 +51,7 @@ class LessonRoutes:
         self._lesson = lesson
         self._room = lesson.room
         self._driver = driver
+        driver.offered_objects = lesson.model_objects
         self._wrong_codes = WrongTokens(driver.settings.max_failures)
         self._choice = random.SystemRandom()
 
