@@ -71,7 +71,7 @@ class Objects(Protocol):
     Reading raises ObjectMissingError if an object does not exist, and ObjectCorruptError if its bytes have another size
     or digest than the reference states.
 
-    ``bucket`` decides which logins of a broker may read an object (``fedbus.bus.schemas.buckets``). Memory has one.
+    ``bucket`` decides which logins of a broker may read an object (``fedbus.bus.schemas.buckets``).
     """
 
     async def put(

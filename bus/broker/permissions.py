@@ -199,8 +199,9 @@ def _bucket_requests(role: str, bucket: BucketRights) -> list[str]:
         # New metadata of an object does not replace older metadata. fedbus uses the one that matches the bytes.
         subjects += [f"$O.{bucket.name}.C.{role}.>", f"$O.{bucket.name}.M.>"]
     if role in (GC, OPERATOR):
-        subjects += [f"{_API}.STREAM.PURGE.{stream}", f"{_API}.STREAM.MSG.DELETE.{stream}"]
-    return subjects
+        # A deletion begins with a marker in the metadata.
+        subjects += [f"$O.{bucket.name}.M.>", f"{_API}.STREAM.PURGE.{stream}", f"{_API}.STREAM.MSG.DELETE.{stream}"]
+    return list(dict.fromkeys(subjects))
 
 
 def _message_requests(stream: str) -> list[str]:

@@ -25,15 +25,19 @@ class MemoryObjects:
         self.contents = {} if contents is None else contents
         self._media_types: dict[str, str] = {}
         """Media types by SHA-256. Objects that are not listed have ``DEFAULT_TYPE``."""
+        self._buckets: dict[str, str] = {}
+        """Likewise the buckets other than the shared one, so that references equal those of a broker."""
 
-    def add(self, data: bytes, media_type: str = DEFAULT_TYPE) -> Ref:
+    def add(self, data: bytes, media_type: str = DEFAULT_TYPE, bucket: str = SHARED) -> Ref:
         """Keep an object and return its reference."""
         digest = hashlib.sha256(data).hexdigest()
         if digest not in self.contents:
             self.contents[digest] = data
             if media_type != DEFAULT_TYPE:
                 self._media_types[digest] = media_type
-        return reference_to(digest, len(data), media_type)
+            if bucket != SHARED:
+                self._buckets[digest] = bucket
+        return reference_to(digest, len(data), media_type, bucket)
 
     def read(self, ref: Ref) -> bytes:
         """Return the bytes of an object. Raises the errors of ``find``."""
@@ -51,19 +55,19 @@ class MemoryObjects:
         content = bytes(data)
         if sha256 is not None and sha256 != hashlib.sha256(content).hexdigest():
             raise ObjectCorruptError(f"the bytes do not have the digest {sha256}")
-        return self.add(content, media_type)
+        return self.add(content, media_type, bucket)
 
     async def put_all(
         self, contents: Sequence[bytes], *, media_type: str = DEFAULT_TYPE, bucket: str = SHARED
     ) -> list[Ref]:
         """Keep several objects."""
-        return [self.add(data, media_type) for data in contents]
+        return [self.add(data, media_type, bucket) for data in contents]
 
     async def put_file(
         self, path: Path, media_type: str = DEFAULT_TYPE, *, sha256: str | None = None, bucket: str = SHARED
     ) -> Ref:
         """Keep the bytes of a file. Raises the same errors as ``put``."""
-        return await self.put(path.read_bytes(), media_type=media_type, sha256=sha256)
+        return await self.put(path.read_bytes(), media_type=media_type, sha256=sha256, bucket=bucket)
 
     async def get(self, ref: Ref | str) -> bytes:
         """Return the bytes that a reference names, or those of the object with this SHA-256."""
@@ -96,7 +100,10 @@ class MemoryObjects:
         """Return the reference of the object called ``sha256-<hex>``, or ``None`` if it does not exist."""
         digest = name.removeprefix("sha256-")
         data = self.contents.get(digest)
-        return None if data is None else reference_to(digest, len(data), self._media_types.get(digest, DEFAULT_TYPE))
+        if data is None:
+            return None
+        media_type = self._media_types.get(digest, DEFAULT_TYPE)
+        return reference_to(digest, len(data), media_type, self._buckets.get(digest, SHARED))
 
     async def fetch_to(self, ref: Ref | str, path: Path) -> None:
         """Write an object to ``path``. The file appears complete or not at all."""

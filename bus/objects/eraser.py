@@ -127,7 +127,7 @@ class Eraser:
         async with contextlib.aclosing(stored) as messages:
             async for message in messages:
                 digests = digests_in(message.data)
-                data = payload_in(message.data)
+                data = payload_in(self._connection, message.data)
                 fate = self._fate_of(message.subject, data)
                 if fate is Fate.KEPT:
                     released = self._released_by(data) if data else []

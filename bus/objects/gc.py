@@ -146,8 +146,9 @@ class GarbageCollector:
     async def _payload_in(self, message: DirectMessage) -> Payload | None:
         """Return the data of an event, or None if it is malformed or impossible. Such an event must release nothing."""
         try:
-            stored = Stored(message.sequence, message.time, parse_event(message.data))
+            event = self._connection.private_fields.decrypt(parse_event(message.data))
         except MalformedEventError:
             return None
+        stored = Stored(message.sequence, message.time, event)
         counts = self._is_possible is None or await self._is_possible(stored)
         return stored.event.data if counts else None

@@ -8,6 +8,7 @@ import logging
 import re
 from collections.abc import Iterable, Mapping
 
+from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.errors import MalformedEventError, ObjectMissingError
 from fedbus.bus.interface import JSON_TYPE, Objects
 from fedbus.bus.schemas.envelope import parse_event
@@ -80,9 +81,9 @@ def digests_in(data: bytes) -> list[str]:
     return [digest.decode() for digest in _DIGEST.findall(data)]
 
 
-def payload_in(body: bytes) -> Payload | None:
+def payload_in(connection: BrokerConnection, body: bytes) -> Payload | None:
     """Return the data of an event, or None if the message is not valid."""
     try:
-        return parse_event(body).data
+        return connection.private_fields.decrypt(parse_event(body)).data
     except MalformedEventError:
         return None

@@ -49,7 +49,8 @@ BUCKETS = (
         writers=(GATEWAY, "aggregator"),
         readers=("dispatcher", "evaluator"),
     ),
-    BucketRights(HELD_OUT, "held-out examples", readers=("evaluator",)),
+    # The gateway needs them for privacy audits, and for the photos that it shows to administrators.
+    BucketRights(HELD_OUT, "held-out examples", readers=("evaluator", GATEWAY)),
 )
 
 

@@ -12,7 +12,7 @@ import pytest
 
 from fedbus.agents.runtime.connection import FILE_NAME, read_connection
 from fedbus.bus.broker.server import embedded_server
-from fedbus.bus.broker.settings import BusSettings
+from fedbus.bus.broker.topology import ensure_topology
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.subjects import EVENT_STREAM, OBJECT_STREAM
 from tests.broker.bus.conftest import any_server
@@ -48,13 +48,16 @@ def leave_connection(folder: Path, url: str) -> None:
     (store / FILE_NAME).write_text(json.dumps(said, indent=2))
 
 
+async def create_old_streams(url: str) -> None:
+    async with await nats.connect(url, user="cli", password=PASSWORDS["cli"]) as broker:
+        await ensure_topology(broker.jetstream(), without=("OBJ_updates", "OBJ_sites", "OBJ_held_out"))
+
+
 async def test_an_agent_waits_until_an_old_broker_is_restarted_and_every_old_login_stays(shell: Shell) -> None:
     config = f"jetstream {{ store_dir: {json.dumps(str(shell.folder / 'old'))} }}\n{old_logins()}"
     async with any_server(shell.folder / "config", config) as url:
         leave_connection(shell.folder, url)
-        login = BusSettings.model_validate({"url": url, "user": "cli", "password": PASSWORDS["cli"]})
-        async with Bus.connect(login, name="cli", wait_s=10):
-            """Create the streams that an old store has."""
+        await create_old_streams(url)
         agent = await shell.start("agent", "evaluator")
         await agent.says(f"the broker at {url} runs with the logins of an earlier version (restart it")
         said = await shell.run("watch", "shop", code=1)
@@ -75,9 +78,7 @@ async def test_a_command_changes_no_stream_while_an_old_broker_runs(shell: Shell
     config = f"jetstream {{ store_dir: {json.dumps(str(shell.folder / 'old'))} }}\n{old_logins()}"
     async with any_server(shell.folder / "config", config) as url:
         leave_connection(shell.folder, url)
-        login = BusSettings.model_validate({"url": url, "user": "cli", "password": PASSWORDS["cli"]})
-        async with Bus.connect(login, name="cli", wait_s=10):
-            """Create the streams that an old store has."""
+        await create_old_streams(url)
         broker = await nats.connect(url, user="cli", password=PASSWORDS["cli"])
         async with contextlib.AsyncExitStack() as closing:
             closing.push_async_callback(broker.close)

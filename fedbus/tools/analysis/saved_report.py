@@ -96,6 +96,7 @@ async def save_report(
     others: Sequence[RunSource] = (),
     users: UserResults | None = None,
     photos: bool = False,
+    with_held_out: bool = True,
 ) -> SavedReport:
     """Build the report of a run, and write it into ``out``. Print nothing.
 
@@ -105,6 +106,7 @@ async def save_report(
         others: runs that report.html shows in the same charts.
         users: the accuracy for each user, if the events do not suffice for it.
         photos: embed some of the users' photos in report.html, if the run has images.
+        with_held_out: these may also be held-out photos.
     """
     events = await events_so_far(bus, run)
     view = RunView.of(events)
@@ -129,7 +131,7 @@ async def save_report(
         paths.insert(0, write_json(result, out))
     elif out is not None:
         if photos and view.started is not None and view.has.images:
-            shown_photos = await read_photos(bus, view.started)
+            shown_photos = await read_photos(bus, view.started, with_held_out=with_held_out)
         # report.html embeds a recording of each run, and computes its charts from these.
         runs = [await recorded_to_view(bus, events)]
         for other in others:

@@ -16,6 +16,7 @@ from typing import Literal
 from starlette.responses import FileResponse, PlainTextResponse, Response
 from starlette.types import Receive, Scope, Send
 
+from fedbus.agents.core.client_protocol import rights
 from fedbus.agents.core.client_protocol.grants import Grant
 from fedbus.agents.core.client_protocol.site_data import SiteData
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
@@ -73,7 +74,8 @@ class Downloads:
         # ``model_dump`` masks token and password, but the other process needs them to connect to the broker.
         broker = settings.model_dump(mode="json") | {key: settings.login[key] for key in ("token", "password")}
         is_pooled = grant.bearer == "viewer"
-        request = json.dumps({"broker": broker, "run": run, "round": round, "file": str(file), "pooled": is_pooled})
+        reader = {"is_pooled": is_pooled, "with_held_out": rights.allows(grant, "administration")}
+        request = json.dumps({"broker": broker, "run": run, "round": round, "file": str(file), "reader": reader})
         process = await asyncio.create_subprocess_exec(
             *(sys.executable, "-P", "-m", WRITER), stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE
         )

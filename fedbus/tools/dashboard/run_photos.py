@@ -10,6 +10,8 @@ import asyncio
 from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response
 
+from fedbus.agents.core.client_protocol import rights
+from fedbus.agents.gateway.transport.access import GRANT
 from fedbus.bus.interface import JSON_TYPE, EventBus
 from fedbus.bus.schemas.subjects import events_of
 from fedbus.tools.run_control.photos import read_photos
@@ -25,9 +27,8 @@ class RunPhotos:
     def __init__(self, bus: EventBus) -> None:
         self._bus = bus
         self._turn = asyncio.Lock()
-        self._sequence = 0
-        """The stream sequence of the run's newest event at the time when ``_response`` was computed."""
-        self._response = ""
+        self._responses: dict[bool, tuple[int, str]] = {}
+        """The last response with and without held-out photos, and the sequence of its run's newest event then."""
 
     async def __call__(self, request: Request) -> Response:
         """Serve one request. This raises the errors of ``find_run``."""
@@ -35,10 +36,12 @@ class RunPhotos:
             async with asyncio.timeout(PHOTOS_S), self._turn:
                 started = await find_run(self._bus, request.path_params["run"])
                 newest = await self._bus.newest(events_of(started.run))
+                with_held_out = rights.allows(request.scope[GRANT], "administration")
+                sequence, response = self._responses.get(with_held_out, (0, ""))
                 # All runs share one stream, so a sequence also identifies the run.
-                if newest is None or newest.sequence != self._sequence:
-                    self._response = (await read_photos(self._bus, started)).model_dump_json()
-                    self._sequence = newest.sequence if newest else 0
-                return Response(self._response, media_type=JSON_TYPE)
+                if newest is None or newest.sequence != sequence:
+                    response = (await read_photos(self._bus, started, with_held_out=with_held_out)).model_dump_json()
+                    self._responses[with_held_out] = (newest.sequence if newest else 0), response
+                return Response(response, media_type=JSON_TYPE)
         except TimeoutError:
             return PlainTextResponse(f"the photos were not ready within {PHOTOS_S:g} s\n", 503, {"Retry-After": "5"})

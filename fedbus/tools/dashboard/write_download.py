@@ -24,7 +24,15 @@ from fedbus.tools.run_control.run_lookup import CONNECT_S, RunUnknownError, find
 from fedbus.tools.run_control.run_models import ModelUnknownError
 
 
-async def write(broker: BusSettings, run: str, number: int | None, file: Path, *, is_pooled: bool = False) -> None:
+async def write(
+    broker: BusSettings,
+    run: str,
+    number: int | None,
+    file: Path,
+    *,
+    is_pooled: bool = False,
+    with_held_out: bool = False,
+) -> None:
     """Write the download that the name of ``file`` selects.
 
     Args:
@@ -32,6 +40,7 @@ async def write(broker: BusSettings, run: str, number: int | None, file: Path, *
         file: ``model.zip``, ``rounds.csv``, ``report.html`` or ``report-with-photos.html``. Other files may be written
             into its folder too.
         is_pooled: write the report for a viewer, who gets no figure of a single site.
+        with_held_out: a report's photos may be held-out ones.
     """
     async with Bus.connect(broker, name="download", wait_s=CONNECT_S, create_streams=False) as bus:
         started = await find_run(bus, run)
@@ -50,7 +59,8 @@ async def write(broker: BusSettings, run: str, number: int | None, file: Path, *
             saved = await save_report(bus, run, out=None)
             await asyncio.to_thread(file.write_bytes, rounds_csv(saved.view))
         else:
-            saved = await save_report(bus, run, file.parent, photos=file.name == "report-with-photos.html")
+            has_photos = file.name == "report-with-photos.html"
+            saved = await save_report(bus, run, file.parent, photos=has_photos, with_held_out=with_held_out)
             # report.html is the last path. It is missing if the dashboard is not built, which the last line then says.
             if saved.paths[-1].suffix != file.suffix:
                 raise FedbusError(saved.lines[-1])
@@ -61,9 +71,7 @@ if __name__ == "__main__":
     request = json.load(sys.stdin)
     try:
         settings = BusSettings(**request["broker"])
-        asyncio.run(
-            write(settings, request["run"], request["round"], Path(request["file"]), is_pooled=request["pooled"])
-        )
+        asyncio.run(write(settings, request["run"], request["round"], Path(request["file"]), **request["reader"]))
     except FedbusError as error:
         sys.stdout.write(f"{error.with_hint} [{error.code}]\n")
         sys.exit(EXIT_UNKNOWN if isinstance(error, RunUnknownError | ModelUnknownError) else EXIT_REFUSED)

@@ -68,7 +68,7 @@ GROUPS: tuple[Outcome, ...] = ("corrected", "wrong", "lost")
 Groups = Mapping[Outcome, Sequence[Compared]]
 
 
-async def read_photos(bus: EventBus, started: RunStarted) -> Photos:
+async def read_photos(bus: EventBus, started: RunStarted, *, with_held_out: bool = True) -> Photos:
     """Return the photos for the best trained model, or for the nearest one whose predictions are known.
 
     A protected run masks its updates, and so has no photos to show.
@@ -82,7 +82,8 @@ async def read_photos(bus: EventBus, started: RunStarted) -> Photos:
         return Photos(missing="a protected run reports no predictions")
     models = await find_models(bus, started)
     try:
-        return await _held_out_photos(bus, started, models) or await _users_photos(bus, started, models)
+        held_out = await _held_out_photos(bus, started, models) if with_held_out else None
+        return held_out or await _users_photos(bus, started, models)
     except ObjectMissingError:
         return Photos(
             missing="the run's examples were not recorded, or were deleted. "
