@@ -59,9 +59,11 @@ LIVE = "## Live events\n\nPublished to current subscribers and not stored."
 OBJECTS = """## Objects
 
 A [Ref](#ref) gives the `name` of an object in the JetStream object store `bucket`, which
-[only some logins may read](../operate/security.md#what-each-login-reads). A bucket `site-NAME` stays at an edge. If an
-upgrade has moved an object, its reference still names `objects`. Compare the SHA-256 of what you read with the
-reference.
+[only some logins may read](../operate/security.md#what-each-login-reads). A bucket `site-NAME` stays at an edge.
+Compare the SHA-256 of what you read with the reference.
+
+Two kinds of reference name `objects` although their object is elsewhere: a dataset's `held_out` and `trusted`, which are
+in the bucket `held_out`, and those of objects that an upgrade has moved.
 
 | reference | content |
 | --- | --- |

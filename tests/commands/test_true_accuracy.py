@@ -8,12 +8,17 @@ from pathlib import Path
 
 import pytest
 from PIL import Image
+from starlette.requests import Request
 
 import fedbus
+from fedbus.agents.core.client_protocol.grants import Grant
 from fedbus.agents.core.labels.sources import image_digest
+from fedbus.agents.core.views.photos import Photos
+from fedbus.agents.gateway.transport.access import GRANT
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.data.dataset import load_dataset
 from fedbus.tools.cli.shared.run_source import opened_run
+from fedbus.tools.dashboard.run_photos import RunPhotos
 from fedbus.tools.run_control.photos import read_photos
 from fedbus.tools.run_control.run_lookup import RECORDING
 from tests.commands.conftest import Shell
@@ -65,6 +70,11 @@ async def test_true_accuracies_lead_and_the_folders_of_users_teach_nothing(shell
     # The photos have the predictions of the same model, although no user has tried it.
     async with opened_run(str(shell.folder / "run"), command="test") as source:
         photos = await read_photos(source.bus, source.started)
+        endpoint = RunPhotos(source.bus)
+        for role in ("admin", "train", "admin"):
+            scope = {"type": "http", "path_params": {"run": source.started.run}, GRANT: Grant("token", role)}
+            served = Photos.model_validate_json((await endpoint(Request(scope))).body)
+            assert served.is_held_out == (role == "admin")
     mistakes = sum(group.count for group in photos.groups if group.outcome != "corrected")
     assert report.final.accuracy == pytest.approx(1 - mistakes / photos.total)
     await shell.run("report", "run", "--photos", "-o", "run")

@@ -25,7 +25,7 @@ from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import JSON_TYPE, EventBus, Objects, put_document
 from fedbus.bus.objects.store import SHORT_BYTES
 from fedbus.bus.process.temporary_folders import temporary_folder
-from fedbus.bus.schemas.buckets import HELD_OUT
+from fedbus.bus.schemas.buckets import HELD_OUT, SHARED
 from fedbus.bus.schemas.invitations import holder_of
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Ref
@@ -108,7 +108,9 @@ async def _put_labelled(bus: EventBus, dataset: Dataset | None) -> Ref | None:
     if dataset is None:
         return None
     content = encode_examples(dataset.examples, dataset.labels)
-    return await bus.objects.put(content, media_type=MEDIA_TYPE, bucket=HELD_OUT)
+    stored = await bus.objects.put(content, media_type=MEDIA_TYPE, bucket=HELD_OUT)
+    # Comparisons recognise equal data by the dataset's digest, also across versions. Readers search all their buckets.
+    return stored.model_copy(update={"bucket": SHARED})
 
 
 async def _find_objects(bus: EventBus, config: RunConfig, sources: RunObjects) -> StoredSources:

@@ -29,6 +29,7 @@ from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.process.temporary_folders import temporary_folder
+from fedbus.bus.schemas.buckets import SITE_RESULTS
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.wording import one_line
@@ -222,7 +223,7 @@ class _Sites:
             # The message has an event, and the sums behind its score. The event gets a reference to the stored sums.
             sums = None
             if message.sums:
-                sums = self._objects.add(message.sums.model_dump_json().encode(), JSON_TYPE)
+                sums = self._objects.add(message.sums.model_dump_json().encode(), JSON_TYPE, SITE_RESULTS)
             evaluations.append(message.event.model_copy(update={"sums": sums}))
         if not self._of_base:
             self._of_base = evaluations

@@ -88,7 +88,7 @@ async def move_private_objects(bus: Bus, *, of_open_runs: bool) -> list[str]:
         assert isinstance(started, events.RunStarted)
         objects = [pair async for pair in _objects_of(bus, started)]
         may_move = of_open_runs or await bus.find(filter_of(events.RunFinished, run=started.run)) is not None
-        if not may_move and any(ref and ref.bucket == SHARED != bucket for ref, bucket in objects):
+        if not may_move and await _has_any_to_move(bus, objects):
             waiting.append(started.run)
         for ref, bucket in objects:
             moves.add(ref, bucket if may_move else SHARED)
@@ -100,6 +100,13 @@ async def move_private_objects(bus: Bus, *, of_open_runs: bool) -> list[str]:
     if done != earlier:
         await note_moved(bus.connection, done)
     return waiting
+
+
+async def _has_any_to_move(bus: Bus, objects: list[tuple[Ref | None, str]]) -> bool:
+    for ref, bucket in objects:
+        if ref and bucket != SHARED and await bus.objects.bucket.newest_entry(ref.name):
+            return True
+    return False
 
 
 async def _objects_of(bus: Bus, started: events.RunStarted) -> AsyncIterator[tuple[Ref | None, str]]:
