@@ -62,8 +62,8 @@ A [Ref](#ref) gives the `name` of an object in the JetStream object store `bucke
 [only some logins may read](../operate/security.md#what-each-login-reads). A bucket `site-NAME` stays at an edge.
 Compare the SHA-256 of what you read with the reference.
 
-Two kinds of reference name `objects` although their object is elsewhere: a dataset's `held_out` and `trusted`, which are
-in the bucket `held_out`, and those of objects that an upgrade has moved.
+Two kinds of reference name `objects` although their object is elsewhere: a dataset's `held_out` and `trusted`, which
+are in the bucket `held_out`, and those of objects that an upgrade has moved.
 
 | reference | content |
 | --- | --- |

@@ -1,7 +1,6 @@
 """The store of a single broker moves to separate accounts, and that of a cluster stays as it is."""
 
 import contextlib
-import json
 import shutil
 from pathlib import Path
 
@@ -59,13 +58,15 @@ async def test_a_backup_moves_a_cluster_as_the_manual_says(tmp_path: Path, monke
         logged_in(cluster.servers[0], "cli") as nc,
     ):
 
-        async def has_leader() -> bool:
-            with contextlib.suppress(TimeoutError):
-                return "error" not in json.loads((await nc.request("$JS.API.INFO")).data)
+        async def is_first_restored() -> bool:
+            # A new cluster refuses until all its servers have joined.
+            with contextlib.suppress(TimeoutError, AssertionError):
+                await restore(nc, infos[0], backups[0])
+                return True
             return False
 
-        await wait_for(has_leader)
-        for info, backup in zip(infos, backups, strict=True):
+        await wait_for(is_first_restored, within_s=60)
+        for info, backup in zip(infos[1:], backups[1:], strict=True):
             await restore(nc, info, backup)
         async with Bus.connect(cluster.settings_for(), name="cli", wait_s=60) as bus:
             assert await account_of(bus.connection) == "FEDBUS"
