@@ -18,7 +18,12 @@ from pathlib import Path
 from benchmarks.common import report
 
 ROOT = Path(__file__).parents[1]
-_SCALING = "import asyncio, benchmarks.bench_scaling as b; print(asyncio.run(b.cost(1000, 500)).wall_ms)"
+_SCALING = """
+import asyncio, benchmarks.bench_scaling as scaling
+scaling.TASKS = 8_000
+print(asyncio.run(scaling.cost(users=1000, clients=500)).wall_ms)
+"""
+"""It measures eight rounds, because three differ by a fifth from one call to the next."""
 
 
 def unpack(commit: str, folder: Path) -> None:
