@@ -46,7 +46,7 @@ def attempts(role: str) -> dict[str, tuple[str, dict | None]]:
         "forge an event": ("ev.other.run.deleted", {"run": "other"}),
         "forge an audit entry": ("audit.withdrew.2", {"action": "withdrew"}),
         "write a key": (EVENT_KEY_SUBJECT, {}),
-        "write a held-out object": ("$O.held_out.M.name", {}),
+        "write a held-out object": ("$O.held_out.C.cli.upload", {}),
         "read the tokens": reader_of("TOKENS"),
         "read the audit trail": reader_of("AUDIT"),
         "change a consumer": (f"{API}.CONSUMER.CREATE.EVENTS.{victim}", {"stream_name": "EVENTS", "config": changed}),
