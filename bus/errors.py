@@ -139,6 +139,16 @@ class StreamRefusedError(FedbusError):
     code = "stream_refused"
 
 
+class StreamsNotMovedError(FedbusError):
+    """The server has the config for separate accounts, but its streams are still in the earlier account.
+
+    Nothing is lost. [Move them](../operate/upgrading.md#accounts). If the store is meant to be empty, repeat your
+    `fedbus nats-config`, and restart the server.
+    """
+
+    code = "streams_not_moved"
+
+
 class NoStreamsError(FedbusError):
     """This command only reads, and the broker at `NATS_URL` has no streams of fedbus.
 

@@ -10,10 +10,16 @@ from __future__ import annotations
 
 import json
 import secrets
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from fedbus.bus.broker.leaf import map_to_hub_domain
-from fedbus.bus.broker.permissions import denied_subjects, live_subjects_of, readable_subjects, writable_subjects
+from fedbus.bus.broker.permissions import (
+    CREATE_EVENT_STREAM,
+    denied_subjects,
+    live_subjects_of,
+    readable_subjects,
+    writable_subjects,
+)
 from fedbus.bus.broker.settings import inbox_prefix
 from fedbus.bus.schemas.audit import AUDIT_STREAM
 from fedbus.bus.schemas.payload import EDGE, GATEWAY, OPERATOR, roles
@@ -42,6 +48,11 @@ def separate_accounts(passwords: Mapping[str, str]) -> str:
     return _config({"accounts": _accounts(STREAM_ACCOUNT, passwords)})
 
 
+def accounts_for_moved_streams(passwords: Mapping[str, str]) -> str:
+    """Return ``separate_accounts``, but let nobody create an empty event stream, which would hide the unmoved one."""
+    return _config({"accounts": _accounts(STREAM_ACCOUNT, passwords, denied=[CREATE_EVENT_STREAM])})
+
+
 def added_accounts(name: str, passwords: Mapping[str, str]) -> str:
     """Return accounts to include in the ``accounts`` block of a shared server. The streams are in ``name``."""
     return _config(_accounts(name, passwords), key=json.dumps)
@@ -65,22 +76,22 @@ def _config(blocks: Mapping[str, object], key: Callable[[str], str] = str) -> st
     return "".join(f"{key(name)}: {json.dumps(block, indent=2)}\n" for name, block in blocks.items())
 
 
-def _user(role: str, passwords: Mapping[str, str]) -> _Block:
+def _user(role: str, passwords: Mapping[str, str], denied: Iterable[str] = ()) -> _Block:
     permissions = {
-        "publish": {"allow": writable_subjects(role), "deny": denied_subjects(role)},
+        "publish": {"allow": writable_subjects(role), "deny": [*denied_subjects(role), *denied]},
         "subscribe": {"allow": readable_subjects(role)},
     }
     return {"user": role, "password": passwords[role], "permissions": permissions}
 
 
-def _accounts(streams: str, passwords: Mapping[str, str]) -> dict[str, _Block]:
+def _accounts(streams: str, passwords: Mapping[str, str], denied: Sequence[str] = ()) -> dict[str, _Block]:
     """Return all accounts by name. The operator's is called ``streams``."""
     names = {role: streams if role == OPERATOR else f"{streams}_{role}" for role in roles()}
     accounts = {}
     for role, name in names.items():
         imports = _live_imports(role, names)
         exports: list[_Block] = [{"stream": subject} for subject in live_subjects_of(role)]
-        account: _Block = {"users": [_user(role, passwords)], "imports": imports, "exports": exports}
+        account: _Block = {"users": [_user(role, passwords, denied)], "imports": imports, "exports": exports}
         if role == OPERATOR:
             account["jetstream"] = "enabled"
             exports += _stream_exports(names)

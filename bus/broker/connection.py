@@ -23,10 +23,18 @@ from fedbus.bus.broker.inboxes import Inboxes
 from fedbus.bus.broker.login_checks import is_own_inbox, outdated_error, should_allow
 from fedbus.bus.broker.nats_client import Attempt, NatsClient, best_effort, cancellable, current_attempt
 from fedbus.bus.broker.nats_errors import OUTAGES, WRONG_LAST_SEQUENCE, error_text, is_outage, refusal_hint
+from fedbus.bus.broker.permissions import CREATE_EVENT_STREAM
 from fedbus.bus.broker.server_version import UPGRADE_HINT, check_server_version
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.stalled_writes import StalledWrites
-from fedbus.bus.errors import BrokerOutdatedError, BrokerReplacedError, BrokerUnavailableError, PermissionDeniedError
+from fedbus.bus.errors import (
+    BrokerOutdatedError,
+    BrokerReplacedError,
+    BrokerUnavailableError,
+    PermissionDeniedError,
+    StreamsNotMovedError,
+)
+from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.bus.schemas.private_fields import PrivateFields
 from fedbus.bus.schemas.subjects import EVENT_STREAM
 
@@ -241,8 +249,13 @@ class BrokerConnection:
             await asyncio.sleep(delay)
             delay = min(_LAST_RETRY_S, 2 * delay)
 
-    def denial(self, subject: str) -> PermissionDeniedError | BrokerOutdatedError:
+    def denial(self, subject: str) -> PermissionDeniedError | BrokerOutdatedError | StreamsNotMovedError:
         """Return the error for a subject that the broker does not allow this login to publish on."""
+        if self.user == OPERATOR and subject.lower() == CREATE_EVENT_STREAM.lower():
+            return StreamsNotMovedError(
+                f"the streams of the broker at {self.settings.shown_address} have not been moved to their account",
+                hint='stop the server, and finish the steps of "Accounts" in docs/operate/upgrading.md',
+            )
         if should_allow(self.user, subject):
             # This version grants the permission, so the broker's config must come from an earlier one.
             return outdated_error(self.settings.shown_address)

@@ -103,6 +103,7 @@ _BACKUP = (
     "$JS.SNAPSHOT.RESTORE.>",
 )
 """Requests of `nats account backup` and `nats account restore`. A restore never replaces an existing stream."""
+CREATE_EVENT_STREAM = f"{_API}.STREAM.CREATE.{EVENT_STREAM}"
 ACCOUNT_REQUEST = "$SYS.REQ.USER.INFO"
 """The request with which a login learns its account."""
 _OPERATOR_SUBJECTS = (

@@ -18,6 +18,7 @@ from pydantic import ValidationError
 
 from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.direct_get import is_broker_reply, is_broker_reply_at, read_stored
+from fedbus.bus.broker.login_checks import is_role, should_allow
 from fedbus.bus.errors import FedbusError, MalformedSubjectError
 from fedbus.bus.schemas.subjects import ALL_TOKENS, TOKEN_STREAM, token_subject
 from fedbus.bus.schemas.tokens import POLL_S, TokenRecord
@@ -61,7 +62,12 @@ class TokenStore:
 
         Raises:
             TimeoutError: the broker can be reached, but records stopped arriving.
+            PermissionDeniedError: this login may not read them.
         """
+        # A denied direct get would only time out.
+        request = f"$JS.API.DIRECT.GET.{TOKEN_STREAM}"
+        if is_role(self._connection.user) and not should_allow(self._connection.user, request):
+            raise self._connection.denial(request)
         records: dict[str, TokenRecord] = {}
         async with contextlib.aclosing(read_stored(self._connection, TOKEN_STREAM, ALL_TOKENS)) as messages:
             async for message in messages:

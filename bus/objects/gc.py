@@ -20,7 +20,7 @@ from typing import Protocol
 
 from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.direct_get import DirectMessage, read_stored
-from fedbus.bus.errors import BrokerOutdatedError, MalformedEventError
+from fedbus.bus.errors import BrokerOutdatedError, MalformedEventError, PermissionDeniedError
 from fedbus.bus.interface import JSON_TYPE
 from fedbus.bus.objects.bucket import ObjectEntry
 from fedbus.bus.objects.marking import OWN_NAME, MarkedObjects, digests_in
@@ -87,7 +87,12 @@ class GarbageCollector:
         Raises:
             ObjectCorruptError, ObjectTimeoutError: a needed document cannot be read, so its references are unknown.
             TimeoutError: the broker can be reached, but events or metadata stopped arriving.
+            PermissionDeniedError: this login cannot read all buckets, so it would miss references.
         """
+        if self._objects.closed_buckets:
+            raise PermissionDeniedError(
+                f"the login {self._connection.user} may not collect garbage", hint='eval "$(fedbus env gc)"'
+            )
         now = await self._objects.bucket.now()
         old: list[ObjectEntry] = []
         self._is_json.clear()

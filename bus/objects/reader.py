@@ -50,7 +50,7 @@ class ObjectReader:
     def __init__(self, readable: Sequence[Bucket], closed: Sequence[Bucket]) -> None:
         self.buckets = {bucket.name: bucket for bucket in readable}
         self.bucket = self.buckets[SHARED]
-        self._closed = closed
+        self.closed_buckets = closed
         self._suspect: set[Claim] = set()
         """Claims that did not hold on some replica. It may have lost data that the leader has."""
         self._refuted: set[Claim] = set()
@@ -109,7 +109,7 @@ class ObjectReader:
                 raise
 
     async def _is_in_closed_bucket(self, name: str) -> bool:
-        for bucket in self._closed:
+        for bucket in self.closed_buckets:
             # The hub of an edge may have an earlier version, which lacks the bucket.
             with contextlib.suppress(NotFoundError):
                 if await bucket.lists(name):
@@ -325,7 +325,7 @@ class ObjectReader:
         """Return the metadata to try next, and the complete reference. Raise the errors of ``expect``."""
         name = _name_of(ref)
         named = SHARED if isinstance(ref, str) else ref.bucket
-        is_closed = any(bucket.name == named for bucket in self._closed)
+        is_closed = any(bucket.name == named for bucket in self.closed_buckets)
         # A reference with an unknown bucket names an object that is kept outside of this store.
         meta = await self._best_meta(name, ref, named) if named in self.buckets or is_closed else None
         if meta is None and is_closed:

@@ -13,7 +13,7 @@ from typing import Any, Literal
 from pydantic import AwareDatetime, BaseModel, Field, ValidationError
 from pydantic_core import from_json
 
-from fedbus.bus.errors import FedbusError, MalformedRecordingError, PermissionDeniedError
+from fedbus.bus.errors import FedbusError, MalformedRecordingError
 from fedbus.bus.interface import EventBus, stored_events
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
@@ -36,6 +36,7 @@ from fedbus.bus.recording.lines import (
 from fedbus.bus.schemas.envelope import Stored, event_of
 from fedbus.bus.schemas.object_references import Reference, references
 from fedbus.bus.schemas.payload import Payload
+from fedbus.bus.schemas.private_fields import require_private_fields
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.subjects import event_subject, events_of
 from fedbus.bus.schemas.values import Ref
@@ -141,11 +142,7 @@ async def record(
         raise FedbusError(
             f"there is no run called {run!r}", hint="check its name; the dashboard lists the existing runs"
         )
-    if any(stored.event.privatedata for stored in events):
-        raise PermissionDeniedError(
-            f"this login may not read the figures of the sites or visitors in the run {run}",
-            hint="use the operator's login, which fedbus env prints",
-        )
+    require_private_fields(events)
     gone = expired(stored.event.data for stored in events)
     if select:
         refs = await select(events)

@@ -11,9 +11,10 @@ import base64
 import json
 import secrets
 import zlib
+from collections.abc import Iterable
 
-from fedbus.bus.errors import MalformedEventError
-from fedbus.bus.schemas.envelope import Event
+from fedbus.bus.errors import MalformedEventError, PermissionDeniedError
+from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.subjects import event_subject
 
 KEY_BYTES = 32
@@ -23,6 +24,16 @@ _NONCE_BYTES = 12
 def new_key() -> bytes:
     """Return a random key for AES-256-GCM."""
     return secrets.token_bytes(KEY_BYTES)
+
+
+def require_private_fields(events: Iterable[Stored]) -> None:
+    """Raise PermissionDeniedError if the events lack their private fields. Figures from them would be wrong."""
+    for stored in events:
+        if stored.event.privatedata:
+            raise PermissionDeniedError(
+                f"this login may not read the figures of the sites or visitors in the run {stored.event.data.run}",
+                hint="use the operator's login, which fedbus env prints",
+            )
 
 
 class PrivateFields:

@@ -108,7 +108,10 @@ class TokenRecord(Frozen):
         """Whom the token is for, in words."""
         names = {"site": self.site, "helper": self.helper, "researcher": self.researcher}
         named = (f"the {kind} {name}" for kind, name in names.items() if name)
-        return next(named, f"somebody with the role {self.role}")
+        limit = f" for {self.only}" if self.only else ""
+        if self.only and self.run:
+            limit += f" of the run {self.run}"
+        return next(named, f"somebody with the role {self.role}{limit}")
 
     def ended(self, now: datetime) -> str | None:
         """Return why the token is no longer valid, or ``None`` if it is."""

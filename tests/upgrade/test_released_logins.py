@@ -116,13 +116,18 @@ async def test_released_agents_go_on_with_their_passwords_at_an_own_server(shell
 
     assert "separate_accounts.conf" in await shell.run("nats-config", "-o", ".")
     broker = {"NATS_URL": await start_broker(shell)}
+    assert "OBJ_updates missing" in await shell.run("doctor", **broker, **logins["cli"])
     assert "unfinished runs: photos" in await shell.run("streams", **broker, **logins["cli"])
     assert "all logins share one" in await shell.run("doctor", **broker, **logins["cli"])
     await shell.close()
 
-    # The steps of "Accounts" in docs/operate/upgrading.md.
-    (shell.folder / "data/jetstream/$G").rename(shell.folder / "data/jetstream/FEDBUS")
+    # The steps of "Accounts" in docs/operate/upgrading.md, of which the operator at first forgets one.
     (shell.folder / "separate_accounts.conf").replace(shell.folder / "authorization.conf")
+    assert "streams_not_moved" in await shell.run(
+        "streams", code=1, NATS_URL=await start_broker(shell), **logins["cli"]
+    )
+    await shell.close()
+    (shell.folder / "data/jetstream/$G").rename(shell.folder / "data/jetstream/FEDBUS")
     broker = {"NATS_URL": await start_broker(shell)}
     operator = broker | logins["cli"]
     assert "each login has its own" in await shell.run("doctor", **operator)

@@ -19,6 +19,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus, stored_events
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
+from fedbus.bus.schemas.private_fields import require_private_fields
 from fedbus.bus.schemas.subjects import events_of, events_of_type, valid_token
 
 RECORDING = "recording.jsonl.gz"
@@ -98,7 +99,9 @@ async def _run_names(bus: EventBus) -> list[str]:
 async def events_so_far(bus: EventBus, run: str, *types: type[Payload]) -> Sequence[Stored]:
     """Return the stored events of a run, or of all runs for "*", in order: those of these types, or else all."""
     subjects = [events_of_type(event.TYPE, run) for event in types] or events_of(run)
-    return [stored async for stored in stored_events(bus, subjects)]
+    events = [stored async for stored in stored_events(bus, subjects)]
+    require_private_fields(events)
+    return events
 
 
 async def users_at_edges(bus: EventBus, started: RunStarted) -> int:

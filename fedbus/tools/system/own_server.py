@@ -7,7 +7,13 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from fedbus.agents.core.schemas.events import ROLES
-from fedbus.bus.broker.accounts import added_accounts, new_passwords, separate_accounts, single_account
+from fedbus.bus.broker.accounts import (
+    accounts_for_moved_streams,
+    added_accounts,
+    new_passwords,
+    separate_accounts,
+    single_account,
+)
 from fedbus.bus.broker.cluster import common_config
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import write_private
@@ -74,13 +80,15 @@ def write_logins(folder: Path, *, cluster: Sequence[str] = (), account_name: str
         texts = {config: added_accounts(account_name, passwords)}
     elif earlier.startswith("authorization:"):
         texts = {
-            folder / NEXT_CONFIG: separate_accounts(passwords) + routes,
+            folder / NEXT_CONFIG: accounts_for_moved_streams(passwords) + routes,
             config: single_account(passwords) + routes,
         }
     else:
         texts = {config: separate_accounts(passwords) + routes}
     if is_update and texts[config] == earlier:
-        raise _exists_error(config)
+        raise ConfigExistsError(
+            f"{config} exists, and is up to date", hint="nothing to do, unless you want new passwords from --force"
+        )
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
     for role, password in passwords.items():
         write_private(folder / f"{role}.env", f"NATS_USER={role}\nNATS_PASSWORD={password}\n")

@@ -16,6 +16,7 @@ from fedbus.bus.recording.files import record
 from fedbus.bus.schemas.buckets import BUCKETS, SITE_RESULTS, UPDATES, stream_of
 from fedbus.bus.schemas.payload import EDGE, OPERATOR
 from fedbus.bus.schemas.subjects import event_subject, events_of
+from fedbus.tools.run_control.run_lookup import events_so_far
 from tests.broker.bus.test_permissions import logged_in
 from tests.commands.conftest import ROOT
 from tests.support.builders import ref_of, submitted
@@ -110,12 +111,15 @@ async def test_private_fields_do_not_fit_another_event(guarded: EmbeddedServer, 
         assert [stored.event.data async for stored in stored_events(gateway, events_of(unique_run))] == [joined]
 
 
-async def test_a_login_without_the_key_records_no_blank_figures(guarded: EmbeddedServer, tmp_path) -> None:
+async def test_a_login_is_refused_work_for_which_it_reads_too_little(guarded: EmbeddedServer, tmp_path) -> None:
     async with Bus.connect(guarded.settings_for("gateway"), name="gateway") as gateway:
         await gateway.publish_many(figures_of_a_site("blank"))
     async with Bus.connect(guarded.settings_for(EDGE), name="edge") as edge:
         with pytest.raises(PermissionDeniedError):
             await record(edge, "blank", tmp_path / "blank.jsonl")
+        for refused in (events_so_far(edge, "blank"), edge.tokens.all(), anext(edge.delete_expired_objects(0))):
+            with pytest.raises(PermissionDeniedError):
+                await refused
 
 
 @pytest.mark.parametrize("has_roles", [True, False])

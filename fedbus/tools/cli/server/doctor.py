@@ -30,7 +30,8 @@ from fedbus.bus.broker.server import MEMBER_PREFIX, find_nats_server
 from fedbus.bus.broker.server_version import UPGRADE_HINT, check_server_version
 from fedbus.bus.broker.store_upgrade import has_global_streams
 from fedbus.bus.broker.stream_setup import account_of
-from fedbus.bus.errors import BrokerOutdatedError, FedbusError, ServerTooOldError
+from fedbus.bus.broker.topology import check_topology
+from fedbus.bus.errors import BrokerOutdatedError, FedbusError, NoStreamsError, ServerTooOldError
 from fedbus.bus.manual import is_checkout
 from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.data.dataset import load_dataset
@@ -152,11 +153,16 @@ async def _accounts() -> list[CheckResult]:
     try:
         async with open_connection(settings, name="doctor", wait_s=BROKER_S, on_waiting=None) as link:
             account = await account_of(link)
-    except BrokerOutdatedError as error:
+            missing = await check_topology(link.js, address=link.settings.shown_address)
+    except (BrokerOutdatedError, NoStreamsError) as error:
         return [CheckResult(name, False, error.message, error.hint, needed=False)]
     except FedbusError:
         return [shared] if any(map(has_global_streams, DEFAULT_STORE.glob(f"nats-{MEMBER_PREFIX}*"))) else []
-    return [shared if account == GLOBAL_ACCOUNT else CheckResult(name, True, "each login has its own")]
+    results = [shared if account == GLOBAL_ACCOUNT else CheckResult(name, True, "each login has its own")]
+    if missing:
+        lacking = f"{', '.join(sorted(missing))} missing, so agents wait"
+        results.append(CheckResult("streams of the broker", False, lacking, "fedbus streams", needed=False))
+    return results
 
 
 def _engine() -> str:

@@ -23,7 +23,7 @@ from fedbus.tools.cli.shared.async_commands import asynchronous
 from fedbus.tools.cli.shared.bus_commands import connected, warn_of_restore
 from fedbus.tools.cli.shared.console import console, errors
 from fedbus.tools.run_control.accountability import revoke_token, store_token
-from fedbus.tools.run_control.run_lookup import first_event
+from fedbus.tools.run_control.run_lookup import find_run, first_event
 
 app = typer.Typer(
     no_args_is_help=True,
@@ -175,6 +175,9 @@ async def create(
         first = None if run is None else await first_event(bus, run)
         if first is not None and isinstance(first.event.data, RunStarted):
             _check_run(first.event.data, is_pooled=pooled)
+        elif pooled and run is not None:
+            # After a typo, the token would open any later study of that name. This raises, and suggests names.
+            await find_run(bus, run)
         await store_token(bus, record)
     typer.echo(token)
     _explain(token, record, first.event.data if first else None)
