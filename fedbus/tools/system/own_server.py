@@ -86,9 +86,8 @@ def write_logins(folder: Path, *, cluster: Sequence[str] = (), account_name: str
     else:
         texts = {config: separate_accounts(passwords) + routes}
     if is_update and texts[config] == earlier:
-        raise ConfigExistsError(
-            f"{config} exists, and is up to date", hint="nothing to do, unless you want new passwords from --force"
-        )
+        hint = "there is nothing to do, unless you want new passwords from --force"
+        raise ConfigExistsError(f"{config} exists, and is up to date", hint=hint)
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
     for role, password in passwords.items():
         write_private(folder / f"{role}.env", f"NATS_USER={role}\nNATS_PASSWORD={password}\n")
