@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
 from nats.aio.msg import Msg
+from nats.aio.subscription import Subscription
 
 from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.nats_client import best_effort
@@ -69,7 +70,9 @@ class PullReader:
     def __init__(self, connection: BrokerConnection, stream: str, consumer: str) -> None:
         self._connection = connection
         self._next_subject = f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{consumer}"
-        self._inbox = connection.nc.new_inbox()
+        self._subscription: Subscription | None = None
+        self._subscribed_at = connection.losses
+        """How often the connection had been lost before the subscription."""
         self._messages: deque[Msg] = deque()
         self._arrived = asyncio.Event()
         self._outstanding = 0
@@ -84,16 +87,34 @@ class PullReader:
     @contextlib.asynccontextmanager
     async def subscribed(self) -> AsyncIterator[PullReader]:
         """Subscribe to the consumer's replies until the end of the block."""
-        subscription = await self._connection.nc.subscribe(self._inbox, cb=self._receive)
+        await self._current_subscription()
         try:
             with self._connection.notifying(self):
                 yield self
         finally:
+            subscription = self._subscription
+            assert subscription is not None
             if self._connection.is_up:
                 # Receive the messages that are on their way, so that the caller can return them to the broker.
                 await best_effort(subscription.drain())  # type: ignore[no-untyped-call]
             else:
                 await best_effort(subscription.unsubscribe())
+
+    async def _current_subscription(self) -> Subscription:
+        """Return the subscription for replies, which gets a new subject after each lost connection.
+
+        The broker then no longer forwards to this account for earlier requests. But it would go on serving them as long
+        as their subject has a subscriber, and their events would be lost until the next delivery.
+        """
+        earlier = self._subscription
+        if earlier is not None and self._subscribed_at == self._connection.losses:
+            return earlier
+        nc, losses = self._connection.nc, self._connection.losses
+        self._subscription = await nc.subscribe(nc.new_inbox(), cb=self._receive)
+        self._subscribed_at = losses
+        if earlier is not None:
+            await best_effort(earlier.unsubscribe())
+        return self._subscription
 
     async def request(self, batch: int, *, expires_s: float = EXPIRES_S) -> None:
         """Request messages until about ``batch`` of them are buffered or on their way.
@@ -102,6 +123,7 @@ class PullReader:
             ConsumerGone: the consumer was deleted, the connection was lost, or the last request got no reply in time.
         """
         self._check()
+        inbox = (await self._current_subscription()).subject
         lacking = batch - len(self._messages) - self._outstanding
         # Wait until more than half of a batch is lacking, so that requests are few and large.
         if lacking <= batch // 2:
@@ -109,7 +131,7 @@ class PullReader:
         self._outstanding += lacking
         self._reply_due = time.monotonic() + expires_s + _GRACE_S
         body = json.dumps({"batch": lacking, "expires": int(expires_s * 1e9)}).encode()
-        await self._connection.nc.publish(self._next_subject, body, self._inbox)
+        await self._connection.nc.publish(self._next_subject, body, inbox)
 
     async def take(self, limit: int, *, timeout_s: float) -> list[Msg]:
         """Wait for the next messages and return up to ``limit`` of them.

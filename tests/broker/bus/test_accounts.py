@@ -21,6 +21,7 @@ from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.broker.settings import BusSettings, inbox_prefix
 from fedbus.bus.broker.topology import STREAMS
 from fedbus.bus.client import Bus
+from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.buckets import BUCKETS, EVENT_KEY_SUBJECT
 from fedbus.bus.schemas.payload import EDGE, OPERATOR
 from tests.conftest import wait_for
@@ -273,3 +274,21 @@ async def test_live_messages_reach_their_subscribers_once(guarded: server.Embedd
 
 def test_every_role_that_a_bucket_names_exists() -> None:
     assert {role for bucket in BUCKETS for role in (*bucket.writers, *bucket.readers)} <= {*ROLES, "*"}
+
+
+async def test_a_pull_from_before_a_reconnect_swallows_no_event(
+    guarded: server.EmbeddedServer, unique_run: str
+) -> None:
+    async with (
+        Bus.connect(guarded.settings, name="cli") as operator,
+        Bus.connect(guarded.settings_for("evaluator"), name="evaluator") as worker,
+        worker.pull("evaluator", f"ev.{unique_run}.>", ack_wait_s=600) as consumer,
+        background(consumer.fetch(1, timeout_s=60)) as fetching,
+    ):
+        await wait_for(lambda: consumer.reader._outstanding == 1)
+        await worker.connection.wait_until_processed()
+        await worker.connection.nc.force_reconnect()
+        await wait_for(lambda: consumer.reader._losses == 1 and consumer.reader._outstanding == 1)
+        await worker.connection.wait_until_processed()
+        await operator.publish(RoundStarted(run=unique_run, round=1))
+        assert [delivery.attempt for delivery in await fetching] == [1]
