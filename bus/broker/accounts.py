@@ -107,7 +107,8 @@ def _stream_exports(names: Mapping[str, str]) -> list[_Block]:
     """Return what the operator's account offers to the others."""
     others = {role: name for role, name in names.items() if role != OPERATOR}
     importers = list(others.values())
-    stored = _widest(subject for role in others for subject in _requests_of(role) if not covers(_JETSTREAM, subject))
+    requests = [subject for role in others for subject in _requests_of(role)]
+    stored = _widest(subject for subject in requests if not covers(_JETSTREAM, subject))
     # Pulling events and reading objects have several replies.
     exports: list[_Block] = [{"service": _JETSTREAM, "response_type": "stream", "accounts": importers}]
     exports += [{"service": subject, "accounts": importers} for subject in stored]
@@ -158,4 +159,8 @@ def _inboxes(role: str) -> str:
 def _widest(subjects: Iterable[str]) -> list[str]:
     """Leave out the subjects that another one covers. A message that matches two imports would be sent twice."""
     unique = list(dict.fromkeys(subjects))
-    return [subject for subject in unique if not any(other != subject and covers(other, subject) for other in unique)]
+
+    def is_covered(subject: str) -> bool:
+        return any(covers(other, subject) for other in unique if other != subject)
+
+    return [subject for subject in unique if not is_covered(subject)]

@@ -92,7 +92,8 @@ class Eraser:
                 self._is_json[ref.sha256] = ref.media_type == JSON_TYPE
         await self._read_new_events()
         named = {*self._needed.digests, *self._released.digests, *self._needed_parts}
-        unnamed = [entry for digest, entries in self._entries.items() if digest not in named for entry in entries]
+        unnamed_digests = [digest for digest in self._entries if digest not in named]
+        unnamed = [entry for digest in unnamed_digests for entry in self._entries[digest]]
         return [Stray(ref_of(entry.meta), entry.meta.nuid, entry.stored_at) for entry in unnamed]
 
     async def erase(self) -> None:

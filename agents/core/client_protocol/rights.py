@@ -1,7 +1,7 @@
 """Decide what a token gets. Every path, feed, task and download of the gateway asks this module.
 
 A token gets something if the run *exists* for it (``knows``), and ``RIGHTS`` lists its bearer for that kind of thing.
-What has no kind is only for administrators. ``docs/operate/tokens.md`` has the same table, and a test compares the two.
+Anything without a rule is for administrators only. A test compares these rules with ``docs/operate/tokens.md``.
 """
 
 from __future__ import annotations

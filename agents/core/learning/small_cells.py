@@ -60,7 +60,7 @@ def is_nearly_constant(rows: float, unusual: float, minimum: int) -> bool:
 class Spread(NamedTuple):
     """Counts of a number's values: on each side of a common centre, and those unlike their site's usual value.
 
-    Those of several sites add up.
+    The counts of several sites can be summed.
     """
 
     below: float

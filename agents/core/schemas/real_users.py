@@ -229,7 +229,8 @@ class UserSums(Frozen):
     @property
     def left_out(self) -> tuple[LeftOut, ...]:
         """The tables that any part withholds."""
-        of_parts = {table for part in self.parts if part.guarded for table in part.guarded.left_out}
+        guarded = [part.guarded for part in self.parts if part.guarded]
+        of_parts = {table for tables in guarded for table in tables.left_out}
         return tuple(table for table in LEFT_OUT if table in of_parts)
 
 

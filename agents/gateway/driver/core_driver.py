@@ -185,7 +185,7 @@ class CoreDriver:
         if newest := await self.bus.newest(EVENTS):
             await self.reached(newest.sequence)
             return
-        # The newest message is no valid event, so the gateway will never read its sequence.
+        # The newest message is not a valid event, so the gateway will never read its sequence.
         unread = [stored.sequence async for stored in stored_events(self.bus, EVENTS, after=self.runs.sequence)]
         await self.reached(max(unread, default=0))
 

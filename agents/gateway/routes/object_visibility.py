@@ -57,7 +57,8 @@ class ObjectVisibility:
         if self._gets_any(grant, earlier.find(sha256)):
             return True
         known = [scope.run for scope in self._runs.scopes() if rights.knows(grant, scope)]
-        unread = [run for run in reversed(known) if run not in self._runs.objects and not earlier.has(run)]
+        not_in_memory = [run for run in reversed(known) if run not in self._runs.objects]
+        unread = [run for run in not_in_memory if not earlier.has(run)]
         # The digest most likely comes from the feed that the token has opened last, or else from a new run.
         for run in sorted(unread, key=lambda run: run != grant.followed):
             await earlier.read(run)

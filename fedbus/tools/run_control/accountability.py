@@ -100,7 +100,8 @@ async def read_audit_trail(bus: Bus) -> Trail:
     trail = Trail(sorted(entries.values(), key=lambda entry: entry.time), [], [])
 
     stored_ids = {entry.id for entry in stored}
-    unrecorded = [entry for entry in derived if entry.sites and entry.token and entry.id not in stored_ids]
+    of_site_tokens = [entry for entry in derived if entry.sites and entry.token]
+    unrecorded = [entry for entry in of_site_tokens if entry.id not in stored_ids]
     # Only versions that keep a trail name the person who starts a run.
     starts = [entry.time for entry in derived if entry.action == "started" and entry.by]
     if extent is None:
