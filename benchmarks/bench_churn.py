@@ -10,7 +10,7 @@ import tempfile
 from datetime import datetime
 from pathlib import Path
 
-import httpx
+import httpx2
 
 from benchmarks.common import Value, report
 from fedbus.agents.client.objects import ClientObjects
@@ -91,7 +91,7 @@ async def seconds_to_quorum(bus: Bus, run: str) -> float:
 async def granted(system: System) -> float:
     """Return the number of tasks that the gateway has assigned to clients so far."""
     gateway = Address(system.connection.gateway_url, system.connection.join_token)
-    async with httpx.AsyncClient() as client:
+    async with httpx2.AsyncClient() as client:
         lines = (await client.get(f"{gateway.url}/metrics", headers=gateway.headers)).text.splitlines()
     return next(float(line.split()[1]) for line in lines if line.startswith("fedbus_gateway_granted_total"))
 

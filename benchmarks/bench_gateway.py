@@ -17,7 +17,7 @@ import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 
-import httpx
+import httpx2
 import numpy as np
 from websockets.asyncio.client import connect
 
@@ -158,7 +158,7 @@ async def upload(url: str, name: str, data: memoryview, digest: str) -> float:
         return seconds
 
 
-async def download(http: httpx.AsyncClient, path: str) -> float:
+async def download(http: httpx2.AsyncClient, path: str) -> float:
     """Return the seconds for a GET request. The content is discarded."""
     began = time.perf_counter()
     async with http.stream("GET", path) as answer:
@@ -175,11 +175,11 @@ async def plain(folder: Path, data: bytes) -> tuple[float, float]:
         port = probe.getsockname()[1]
     async with (
         process(sys.executable, "-c", PLAIN_SERVER, str(port), str(folder / "plain")),
-        httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}", timeout=START_S) as http,
+        httpx2.AsyncClient(base_url=f"http://127.0.0.1:{port}", timeout=START_S) as http,
     ):
         async with asyncio.timeout(START_S):
             while True:
-                with contextlib.suppress(httpx.ConnectError):
+                with contextlib.suppress(httpx2.ConnectError):
                     await http.put("/", content=b"x")
                     break
                 await asyncio.sleep(0.05)
@@ -212,7 +212,7 @@ async def measure(megabytes: int, clients: int) -> None:
                 url = url_file.read_text().strip()
                 before = memory_mb(gateway.pid)
                 up_s = await upload(url, "one", memoryview(data), digest)
-                async with httpx.AsyncClient(base_url=url, timeout=START_S) as http:
+                async with httpx2.AsyncClient(base_url=url, timeout=START_S) as http:
                     down_s = await download(http, f"/objects/{base.sha256}")
                 peak = before
                 async with asyncio.TaskGroup() as group:

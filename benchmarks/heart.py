@@ -23,7 +23,7 @@ from collections import defaultdict
 from pathlib import Path
 from statistics import mean
 
-import httpx
+import httpx2
 import pandas as pd
 
 from benchmarks.common import write
@@ -131,7 +131,7 @@ async def serve_https(port: int) -> asyncio.Server:
 
 
 async def last_round(
-    http: httpx.AsyncClient, run: str, rounds: int, options: str
+    http: httpx2.AsyncClient, run: str, rounds: int, options: str
 ) -> tuple[ModelEvaluated, list[UserEvaluated]]:
     """Carry out a run, and return the pooled scores of its last round, and those of each site."""
     await fedbus(f"run start --name {run} --like schema.json --rounds {rounds} --start-round {options}")
@@ -160,7 +160,7 @@ async def measure(seeds: int, settings: list[str]) -> dict[str, list[float]]:
         await join(stack, [*BASELINES])
         Path("model.py").write_text(MODEL.format(read_schema(Path("schema.json"))[0].values))
         http = await stack.enter_async_context(
-            httpx.AsyncClient(base_url=url, headers={"Authorization": f"Bearer {token}"}, timeout=300)
+            httpx2.AsyncClient(base_url=url, headers={"Authorization": f"Bearer {token}"}, timeout=300)
         )
         for seed in range(seeds):
             for name in settings:

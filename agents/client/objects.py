@@ -11,7 +11,7 @@ import secrets
 import time
 from pathlib import Path
 
-import httpx
+import httpx2
 
 from fedbus.agents.runtime.address import Address, GatewayUnreachableError
 from fedbus.agents.runtime.connection_failures import why_unreachable
@@ -49,13 +49,13 @@ class ClientObjects:
     """Cache of objects by digest: small ones in memory, and downloaded ones in a folder that clients can share."""
 
     def __init__(self, gateway: Address, folder: Path) -> None:
-        self._http = httpx.AsyncClient(
+        self._http = httpx2.AsyncClient(
             base_url=gateway.url,
             headers=gateway.headers,
             verify=gateway.http_tls(),
             proxy=proxy_for(gateway.url),
             trust_env=False,
-            timeout=httpx.Timeout(READ_S),
+            timeout=httpx2.Timeout(READ_S),
         )
         self._folder = folder
         self._memory: dict[str, bytes] = {}
@@ -161,7 +161,7 @@ class ClientObjects:
             try:
                 await self._download(ref, part)
                 return
-            except (httpx.HTTPError, GatewayUnreachableError) as error:
+            except (httpx2.HTTPError, GatewayUnreachableError) as error:
                 has_advanced = _size(part) > size_before
                 idle_attempts = 0 if has_advanced else idle_attempts + 1
                 if idle_attempts == MAX_IDLE_ATTEMPTS:
@@ -180,16 +180,16 @@ class ClientObjects:
             if response.headers.get("content-type", "").startswith("text/html"):
                 # The gateway never sends an object as HTML, so something else has answered, such as a proxy.
                 raise ForeignResponseError(response.status_code, "it is a web page")
-            is_resumed = response.status_code == httpx.codes.PARTIAL_CONTENT
+            is_resumed = response.status_code == httpx2.codes.PARTIAL_CONTENT
             with part.open("ab" if is_resumed else "wb") as file:
-                # With a chunk size, httpx would collect data and lose an incomplete chunk with the connection.
+                # With a chunk size, httpx2 would collect data and lose an incomplete chunk with the connection.
                 async for block in response.aiter_bytes():
                     file.write(block)
                     self.downloaded_bytes += len(block)
                     if file.tell() > ref.size:
                         raise ObjectCorruptError(f"the gateway sent more than the {ref.size} bytes of {ref.sha256}")
         if _size(part) < ref.size:
-            raise httpx.ReadError("the download ended early")
+            raise httpx2.ReadError("the download ended early")
 
 
 def default_cache() -> Path:

@@ -6,7 +6,7 @@ import contextlib
 import hashlib
 from collections.abc import AsyncIterator
 
-import httpx
+import httpx2
 
 from fedbus.agents.core.rounds.helper_rules import SummedRound
 from fedbus.agents.core.schemas.events import HelperJoined, SealsChecked
@@ -28,7 +28,7 @@ HelperRefusedError = RequestRefusedError
 class Gateway(GatewayConnection):
     """The requests of the helper ``name``. Create it with ``connected``."""
 
-    def __init__(self, http: httpx.AsyncClient, name: str) -> None:
+    def __init__(self, http: httpx2.AsyncClient, name: str) -> None:
         super().__init__(http)
         self._path = f"/helpers/{name}"
 

@@ -40,7 +40,7 @@ class _LimitedStream(httpx2.AsyncByteStream):
 
 
 async def _limit_size(response: httpx2.Response) -> None:
-    """Wrap a response's body in the limit. httpx calls this hook before it reads or decompresses the body."""
+    """Wrap a response's body in the limit. httpx2 calls this hook before it reads or decompresses the body."""
     assert isinstance(response.stream, httpx2.AsyncByteStream)
     encoded = response.headers.get("content-encoding", "identity") != "identity"
     response.stream = _LimitedStream(response.stream, MOST_COMPRESSED_BYTES if encoded else MOST_RESPONSE_BYTES)
@@ -50,7 +50,7 @@ def size_limited_client(timeout_s: float, base_url: str | None = None) -> httpx2
     """Return an HTTP client for ``AsyncOpenAI``, which closes it. It uses no proxy for a server on this machine."""
     is_local = base_url is not None and is_this_machine(base_url)
     is_direct = base_url is not None and bypasses_proxy(base_url)
-    # Without `trust_env`, httpx would also ignore SSL_CERT_FILE. These mounts switch off only the proxies.
+    # Without `trust_env`, httpx2 would also ignore SSL_CERT_FILE. These mounts switch off only the proxies.
     mounts = dict.fromkeys(("http://", "https://", "all://")) if is_direct else None
     return DefaultAsyncHttpxClient(
         timeout=timeout_s, event_hooks={"response": [_limit_size]}, mounts=mounts, trust_env=not is_local

@@ -16,7 +16,7 @@ PROXY_LOGIN = (
 )
 
 _LOGIN_REQUIRED = re.compile(r"^407\b|HTTP 407$")
-"""Matches how httpx and websockets report that status of a proxy. httpx has it only in its message."""
+"""Matches how httpx2 and websockets report that status of a proxy. httpx2 has it only in its message."""
 _WRONG_NAME = frozenset({62, 64})
 """OpenSSL's codes for a certificate without the host's name or address."""
 _UNKNOWN_AUTHORITY = frozenset({18, 19, 20, 21})

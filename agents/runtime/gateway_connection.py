@@ -21,7 +21,7 @@ from datetime import UTC, datetime
 from http import HTTPStatus
 from typing import Any, NamedTuple, TypeVar
 
-import httpx
+import httpx2
 from pydantic import BaseModel
 
 from fedbus.agents.core.client_protocol.vocabulary import REVISION, name_of, own_vocabulary
@@ -156,7 +156,7 @@ class GatewayConnection:
         failures: number of requests for a list of runs that did not reach the gateway.
     """
 
-    def __init__(self, http: httpx.AsyncClient) -> None:
+    def __init__(self, http: httpx2.AsyncClient) -> None:
         self._http = http
         self._list_digest = ""
         self.failures = 0
@@ -213,7 +213,7 @@ class GatewayConnection:
     @contextlib.asynccontextmanager
     async def _request(
         self, method: str, path: str, query: Mapping[str, str], **options: Any
-    ) -> AsyncIterator[httpx.Response]:
+    ) -> AsyncIterator[httpx2.Response]:
         # A POST states no revision. Its response never changes, and earlier gateways refuse unknown parameters there.
         if method == "GET":
             query = {**query, "revision": str(REVISION)}
@@ -221,11 +221,11 @@ class GatewayConnection:
             async with self._http.stream(method, path, params=query, **options) as response:
                 await check_status(response)
                 yield response
-        except httpx.HTTPError as error:
+        except httpx2.HTTPError as error:
             raise GatewayUnreachableError(why_unreachable(error)) from error
 
 
-async def check_status(response: httpx.Response) -> None:
+async def check_status(response: httpx2.Response) -> None:
     """Raise the fitting error unless a streamed response has a status of success.
 
     Raises:
@@ -253,13 +253,13 @@ async def check_status(response: httpx.Response) -> None:
     raise ForeignResponseError(status, shown)
 
 
-def http_client(address: Address) -> httpx.AsyncClient:
+def http_client(address: Address) -> httpx2.AsyncClient:
     """Return the HTTP client of a helper or a site. Redirections are not followed.
 
     Raises:
         AuthorityUnusableError: the file of the certificate authority cannot be read.
     """
-    return httpx.AsyncClient(
+    return httpx2.AsyncClient(
         base_url=address.url,
         # Responses are never unpacked, because a small compressed one can fill the memory.
         headers=address.headers | process_headers() | {"Accept-Encoding": "identity"},
@@ -291,7 +291,7 @@ def _parse_event(body: bytes) -> Event:
         raise
 
 
-async def _feed_messages(response: httpx.Response) -> AsyncIterator[bytes]:
+async def _feed_messages(response: httpx2.Response) -> AsyncIterator[bytes]:
     """Yield the messages of a stream of Server-Sent Events."""
     rest = b""
     async for block in response.aiter_raw():
@@ -302,7 +302,7 @@ async def _feed_messages(response: httpx.Response) -> AsyncIterator[bytes]:
             yield message
 
 
-async def _beginning(response: httpx.Response, size: int) -> bytes:
+async def _beginning(response: httpx2.Response, size: int) -> bytes:
     """Return the body of a response, or its first ``size`` bytes."""
     body = bytearray()
     async for block in response.aiter_raw():

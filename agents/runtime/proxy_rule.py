@@ -1,6 +1,6 @@
 """Choose the proxy for an address, by one rule for HTTP and WebSocket.
 
-Left to themselves, the libraries disagree: httpx ignores the exceptions in the settings of Windows and macOS, and
+Left to themselves, the libraries disagree: httpx2 ignores the exceptions in the settings of Windows and macOS, and
 websockets ignores ``all_proxy``. A client could then join its gateway but download nothing, or the reverse.
 """
 
@@ -52,7 +52,7 @@ def bypasses_proxy(url: str) -> bool:
     parts = urlsplit(url)
     scheme = _HTTP_SCHEMES.get(parts.scheme, parts.scheme)
     host_and_port = f"{parts.hostname}:{parts.port or _PORTS.get(scheme)}"
-    # httpx understands these entries of no_proxy, and urllib does not.
+    # httpx2 understands these entries of no_proxy, and urllib does not.
     further_forms = {"*", f"{scheme}://{parts.hostname}", f"{scheme}://{host_and_port}"}
     entries = urllib.request.getproxies().get("no", "").split(",")
     if any(entry.strip() in further_forms for entry in entries):

@@ -18,7 +18,7 @@ import time
 from pathlib import Path
 from statistics import median
 
-import httpx
+import httpx2
 import numpy as np
 import pandas as pd
 
@@ -40,7 +40,7 @@ def write_tables(folder: Path) -> None:
         np.save(name, np.insert(rows.to_numpy(float), 0, 1, axis=1))
 
 
-async def connect_sites(stack: contextlib.AsyncExitStack) -> httpx.AsyncClient:
+async def connect_sites(stack: contextlib.AsyncExitStack) -> httpx2.AsyncClient:
     """Start the coordinator and the sites, whose tables are in the parent folder. Return a client to watch runs."""
     start(stack, "up", "Start a run", *FEDBUS, "up", "--port", "0", "--nats-port", "0")
     invitations = re.findall(r"join (\S+) --token (\S+)", await fedbus(f"site invite {' '.join(HOSPITALS)}"))
@@ -49,10 +49,10 @@ async def connect_sites(stack: contextlib.AsyncExitStack) -> httpx.AsyncClient:
         start(stack, name, "is connected", *FEDBUS, *words.split())
     await fedbus("site schema --label disease")
     headers = {"Authorization": f"Bearer {(await fedbus('token create --role watch')).split()[0]}"}
-    return await stack.enter_async_context(httpx.AsyncClient(base_url=url, headers=headers, timeout=120))
+    return await stack.enter_async_context(httpx2.AsyncClient(base_url=url, headers=headers, timeout=120))
 
 
-async def fit(http: httpx.AsyncClient) -> None:
+async def fit(http: httpx2.AsyncClient) -> None:
     """Fit the regression at connected sites, and write its report."""
     await fedbus("run start --name heart --sites all --like schema.json --model linear --start-round")
     async with http.stream("GET", "/runs/heart/events") as feed:

@@ -29,7 +29,7 @@ def configure(role: str, json: bool = False, level: int = logging.INFO) -> None:
         root.removeHandler(old)
     root.addHandler(handler)
     root.setLevel(level)
-    for verbose in ("nats", "httpx", "httpcore", "httpx2", "httpcore2", "openai", "watchfiles"):
+    for verbose in ("nats", "httpx2", "httpcore2", "openai", "watchfiles"):
         logging.getLogger(verbose).setLevel(logging.WARNING)
 
 

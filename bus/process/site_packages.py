@@ -8,8 +8,9 @@ from __future__ import annotations
 SITE_DISTRIBUTION = "fedbus-site"
 
 SITE_PACKAGES = (
+    "certifi",
     "cryptography",
-    "httpx",
+    "httpx2",
     "numpy",
     "psutil",
     "pydantic",

@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-import httpx
+import httpx2
 import nats.errors
 import nats.js.errors
 import pytest
@@ -165,7 +165,7 @@ async def test_pictures_stay_at_their_site_and_a_cut_link_changes_no_model(tmp_p
         dataset = RunDataset.model_validate_json(await both.bus.objects.get(started.dataset))
         of_hub = next(data.update for data in updates if data.user.startswith("user"))
         token = {"Authorization": f"Bearer {both.at_edge.join_token}"}
-        async with httpx.AsyncClient(base_url=both.at_edge.gateway_url, headers=token, timeout=30) as http:
+        async with httpx2.AsyncClient(base_url=both.at_edge.gateway_url, headers=token, timeout=30) as http:
             for ref, status in ((of_hub, 404), (dataset.users[0].shard, 200), (dataset.held_out, 404)):
                 assert (await http.get(path_of(ref))).status_code == status
 

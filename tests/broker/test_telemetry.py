@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-import httpx
+import httpx2
 import pytest
 import pytest_asyncio
 from prometheus_client.parser import text_string_to_metric_families
@@ -54,14 +54,14 @@ async def nats(tmp_path: Path) -> AsyncIterator[EmbeddedServer]:
 @contextlib.asynccontextmanager
 async def agent(
     role: str, body: Body, settings: BusSettings, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> AsyncIterator[httpx.AsyncClient]:
+) -> AsyncIterator[httpx2.AsyncClient]:
     """A running agent whose figures are looked at; gives a client of its port."""
     monkeypatch.setenv("FEDBUS_METRICS_PORT", "0")
     caplog.set_level("INFO")
     caplog.clear()
     async with background(run_agent(role, body, load_settings=lambda: settings)):
         said = await wait_for(lambda: re.search(r"metrics on (http://\S+)/metrics", caplog.text))
-        async with httpx.AsyncClient(base_url=said[1], timeout=10) as http:
+        async with httpx2.AsyncClient(base_url=said[1], timeout=10) as http:
             yield http
 
 
@@ -69,7 +69,7 @@ async def idle(bus: Bus, stop: asyncio.Event) -> None:
     await stop.wait()
 
 
-async def figures(http: httpx.AsyncClient) -> Figures:
+async def figures(http: httpx2.AsyncClient) -> Figures:
     """Values by name and the values of their labels, in the order of the labels' names."""
     answer = await http.get("/metrics")
     assert answer.status_code == 200
@@ -81,11 +81,11 @@ async def figures(http: httpx.AsyncClient) -> Figures:
     return found
 
 
-async def status(http: httpx.AsyncClient, path: str) -> int:
+async def status(http: httpx2.AsyncClient, path: str) -> int:
     return (await http.get(path)).status_code
 
 
-async def is_ready(http: httpx.AsyncClient) -> bool:
+async def is_ready(http: httpx2.AsyncClient) -> bool:
     return await status(http, "/readyz") == 200
 
 
@@ -282,7 +282,7 @@ async def test_up_serves_the_figures_of_all_agents_on_ports_in_a_row(tmp_path: P
         shown: set[str] = set()
         for port, name in enumerate(AGENTS, first):
             assert f"{name} {port}" in said
-            async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}") as http:
+            async with httpx2.AsyncClient(base_url=f"http://127.0.0.1:{port}") as http:
                 await wait_for(lambda http=http: _answers(http), within_s=30)
                 now = await figures(http)
             ((_, role, _),) = now["fedbus_build_info"]
@@ -299,8 +299,8 @@ async def test_up_serves_the_figures_of_all_agents_on_ports_in_a_row(tmp_path: P
         assert await asyncio.wait_for(process.wait(), 30) == 0
 
 
-async def _answers(http: httpx.AsyncClient) -> bool:
+async def _answers(http: httpx2.AsyncClient) -> bool:
     try:
         return await is_ready(http)
-    except httpx.TransportError:
+    except httpx2.TransportError:
         return False

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-import httpx
+import httpx2
 import pytest
 
 from fedbus.agents.runtime.web import listening
@@ -45,11 +45,11 @@ async def result_in_webkit(url: str, home: Path) -> Any:
         display = f":{int(await output.readline())}"
         async with (
             _running("WebKitWebDriver", f"--port={urlsplit(address).port}", DISPLAY=display, HOME=str(home)),
-            httpx.AsyncClient(base_url=address, trust_env=False, timeout=300) as driver,
+            httpx2.AsyncClient(base_url=address, trust_env=False, timeout=300) as driver,
         ):
 
             async def is_listening() -> bool:
-                with contextlib.suppress(httpx.ConnectError):
+                with contextlib.suppress(httpx2.ConnectError):
                     return (await driver.get("/status")).is_success
                 return False
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-import httpx
+import httpx2
 import pytest
 import pytest_asyncio
 from playwright.async_api import Browser, Route
@@ -120,7 +120,7 @@ async def own_updates(school: School, run: str) -> list[int]:
 
 
 async def leases(gateway: str) -> int:
-    async with httpx.AsyncClient(trust_env=False, headers={"Authorization": f"Bearer {TOKEN}"}) as http:
+    async with httpx2.AsyncClient(trust_env=False, headers={"Authorization": f"Bearer {TOKEN}"}) as http:
         metrics = (await http.get(f"{gateway}/metrics")).text
     return int(float(metrics.split("\nfedbus_gateway_leases")[1].split()[0]))
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
-import httpx
+import httpx2
 import numpy as np
 import pytest
 from playwright.async_api import Browser, expect
@@ -57,7 +57,7 @@ async def test_the_dashboard_shows_the_image_in_the_update_of_a_tab(
 
         watcher, record = new_token("watch", note="test")
         await system.bus.tokens.put(record)
-        async with httpx.AsyncClient(trust_env=False, timeout=WAIT_MS / 1000) as http:
+        async with httpx2.AsyncClient(trust_env=False, timeout=WAIT_MS / 1000) as http:
 
             async def status(token: str, run: str = "leak") -> int:
                 address = f"{url}/runs/{run}/rounds/1/users/user-001/audit"

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
 
-import httpx
+import httpx2
 import pytest
 import pytest_asyncio
 from playwright.async_api import Browser, Page, expect
@@ -35,7 +35,7 @@ SCRIPTS_WITH_FAST_TIMERS = re.compile(r"client-(element|worker)\.js|assets/(inde
 class Proxy:
     """Passes requests on to the gateway. Those with ``file`` in their path meet the ``fault``."""
 
-    gateway: httpx.AsyncClient
+    gateway: httpx2.AsyncClient
     file: str
     fault: str | None
 
@@ -85,7 +85,7 @@ async def token(school: School) -> str:
 
 @contextlib.asynccontextmanager
 async def behind_proxy(school: School, browser: Browser, file: str, fault: str) -> AsyncIterator[tuple[Page, Proxy]]:
-    async with httpx.AsyncClient(base_url=school.site.gateway, trust_env=False, timeout=60) as gateway:
+    async with httpx2.AsyncClient(base_url=school.site.gateway, trust_env=False, timeout=60) as gateway:
         proxy = Proxy(gateway, file, fault)
         with listening("127.0.0.1", 0, hint="") as listener:
             async with (

@@ -11,7 +11,7 @@ import tempfile
 from collections.abc import AsyncIterator
 from pathlib import Path
 
-import httpx
+import httpx2
 import pytest
 import pytest_asyncio
 from PIL import Image, ImageDraw
@@ -77,17 +77,17 @@ async def browser() -> AsyncIterator[Browser]:
 
 
 @contextlib.asynccontextmanager
-async def lesson_here() -> AsyncIterator[tuple[str, httpx.AsyncClient]]:
+async def lesson_here() -> AsyncIterator[tuple[str, httpx2.AsyncClient]]:
     """Serve lessons in this process. Yield the teacher's link, and a client with the teacher's token."""
     links: asyncio.Queue[str] = asyncio.Queue()
     async with background(serve_lessons(Path(), "127.0.0.1", 0, lambda link, _: links.put_nowait(link))):
         link = await links.get()
         headers = {"Authorization": f"Bearer {link.partition('=')[2]}"}
-        async with httpx.AsyncClient(base_url=link.partition("/#")[0], headers=headers, trust_env=False) as client:
+        async with httpx2.AsyncClient(base_url=link.partition("/#")[0], headers=headers, trust_env=False) as client:
             yield link, client
 
 
-async def check_refusals(teacher: httpx.AsyncClient, phone: Page) -> None:
+async def check_refusals(teacher: httpx2.AsyncClient, phone: Page) -> None:
     """Check that a pupil can neither give orders nor read who cheats, and that wrong input gets a reason."""
     token = await phone.evaluate("JSON.parse(localStorage['fedbus.lesson.seat']).token")
     pupil = {"Authorization": f"Bearer {token}"}
@@ -115,7 +115,7 @@ async def check_hanging_socket(teacher: Page, phone: Page) -> None:
         await expect(notice).to_be_hidden()
 
 
-async def check_deadline(teacher: httpx.AsyncClient, phones: list[Page]) -> None:
+async def check_deadline(teacher: httpx2.AsyncClient, phones: list[Page]) -> None:
     """Check that a round ends whose only phone is ready and never trains."""
     for page in phones:
         await page.evaluate(HIDE, True)
@@ -195,12 +195,12 @@ async def test_phones_train_without_a_locked_one_and_the_end_deletes_everything(
     assert list(tmp_path.glob("fedbus-tmp-lesson-*")) == []
 
 
-async def changes(client: httpx.AsyncClient) -> list[float]:
+async def changes(client: httpx2.AsyncClient) -> list[float]:
     """Return the size of each update in the newest model."""
     return (await client.get("/lesson")).json()["rounds"][-1]["changes"]
 
 
-async def is_ready(client: httpx.AsyncClient, phones: int) -> bool:
+async def is_ready(client: httpx2.AsyncClient, phones: int) -> bool:
     states = [phone["state"] for phone in (await client.get("/lesson")).json()["phones"]]
     return sum(state in ("ready", "sent") for state in states) == phones
 

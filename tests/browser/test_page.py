@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from urllib.parse import urlsplit
 
-import httpx
+import httpx2
 import pytest
 import pytest_asyncio
 from playwright.async_api import Browser, BrowserContext, Route, expect
@@ -84,7 +84,7 @@ async def test_a_tab_trains_a_whole_run(system: System, context: BrowserContext,
 async def test_an_invited_phone_trains_and_sees_nothing_else(system: System, context: BrowserContext) -> None:
     admin, record = new_token("admin", note="test")
     await system.bus.tokens.put(record)
-    async with system.gateway() as url, httpx.AsyncClient(headers={"Authorization": f"Bearer {admin}"}) as http:
+    async with system.gateway() as url, httpx2.AsyncClient(headers={"Authorization": f"Bearer {admin}"}) as http:
         invitation = await http.post(f"{url}/invitations", json={"address": "https://fed.example/"})
         token = invitation.json()["url"].partition("token=")[2]
         async with tab(context, url, "client=phone&autostart=1", "runs", token=token) as page:
@@ -303,7 +303,7 @@ async def test_a_tab_reports_its_speed_and_uses_the_fastest_number_of_threads(
     async with system.gateway() as url, tab(context, url, "client=tab-1&autostart=1", tunes=True) as page:
         await state(page, "waiting")
         await expect(page.locator("#facts")).to_contain_text(re.compile(r"2 threads: [\d.]+ GFLOP/s"))
-        async with httpx.AsyncClient(headers={"Authorization": f"Bearer {token}"}) as http:
+        async with httpx2.AsyncClient(headers={"Authorization": f"Bearer {token}"}) as http:
             (client,) = (await http.get(f"{url}/clients")).json()
         assert client["speed"] > 0
         measured = re.findall(r"(\d) threads?: ([\d.]+) GFLOP/s", await page.locator("#facts").inner_text())

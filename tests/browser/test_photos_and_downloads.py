@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 from zipfile import ZipFile
 
-import httpx
+import httpx2
 import numpy as np
 import onnxruntime
 import pytest
@@ -178,6 +178,6 @@ async def test_the_gateway_says_why_it_sends_no_file(finished: Finished, monkeyp
     assert [(await get(finished, path)).status_code for path in ("rounds.csv", "photos")] == [503, 503]
 
 
-async def get(finished: Finished, path: str, token: str = TOKEN) -> httpx.Response:
-    async with httpx.AsyncClient(trust_env=False, timeout=WAIT_MS / 1000) as http:
+async def get(finished: Finished, path: str, token: str = TOKEN) -> httpx2.Response:
+    async with httpx2.AsyncClient(trust_env=False, timeout=WAIT_MS / 1000) as http:
         return await http.get(f"{finished.url}/runs/shop/{path}", headers={"Authorization": f"Bearer {token}"})

@@ -7,7 +7,7 @@ import json
 from collections.abc import AsyncIterator
 from pathlib import Path
 
-import httpx
+import httpx2
 import pytest
 import pytest_asyncio
 from playwright.async_api import Browser, Page, expect
@@ -189,7 +189,7 @@ async def test_only_an_administrator_gets_there_from_the_page_of_a_run(
         admin, record = new_token("admin", note="test")
         await system.bus.tokens.put(record)
 
-        async with httpx.AsyncClient(headers={"authorization": f"Bearer {TOKEN}"}) as trainer:
+        async with httpx2.AsyncClient(headers={"authorization": f"Bearer {TOKEN}"}) as trainer:
             for method, path in (("GET", "labels"), ("POST", "labels"), ("GET", f"labels/{'0' * 16}")):
                 assert (await trainer.request(method, f"{url}/runs/shop/{path}")).status_code == 403
         await page.goto(f"{url}/#/runs/shop?token={admin}")

@@ -11,7 +11,7 @@ import random
 import signal
 from collections import Counter
 
-import httpx
+import httpx2
 import numpy as np
 import pytest
 from websockets.exceptions import WebSocketException
@@ -28,7 +28,7 @@ pytestmark = pytest.mark.chaos
 PLACES, AT_ONCE = 5, 12
 STEP = 0.25
 """The L2 norm of each update. It is below `max_update_norm`, so the aggregator does not clip."""
-UNREACHABLE = (OSError, EOFError, WebSocketException, httpx.HTTPError)
+UNREACHABLE = (OSError, EOFError, WebSocketException, httpx2.HTTPError)
 
 
 class Crowd:
@@ -43,7 +43,7 @@ class Crowd:
         self._numbers, self._axes = itertools.count(), itertools.count()
 
     async def is_admitted(self) -> bool:
-        with contextlib.suppress(httpx.HTTPStatusError):
+        with contextlib.suppress(httpx2.HTTPStatusError):
             return bool(await Visitor(self.url, self.token, "reader").get("/runs"))
         return False
 

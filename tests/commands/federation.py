@@ -8,7 +8,7 @@ import re
 from dataclasses import dataclass, field
 from pathlib import Path
 
-import httpx
+import httpx2
 import numpy as np
 import pandas as pd
 
@@ -104,9 +104,9 @@ class Federation:
     async def start(self, run: str, *options: str) -> str:
         return await self.shell.run("run", "start", "--name", run, "--sites", "all", "--start-round", *options)
 
-    def http(self, token: str = "") -> httpx.AsyncClient:
+    def http(self, token: str = "") -> httpx2.AsyncClient:
         headers = {"Authorization": f"Bearer {token or self._admin}"}
-        return httpx.AsyncClient(base_url=self.url, headers=headers, timeout=120, trust_env=False)
+        return httpx2.AsyncClient(base_url=self.url, headers=headers, timeout=120, trust_env=False)
 
     async def until(self, run: str, kind: type = RunFinished, *, token: str = "", **fields: object) -> list:
         """Return the run's events up to the first one of this class with these values."""

@@ -8,7 +8,7 @@ import shutil
 from functools import partial
 from pathlib import Path
 
-import httpx
+import httpx2
 import pytest
 
 from fedbus.bus.broker.cluster import ROUTE_PORT, free_ports
@@ -83,10 +83,10 @@ async def test_a_run_behind_the_balancer_completes_although_one_of_two_gateways_
             f"fedbus.agents.{role}", **login(role), **(own if role == "gateway" else {})
         )
 
-    async with httpx.AsyncClient(headers={"Authorization": f"Bearer {TOKEN}"}, timeout=10) as http:
+    async with httpx2.AsyncClient(headers={"Authorization": f"Bearer {TOKEN}"}, timeout=10) as http:
 
         async def says(url: str, text: str) -> bool:
-            with contextlib.suppress(httpx.TransportError):
+            with contextlib.suppress(httpx2.TransportError):
                 answer = await http.get(url)
                 return answer.status_code == 200 and text in answer.text
             return False

@@ -11,7 +11,7 @@ import ssl
 import sys
 from pathlib import Path
 
-import httpx
+import httpx2
 import pytest
 
 from fedbus.bus.broker.cluster import free_ports
@@ -99,7 +99,7 @@ async def test_a_proxy_of_the_page_forwards_a_round_its_events_and_an_upload(she
     )
     await client.says("connected to")
     tls, login = ssl.create_default_context(cafile=authority), {"Authorization": f"Bearer {token}"}
-    async with httpx.AsyncClient(base_url=url, verify=tls, headers=login, timeout=90, trust_env=False) as http:
+    async with httpx2.AsyncClient(base_url=url, verify=tls, headers=login, timeout=90, trust_env=False) as http:
         await shell.run("run", "start", "--name", "shop", "--users", "2", "--images", "2", "--rounds", "1", "--go")
         async with (
             http.stream("GET", "/runs/shop/events") as feed,

@@ -7,7 +7,7 @@ import json
 import re
 from collections.abc import AsyncIterator
 
-import httpx
+import httpx2
 import pytest
 
 from fedbus.agents.core.schemas.events import ModelPublished, RunStarted, UpdateSubmitted, UserEvaluated
@@ -109,7 +109,7 @@ async def until_refused(federation: Federation, token: str) -> None:
     await wait_for(is_refused, within_s=30)
 
 
-async def check_nothing_foreign_opens(http: httpx.AsyncClient, events: list) -> None:
+async def check_nothing_foreign_opens(http: httpx2.AsyncClient, events: list) -> None:
     sums = next(it.sums for it in only(UserEvaluated, events) if it.sums)
     objects = (only(ModelPublished, events)[-1].model, only(UpdateSubmitted, events)[0].update, sums)
     for path in ("/runs/heart/events", "/research/runs/heart/status", *map(path_of, objects)):
@@ -122,7 +122,7 @@ async def check_nothing_foreign_opens(http: httpx.AsyncClient, events: list) -> 
         assert (await http.post(f"/research/runs/heart/{path}", json={})).status_code == 404
 
 
-async def check_no_run_names_a_foreign_object(http: httpx.AsyncClient, own: RunStarted, events: list) -> None:
+async def check_no_run_names_a_foreign_object(http: httpx2.AsyncClient, own: RunStarted, events: list) -> None:
     foreign = only(ModelPublished, events)[-1].model
     objects = MemoryObjects()
     for ref in (own.dataset, own.artifacts, own.base_model):

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 from urllib.parse import urlsplit
 
-import httpx
+import httpx2
 import pytest
 from playwright.async_api import expect
 
@@ -76,7 +76,7 @@ async def test_demo_dashboard_python_and_files_train_the_same_model(
         system.start_clients(ClientMix(native=1))
         address = urlsplit(bus.dashboard)
         headers = {"Authorization": f"Bearer {address.fragment.partition('token=')[2]}"}
-        async with httpx.AsyncClient(base_url=f"http://{address.netloc}", headers=headers, timeout=60) as dashboard:
+        async with httpx2.AsyncClient(base_url=f"http://{address.netloc}", headers=headers, timeout=60) as dashboard:
             archive = tmp_path / shutil.make_archive("photos", "zip", ".", "photos")
             path = await upload(dashboard, archive.name, archive.read_bytes())
             entry = await prepared(dashboard, path, model="tiny/vit", labeller="model:tiny/teacher")

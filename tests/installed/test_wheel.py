@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from importlib.metadata import Distribution
 from pathlib import Path
 
-import httpx
+import httpx2
 import pytest
 
 from tests.conftest import SMALL_RUN, BuiltOnce, wait_for
@@ -84,7 +84,7 @@ async def test_an_installed_fedbus_serves_the_dashboard(environment: Path, folde
     try:
         said = folder / ".fedbus" / "gateway.url"
         url = await wait_for(lambda: said.exists() and said.read_text().strip(), within_s=60)
-        async with httpx.AsyncClient(timeout=10) as client:
+        async with httpx2.AsyncClient(timeout=10) as client:
             page, script = await client.get(f"{url}/"), await client.get(f"{url}/client.js")
             for encoding in ("gzip", "identity"):
                 binary = await client.get(f"{url}/{ENGINE.name}", headers={"Accept-Encoding": encoding})

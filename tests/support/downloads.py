@@ -5,7 +5,7 @@ Small updates that arrive together are stored in one object, so the digest of an
 
 from __future__ import annotations
 
-import httpx
+import httpx2
 
 from fedbus.bus.interface import part_of
 from fedbus.bus.schemas.values import Ref
@@ -16,7 +16,7 @@ def path_of(ref: Ref) -> str:
     return f"/objects/{ref.object_sha256}"
 
 
-async def download(http: httpx.AsyncClient, ref: Ref) -> bytes:
+async def download(http: httpx2.AsyncClient, ref: Ref) -> bytes:
     """Return the reference's bytes, checked against its digest."""
     answer = await http.get(path_of(ref))
     content = part_of(answer.raise_for_status().content, ref)

@@ -8,7 +8,7 @@ import hashlib
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 
-import httpx
+import httpx2
 import numpy as np
 from websockets.asyncio.client import ClientConnection, connect
 
@@ -49,7 +49,7 @@ class Visitor:
 
     async def get(self, path: str) -> bytes:
         # Loading the certificates of a default client would take most of a visit's time.
-        async with httpx.AsyncClient(base_url=self.url, trust_env=False, verify=False, timeout=120) as http:
+        async with httpx2.AsyncClient(base_url=self.url, trust_env=False, verify=False, timeout=120) as http:
             return (await http.get(path, headers={"Authorization": f"Bearer {self.token}"})).raise_for_status().content
 
     async def model(self, run: str) -> SharedModel:

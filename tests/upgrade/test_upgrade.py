@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
-import httpx
+import httpx2
 import nats
 import pytest
 
@@ -157,7 +157,7 @@ async def go_on(user: User, left: Left, server: LabelServer) -> None:
     await user.up(left.gateway.rpartition(":")[2])
     known = json.loads((user.shell.folder / ".fedbus" / "connection.json").read_text())
     assert known["passwords"].items() >= left.connection["passwords"].items()
-    async with httpx.AsyncClient(base_url=left.gateway) as http:
+    async with httpx2.AsyncClient(base_url=left.gateway) as http:
         for token in (left.connection["join_token"], left.token):
             assert (await http.get("/runs", headers={"Authorization": f"Bearer {token}"})).status_code == 200
     broker = await nats.connect(known["nats_url"], user="cli", password=left.connection["passwords"]["cli"])

@@ -14,7 +14,7 @@ from fedbus.agents.tools.system.fork_server import PRELOADED
 from tests.support import shared_sessions
 
 COMMANDS = import_module("fedbus.agents.tools.cli").__name__
-IMPORTED_LATE = ("anyio._backends._asyncio", "httpcore", "fedbus.agents.helper.service", "pandas")
+IMPORTED_LATE = ("anyio._backends._asyncio", "httpcore2", "fedbus.agents.helper.service", "pandas")
 """Modules that many commands and agents import only when they need them."""
 
 

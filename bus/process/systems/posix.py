@@ -222,7 +222,7 @@ def system_tls_context() -> SSLContext:
     has_authorities = is_chosen or paths.cafile or paths.capath
     if platform.system() == "Darwin" and not has_authorities:
         # python.org's Python trusts nobody until its "Install Certificates.command" has linked certifi's list.
-        import httpx
+        import certifi
 
-        return httpx.create_ssl_context(trust_env=False)
+        return ssl.create_default_context(cafile=certifi.where())
     return ssl.create_default_context()

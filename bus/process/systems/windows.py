@@ -299,10 +299,10 @@ def shell_line(words: Iterable[str]) -> str:
 
 
 def system_tls_context() -> ssl.SSLContext:
-    """Also trust the public authorities that httpx knows. Windows lists many only after a browser has needed them."""
+    """Also trust the public authorities of certifi. Windows lists many only after a browser has needed them."""
     # Imported here, because every command loads this module.
-    import httpx
+    import certifi
 
-    context = httpx.create_ssl_context(trust_env=False)
+    context = ssl.create_default_context(cafile=certifi.where())
     context.load_default_certs()
     return context

@@ -16,7 +16,7 @@ from dataclasses import replace
 from http import HTTPStatus
 from typing import Any, TypeVar
 
-import httpx
+import httpx2
 from pydantic import BaseModel, ValidationError
 
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, RunStarted
@@ -146,7 +146,7 @@ class GatewayBus:
 
     unreadable: tuple[int, ...] = ()
 
-    def __init__(self, http: httpx.AsyncClient) -> None:
+    def __init__(self, http: httpx2.AsyncClient) -> None:
         self._requests = _Requests(http)
         self._events = defaultdict[str, dict[int, Stored]](dict)
         """The events that were read, by run and sequence."""

@@ -15,7 +15,7 @@ import json
 from collections.abc import Callable, Mapping
 from http import HTTPStatus
 
-import httpx
+import httpx2
 from pydantic import BaseModel
 
 from fedbus.agents.client.handshake import Socket
@@ -47,7 +47,7 @@ class SiteGateway(GatewayConnection):
         write_entry: adds an entry to the log of the site's messages.
     """
 
-    def __init__(self, http: httpx.AsyncClient, write_entry: Callable[[Mapping[str, object]], None]) -> None:
+    def __init__(self, http: httpx2.AsyncClient, write_entry: Callable[[Mapping[str, object]], None]) -> None:
         super().__init__(http)
         self._write_entry = write_entry
         self._posting = asyncio.Lock()

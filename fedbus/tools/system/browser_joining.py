@@ -11,7 +11,7 @@ import time
 from pathlib import Path
 from urllib.parse import urlsplit
 
-import httpx
+import httpx2
 import psutil
 
 from fedbus.agents.client.settings import ClientSettings
@@ -89,5 +89,5 @@ async def _responds(gateway: str) -> bool:
     try:
         async with http_client(Address(gateway, authority=ClientSettings().ca)) as http:
             return (await http.get("/readyz")).is_success
-    except (httpx.HTTPError, FedbusError):
+    except (httpx2.HTTPError, FedbusError):
         return False

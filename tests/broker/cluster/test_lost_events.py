@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
-import httpx
+import httpx2
 import pytest
 
 from fedbus.agents.core.schemas.events import ImagesLabelled, RoundStarted, RunFinished, RunStarted, TaskAssigned
@@ -109,7 +109,7 @@ async def test_a_lost_start_is_named_by_watch_and_by_the_gateway(tmp_path: Path)
     async with embedded_server(store) as server, Bus.connect(server.settings, name="test", wait_s=10) as bus:
         watched, unknown = await asyncio.gather(command(server, "watch", "hurt"), command(server, "watch", "never"))
         settings = GatewaySettings(port=0, spool_dir=tmp_path / "spool", static_dir=tmp_path)
-        async with running_gateway(bus, settings, with_dashboard) as url, httpx.AsyncClient(base_url=url) as http:
+        async with running_gateway(bus, settings, with_dashboard) as url, httpx2.AsyncClient(base_url=url) as http:
 
             async def is_reported() -> bool:
                 answer = await http.get("/readyz")

@@ -11,7 +11,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
-import httpx
+import httpx2
 import numpy as np
 import pytest_asyncio
 from websockets.asyncio.client import ClientConnection, connect
@@ -143,14 +143,14 @@ async def gateway(bus: Bus, tmp_path: Path) -> AsyncIterator[Gateway]:
 
 
 @pytest_asyncio.fixture
-async def http(gateway: Gateway) -> AsyncIterator[httpx.AsyncClient]:
+async def http(gateway: Gateway) -> AsyncIterator[httpx2.AsyncClient]:
     """Return an HTTP client once the gateway has read the stream."""
-    async with httpx.AsyncClient(base_url=gateway.url, timeout=DEADLINE_S) as client:
+    async with httpx2.AsyncClient(base_url=gateway.url, timeout=DEADLINE_S) as client:
         await readiness(client)
         yield client
 
 
-async def readiness(client: httpx.AsyncClient) -> None:
+async def readiness(client: httpx2.AsyncClient) -> None:
     """Wait until the gateway has read the stream."""
 
     async def ready() -> bool:
@@ -251,10 +251,10 @@ async def talking(
 
 
 @contextlib.asynccontextmanager
-async def reading(gateway: Gateway, token: str = "") -> AsyncIterator[httpx.AsyncClient]:
+async def reading(gateway: Gateway, token: str = "") -> AsyncIterator[httpx2.AsyncClient]:
     """Return an HTTP client with this token once the gateway has read the stream."""
     address = Address(gateway.url, token)
-    async with httpx.AsyncClient(base_url=gateway.url, headers=address.headers, timeout=DEADLINE_S) as client:
+    async with httpx2.AsyncClient(base_url=gateway.url, headers=address.headers, timeout=DEADLINE_S) as client:
         await readiness(client)
         yield client
 
@@ -284,10 +284,10 @@ async def refused(gateway: Gateway, token: str, name: str = "other") -> str:
 
 
 @contextlib.asynccontextmanager
-async def feed(http: httpx.AsyncClient, path: str, **headers: str) -> AsyncIterator[AsyncIterator[dict[str, str]]]:
+async def feed(http: httpx2.AsyncClient, path: str, **headers: str) -> AsyncIterator[AsyncIterator[dict[str, str]]]:
     """Yield the messages of an event feed as dictionaries of their fields."""
 
-    async def messages(answer: httpx.Response) -> AsyncIterator[dict[str, str]]:
+    async def messages(answer: httpx2.Response) -> AsyncIterator[dict[str, str]]:
         found: dict[str, str] = {}
         async for line in answer.aiter_lines():
             if not line:

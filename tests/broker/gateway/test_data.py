@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
-import httpx
+import httpx2
 import numpy as np
 import pytest
 import pytest_asyncio
@@ -48,7 +48,7 @@ async def gateway(bus: Bus, tmp_path: Path) -> AsyncIterator[Gateway]:
 
 
 @pytest_asyncio.fixture
-async def page(gateway: Gateway) -> AsyncIterator[httpx.AsyncClient]:
+async def page(gateway: Gateway) -> AsyncIterator[httpx2.AsyncClient]:
     """Return an HTTP client with the token of an administrator."""
     async with reading(gateway, await granted(gateway.bus, "admin")) as http:
         yield http
@@ -60,7 +60,7 @@ def heart(rows: int = 200) -> bytes:
     return "\n".join(("age,pressure,label", *lines)).encode()
 
 
-async def upload(page: httpx.AsyncClient, name: str, content: bytes) -> str:
+async def upload(page: httpx2.AsyncClient, name: str, content: bytes) -> str:
     answer = await page.post("/data", json={"name": name, "files": 1, "size": len(content)})
     assert answer.status_code == 201, answer.text
     line = json.dumps({"path": name, "offset": 0, "size": len(content)}).encode() + b"\n"
@@ -70,7 +70,7 @@ async def upload(page: httpx.AsyncClient, name: str, content: bytes) -> str:
     return path
 
 
-async def prepared(page: httpx.AsyncClient, path: str, **options: object) -> dict[str, Any]:
+async def prepared(page: httpx2.AsyncClient, path: str, **options: object) -> dict[str, Any]:
     """Prepare an upload and return its state when that is over."""
     state = (await page.post(f"{path}/prepare", json={"options": options})).json()
     pause_s = 0.1
@@ -83,7 +83,7 @@ async def prepared(page: httpx.AsyncClient, path: str, **options: object) -> dic
     return dict(state)
 
 
-async def test_a_table_is_uploaded_and_prepared(page: httpx.AsyncClient) -> None:
+async def test_a_table_is_uploaded_and_prepared(page: httpx2.AsyncClient) -> None:
     path = await upload(page, "heart.csv", heart())
     state = await prepared(page, path)
     # The data are shown even if there is no model for them.
@@ -102,7 +102,7 @@ async def test_a_table_is_uploaded_and_prepared(page: httpx.AsyncClient) -> None
     assert "[data_unknown]" in (await page.get(path)).text
 
 
-async def test_an_upload_that_crashes_its_reader_is_refused_with_the_cause(page: httpx.AsyncClient) -> None:
+async def test_an_upload_that_crashes_its_reader_is_refused_with_the_cause(page: httpx2.AsyncClient) -> None:
     problem = (await prepared(page, await upload(page, "keys.pkl", DEEP_KEY)))["problem"]
     assert problem["code"] == "table_unusable"
     assert problem["message"].startswith("cannot read keys.pkl as pickle: its reader crashed")
@@ -120,7 +120,7 @@ def photos(first: int = 0) -> bytes:
     return archive.getvalue()
 
 
-async def test_a_run_trains_on_uploaded_images(gateway: Gateway, page: httpx.AsyncClient, tmp_path: Path) -> None:
+async def test_a_run_trains_on_uploaded_images(gateway: Gateway, page: httpx2.AsyncClient, tmp_path: Path) -> None:
     path = await upload(page, "photos.zip", photos())
     id = path.removeprefix("/data/")
     state = await prepared(page, path)
@@ -145,7 +145,7 @@ async def test_a_run_trains_on_uploaded_images(gateway: Gateway, page: httpx.Asy
     assert (started.event.data.users, started.event.data.config.labelling.error_rate) == (12, 0)
 
 
-async def test_only_administrators_upload_and_no_other_site_does(gateway: Gateway, page: httpx.AsyncClient) -> None:
+async def test_only_administrators_upload_and_no_other_site_does(gateway: Gateway, page: httpx2.AsyncClient) -> None:
     path = await upload(page, "heart.csv", b"x")
     async with reading(gateway, await granted(gateway.bus, "train")) as other:
         assert (await other.get("/data")).status_code == 403
@@ -167,7 +167,7 @@ async def test_a_gateway_that_cannot_store_files_says_so(bus: Bus, tmp_path: Pat
         assert "[uploads_unavailable]" in refused.text
 
 
-async def test_a_new_preparation_replaces_the_running_one(page: httpx.AsyncClient) -> None:
+async def test_a_new_preparation_replaces_the_running_one(page: httpx2.AsyncClient) -> None:
     path = await upload(page, "heart.csv", heart())
     for label in ("nothing", "neither"):
         await page.post(f"{path}/prepare", json={"options": {"label": label}})

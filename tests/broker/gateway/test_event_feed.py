@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 
-import httpx
+import httpx2
 import pytest
 
 from fedbus.agents.core.schemas.events import Progress, RoundStarted
@@ -13,7 +13,9 @@ from tests.broker.gateway.conftest import Gateway, feed
 from tests.conftest import wait_for
 
 
-async def test_a_feed_starts_with_the_first_event_and_continues_live(gateway: Gateway, http: httpx.AsyncClient) -> None:
+async def test_a_feed_starts_with_the_first_event_and_continues_live(
+    gateway: Gateway, http: httpx2.AsyncClient
+) -> None:
     async with feed(http, "/runs/shop/events") as messages:
         first = await anext(messages)
         assert json.loads(first["data"])["type"] == "fedbus.run.started"
@@ -25,7 +27,7 @@ async def test_a_feed_starts_with_the_first_event_and_continues_live(gateway: Ga
 
 @pytest.mark.parametrize("how", ["header", "query"])
 async def test_a_feed_resumes_after_the_last_event_that_was_received(
-    gateway: Gateway, http: httpx.AsyncClient, how: str
+    gateway: Gateway, http: httpx2.AsyncClient, how: str
 ) -> None:
     for number in (1, 2, 3):
         await gateway.bus.publish(RoundStarted(run="shop", round=number))
@@ -39,7 +41,7 @@ async def test_a_feed_resumes_after_the_last_event_that_was_received(
         assert json.loads((await anext(messages))["data"])["data"]["round"] == 2
 
 
-async def test_a_feed_contains_live_progress(gateway: Gateway, http: httpx.AsyncClient) -> None:
+async def test_a_feed_contains_live_progress(gateway: Gateway, http: httpx2.AsyncClient) -> None:
     progress = Progress(run="shop", round=1, user="u0", client="c", phase="train", images_seen=3)
     async with feed(http, "/runs/shop/events") as messages:
         while (await anext(messages)).get("event") != "caught-up":
@@ -57,12 +59,12 @@ async def test_a_feed_contains_live_progress(gateway: Gateway, http: httpx.Async
     assert json.loads(message["data"])["user"] == "u0"
 
 
-async def test_an_invalid_run_name_or_sequence_is_refused(http: httpx.AsyncClient) -> None:
+async def test_an_invalid_run_name_or_sequence_is_refused(http: httpx2.AsyncClient) -> None:
     assert (await http.get("/runs/no%20run/events")).status_code in (400, 404)
     assert (await http.get("/runs/shop/events?since=minus")).status_code == 400
 
 
-async def test_a_feed_waits_for_a_run_that_does_not_exist_yet(gateway: Gateway, http: httpx.AsyncClient) -> None:
+async def test_a_feed_waits_for_a_run_that_does_not_exist_yet(gateway: Gateway, http: httpx2.AsyncClient) -> None:
     async with feed(http, "/runs/later/events") as messages:
         assert (await anext(messages))["event"] == "caught-up"
         await gateway.bus.publish(gateway.started.model_copy(update={"run": "later"}))
@@ -70,7 +72,7 @@ async def test_a_feed_waits_for_a_run_that_does_not_exist_yet(gateway: Gateway, 
 
 
 async def test_a_reader_that_does_not_wait_gets_an_error_for_an_unknown_run(
-    gateway: Gateway, http: httpx.AsyncClient
+    gateway: Gateway, http: httpx2.AsyncClient
 ) -> None:
     answer = await http.get("/runs/unknown/events?wait=0")
     assert (answer.status_code, answer.text) == (404, "there is no run unknown [run_unknown]\n")

@@ -8,7 +8,7 @@ import time
 from pathlib import Path
 from typing import cast
 
-import httpx
+import httpx2
 import pytest
 
 from fedbus.agents.client.objects import ClientObjects
@@ -144,13 +144,13 @@ async def test_over_tls_a_client_trains_and_trusts_only_its_authority(
             assert len(await objects.get(gateway.base)) == gateway.base.size
         finally:
             await objects.close()
-        async with httpx.AsyncClient(base_url=gateway.url, verify=address.tls() or True) as trusting:
+        async with httpx2.AsyncClient(base_url=gateway.url, verify=address.tls() or True) as trusting:
             assert (await trusting.get("/healthz")).status_code == 200
-        async with httpx.AsyncClient(base_url=gateway.url) as distrusting:
-            with pytest.raises(httpx.ConnectError, match="CERTIFICATE_VERIFY_FAILED"):
+        async with httpx2.AsyncClient(base_url=gateway.url) as distrusting:
+            with pytest.raises(httpx2.ConnectError, match="CERTIFICATE_VERIFY_FAILED"):
                 await distrusting.get("/healthz")
-        async with httpx.AsyncClient(base_url=gateway.url.replace("https", "http")) as plain:
-            with pytest.raises(httpx.HTTPError):
+        async with httpx2.AsyncClient(base_url=gateway.url.replace("https", "http")) as plain:
+            with pytest.raises(httpx2.HTTPError):
                 await plain.get("/healthz")
     with pytest.raises(AuthorityUnusableError, match=r"nowhere\.pem"):
         Address("https://127.0.0.1:1", "", tmp_path / "nowhere.pem").tls()
@@ -194,7 +194,7 @@ async def test_the_hsts_header_is_sent_only_if_the_operator_sets_it_and_with_tls
     files = {"tls_cert": authority / "cert.pem", "tls_key": authority / "key.pem"} if tls else {}
     async with serving(bus, tmp_path, join_token=JOIN, hsts_s=hsts_s, **files) as gateway:
         verify = Address(gateway.url, JOIN, authority / "ca.pem").tls() or True
-        async with httpx.AsyncClient(base_url=gateway.url, verify=verify) as http:
+        async with httpx2.AsyncClient(base_url=gateway.url, verify=verify) as http:
             assert (await http.get("/healthz")).headers.get("strict-transport-security") == header
 
 

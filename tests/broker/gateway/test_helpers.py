@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path
 
-import httpx
+import httpx2
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
@@ -123,7 +123,7 @@ async def test_a_helpers_token_allows_only_its_own_part(bus: Bus, tmp_path: Path
         with pytest.raises(HelperRefusedError, match="403: this token belongs to the helper north"):
             await helper.Gateway(http, "own").send(joined(gateway, "own"))
         for other in others:
-            http.headers = httpx.Headers(Address(gateway.url, other).headers)
+            http.headers = httpx2.Headers(Address(gateway.url, other).headers)
             with pytest.raises(HelperRefusedError, match=r"403: .* but help is required"):
                 await helper.Gateway(http, "own").send(joined(gateway, "own"))
 

@@ -8,7 +8,7 @@ import re
 import socket
 from pathlib import Path
 
-import httpx
+import httpx2
 import numpy as np
 import pytest
 from websockets.asyncio.client import connect
@@ -42,7 +42,7 @@ from tests.support.downloads import download
 DATA = bytes(range(256)) * 5_000
 
 
-async def test_an_object_is_served_with_its_digest_as_etag(gateway: Gateway, http: httpx.AsyncClient) -> None:
+async def test_an_object_is_served_with_its_digest_as_etag(gateway: Gateway, http: httpx2.AsyncClient) -> None:
     ref = await gateway.bus.objects.put(DATA)
     answer = await http.get(f"/objects/{ref.sha256}")
     assert (answer.status_code, answer.content) == (200, DATA)
@@ -54,7 +54,7 @@ async def test_an_object_is_served_with_its_digest_as_etag(gateway: Gateway, htt
     assert (head.headers["content-length"], head.content) == (str(len(DATA)), b"")
 
 
-async def test_parts_are_served_within_their_shared_object(gateway: Gateway, http: httpx.AsyncClient) -> None:
+async def test_parts_are_served_within_their_shared_object(gateway: Gateway, http: httpx2.AsyncClient) -> None:
     contents = [b"first update", b"second update"]
     digests = [hashlib.sha256(content).hexdigest() for content in contents]
     first, second = await gateway.bus.objects.put_parts(contents, digests=digests)
@@ -73,7 +73,7 @@ async def test_parts_are_served_within_their_shared_object(gateway: Gateway, htt
         (f"bytes=5-{len(DATA) + 100}", 5, len(DATA)),
     ],
 )
-async def test_a_range_is_served(gateway: Gateway, http: httpx.AsyncClient, header: str, first: int, end: int) -> None:
+async def test_a_range_is_served(gateway: Gateway, http: httpx2.AsyncClient, header: str, first: int, end: int) -> None:
     ref = await gateway.bus.objects.put(DATA)
     answer = await http.get(f"/objects/{ref.sha256}", headers={"Range": header})
     assert answer.status_code == 206
@@ -85,7 +85,7 @@ async def test_a_range_is_served(gateway: Gateway, http: httpx.AsyncClient, head
     "wrong", [{"deleted": True}, {"size": 7}, {"nuid": "nowhere"}, {"headers": {"media-type": ["\n"]}}]
 )
 async def test_an_object_is_served_although_a_later_entry_describes_it_wrongly(
-    gateway: Gateway, http: httpx.AsyncClient, wrong: dict[str, object]
+    gateway: Gateway, http: httpx2.AsyncClient, wrong: dict[str, object]
 ) -> None:
     objects = gateway.bus.objects
     ref = await objects.put(DATA)
@@ -97,19 +97,19 @@ async def test_an_object_is_served_although_a_later_entry_describes_it_wrongly(
     assert (whole.status_code, whole.content) == (200, DATA)
 
 
-async def test_a_range_after_the_end_is_refused(gateway: Gateway, http: httpx.AsyncClient) -> None:
+async def test_a_range_after_the_end_is_refused(gateway: Gateway, http: httpx2.AsyncClient) -> None:
     ref = await gateway.bus.objects.put(DATA)
     answer = await http.get(f"/objects/{ref.sha256}", headers={"Range": f"bytes={len(DATA)}-"})
     assert answer.status_code == 416
 
 
 @pytest.mark.parametrize("name", ["0" * 64, "0" * 63, "..%2f..%2fetc%2fpasswd", "%2e%2e", "sha256-" + "0" * 64])
-async def test_invalid_object_names_are_not_found(http: httpx.AsyncClient, name: str) -> None:
+async def test_invalid_object_names_are_not_found(http: httpx2.AsyncClient, name: str) -> None:
     assert (await http.get(f"/objects/{name}")).status_code == 404
 
 
 async def test_held_out_images_true_labels_and_the_dataset_document_are_secret(
-    gateway: Gateway, http: httpx.AsyncClient
+    gateway: Gateway, http: httpx2.AsyncClient
 ) -> None:
     assert gateway.dataset.truth is not None
     secret = (gateway.started.dataset, gateway.dataset.held_out, gateway.dataset.truth)
@@ -129,7 +129,7 @@ async def test_finished_runs_are_listed_and_their_secret_objects_stay_secret_aft
         ref = await bus.objects.put(dataset.model_dump_json().encode())
         await bus.publish(run_started(config()).model_copy(update={"run": run, "dataset": ref}))
         await bus.publish(RunFinished(run=run, status="completed", rounds=1, final_model=shown))
-    async with serving(bus, tmp_path) as gateway, httpx.AsyncClient(base_url=gateway.url, timeout=30) as http:
+    async with serving(bus, tmp_path) as gateway, httpx2.AsyncClient(base_url=gateway.url, timeout=30) as http:
 
         async def status(digest: str) -> int:
             answers: list[int] = []
@@ -180,7 +180,7 @@ async def test_clients_can_read_how_a_runs_values_were_made_and_standardised(bus
 
 
 async def test_a_labelled_run_is_listed_as_waiting_until_its_first_round(
-    gateway: Gateway, http: httpx.AsyncClient
+    gateway: Gateway, http: httpx2.AsyncClient
 ) -> None:
     async def status() -> str:
         (listed,) = (await http.get("/runs")).json()
@@ -225,7 +225,7 @@ async def test_an_object_that_a_run_needs_is_served_although_another_run_declare
     if when == "before the gateway starts":
         await publish_greedy_runs()
     await start("honest", dataset)
-    async with serving(bus, tmp_path) as gateway, httpx.AsyncClient(base_url=gateway.url, timeout=30) as http:
+    async with serving(bus, tmp_path) as gateway, httpx2.AsyncClient(base_url=gateway.url, timeout=30) as http:
         await readiness(http)
         if when == "while it runs":
             await publish_greedy_runs()
@@ -239,7 +239,7 @@ async def test_an_object_that_a_run_needs_is_served_although_another_run_declare
         assert (await http.get(f"/objects/{hidden.sha256}")).status_code == 404
 
 
-async def test_no_client_can_read_held_out_images_or_true_labels(gateway: Gateway, http: httpx.AsyncClient) -> None:
+async def test_no_client_can_read_held_out_images_or_true_labels(gateway: Gateway, http: httpx2.AsyncClient) -> None:
     assert gateway.dataset.truth is not None
     shard = gateway.dataset.users[0].shard
     for secret in (gateway.dataset.held_out, gateway.dataset.truth):
@@ -248,7 +248,7 @@ async def test_no_client_can_read_held_out_images_or_true_labels(gateway: Gatewa
 
 
 @pytest.mark.parametrize("path", ["/", "/runs", "/objects/" + "0" * 64, "/healthz"])
-async def test_every_response_has_the_security_headers(http: httpx.AsyncClient, path: str) -> None:
+async def test_every_response_has_the_security_headers(http: httpx2.AsyncClient, path: str) -> None:
     headers = (await http.get(path)).headers
     assert "script-src 'self'" in headers["content-security-policy"]
     assert headers["x-content-type-options"] == "nosniff"
@@ -257,17 +257,17 @@ async def test_every_response_has_the_security_headers(http: httpx.AsyncClient, 
 
 
 async def test_cross_origin_isolation_can_be_disabled(bus: Bus, tmp_path: Path) -> None:
-    async with serving(bus, tmp_path, isolation=False) as gateway, httpx.AsyncClient() as http:
+    async with serving(bus, tmp_path, isolation=False) as gateway, httpx2.AsyncClient() as http:
         assert "cross-origin-opener-policy" not in (await http.get(f"{gateway.url}/healthz")).headers
 
 
-async def test_a_missing_dashboard_is_explained(http: httpx.AsyncClient) -> None:
+async def test_a_missing_dashboard_is_explained(http: httpx2.AsyncClient) -> None:
     answer = await http.get("/")
     assert answer.status_code == 503
     assert "npm run build" in answer.text
 
 
-async def test_health_and_metrics(gateway: Gateway, http: httpx.AsyncClient) -> None:
+async def test_health_and_metrics(gateway: Gateway, http: httpx2.AsyncClient) -> None:
     assert (await http.get("/healthz")).text == "ok\n"
     await gateway.assign("u0")
     async with talking(gateway) as talk:
@@ -332,7 +332,7 @@ MAX_RESPONSE = 400
 
 
 async def test_only_the_gateways_own_host_names_are_served(bus: Bus, tmp_path: Path) -> None:
-    async with serving(bus, tmp_path, hosts=("fl.example",)) as gateway, httpx.AsyncClient() as http:
+    async with serving(bus, tmp_path, hosts=("fl.example",)) as gateway, httpx2.AsyncClient() as http:
         for host in OWN:
             assert (await http.get(f"{gateway.url}/healthz", headers={"Host": host})).status_code == 200
         for host in FOREIGN:
@@ -350,7 +350,7 @@ async def test_only_the_gateways_own_host_names_are_served(bus: Bus, tmp_path: P
 
 
 async def test_every_host_name_is_served_while_clients_need_a_token(bus: Bus, tmp_path: Path) -> None:
-    async with serving(bus, tmp_path, join_token="secret") as gateway, httpx.AsyncClient() as http:
+    async with serving(bus, tmp_path, join_token="secret") as gateway, httpx2.AsyncClient() as http:
         behind_proxy = {"Host": "fedbus.example.org"}
         assert (await http.get(f"{gateway.url}/healthz", headers=behind_proxy)).status_code == 200
         assert (await http.get(f"{gateway.url}/runs", headers=behind_proxy)).status_code == 401
@@ -359,7 +359,7 @@ async def test_every_host_name_is_served_while_clients_need_a_token(bus: Bus, tm
 
 
 @pytest.mark.parametrize("path", ["/", "/runs", "/runs/shop/events", "/clients", "/metrics", "/healthz", "/nowhere"])
-async def test_other_methods_are_refused(http: httpx.AsyncClient, path: str) -> None:
+async def test_other_methods_are_refused(http: httpx2.AsyncClient, path: str) -> None:
     for method in (*(() if path == "/runs" else ("POST",)), "PUT", "DELETE", "PATCH", "OPTIONS", "TRACE", "BREW"):
         answer = await http.request(method, path)
         allowed = "GET, HEAD, POST" if path == "/runs" else "GET, HEAD"
@@ -368,7 +368,7 @@ async def test_other_methods_are_refused(http: httpx.AsyncClient, path: str) -> 
     assert (head.status_code < 500 or path == "/", head.content) == (True, b"")
 
 
-async def test_the_pages_of_the_manual_are_served_and_no_other_files(http: httpx.AsyncClient) -> None:
+async def test_the_pages_of_the_manual_are_served_and_no_other_files(http: httpx2.AsyncClient) -> None:
     page = await http.get("/docs/operate/deployment.md")
     assert page.text.startswith("# Deploy")
     assert (await http.get("/docs/deployment.md")).text == page.text

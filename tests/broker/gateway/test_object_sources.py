@@ -7,7 +7,7 @@ import os
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
-import httpx
+import httpx2
 import pytest
 import pytest_asyncio
 
@@ -40,7 +40,7 @@ async def gateway(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Gat
         Bus.connect(server.settings, name="test", wait_s=10) as bus,
         serving(bus, folder) as running,
     ):
-        async with httpx.AsyncClient(base_url=running.url) as http:
+        async with httpx2.AsyncClient(base_url=running.url) as http:
             await readiness(http)
         yield running
 

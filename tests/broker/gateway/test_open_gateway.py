@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import httpx
+import httpx2
 import pytest
 from websockets.exceptions import InvalidStatus
 
@@ -13,7 +13,9 @@ from tests.conftest import wait_for
 CANCEL = "/runs/shop/cancel"
 
 
-async def test_forwarded_requests_are_refused_until_there_is_a_token(gateway: Gateway, http: httpx.AsyncClient) -> None:
+async def test_forwarded_requests_are_refused_until_there_is_a_token(
+    gateway: Gateway, http: httpx2.AsyncClient
+) -> None:
     for name in ("Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-IP"):
         refused = await http.get("/runs", headers={name: "127.0.0.2"})
         assert (refused.status_code, refused.text.split()[-1]) == (401, "[token]")
@@ -29,7 +31,7 @@ async def test_forwarded_requests_are_refused_until_there_is_a_token(gateway: Ga
     await wait_for(is_served)
 
 
-async def test_only_its_own_pages_can_write(gateway: Gateway, http: httpx.AsyncClient) -> None:
+async def test_only_its_own_pages_can_write(gateway: Gateway, http: httpx2.AsyncClient) -> None:
     for origin in ("https://shop.example", "http://127.0.0.1:1", "null"):
         refused = await http.post(CANCEL, json={"reason": "foreign"}, headers={"Origin": origin})
         assert (refused.status_code, refused.text.split()[-1]) == (403, "[origin_refused]")

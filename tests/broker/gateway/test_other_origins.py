@@ -11,7 +11,7 @@ import tarfile
 from pathlib import Path
 from unittest.mock import patch
 
-import httpx
+import httpx2
 import pytest
 from websockets.exceptions import InvalidStatus
 
@@ -124,7 +124,7 @@ async def test_every_page_can_load_the_package_without_a_token(bus: Bus, tmp_pat
     build_in(tmp_path)
     async with (
         serving(bus, tmp_path, join_token="secret") as gateway,
-        httpx.AsyncClient(base_url=gateway.url, headers=FROM_ELSEWHERE) as http,
+        httpx2.AsyncClient(base_url=gateway.url, headers=FROM_ELSEWHERE) as http,
     ):
         about, script = await http.get("/client.json"), await http.get("/client.js")
         info = ClientInfo(**about.json())

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, get_args
 
-import httpx
+import httpx2
 import pytest
 from starlette.responses import PlainTextResponse
 from starlette.routing import Route
@@ -123,11 +123,11 @@ class World:
         return next(holder for holder in self.holders if holder.column == column)
 
     @contextlib.asynccontextmanager
-    async def gateway(self, routing: Any = with_dashboard) -> AsyncIterator[httpx.AsyncClient]:
-        limits = httpx.Limits(max_connections=None)
+    async def gateway(self, routing: Any = with_dashboard) -> AsyncIterator[httpx2.AsyncClient]:
+        limits = httpx2.Limits(max_connections=None)
         async with (
             running_gateway(self.bus, self.settings, routing) as url,
-            httpx.AsyncClient(base_url=url, timeout=DEADLINE_S, limits=limits) as http,
+            httpx2.AsyncClient(base_url=url, timeout=DEADLINE_S, limits=limits) as http,
         ):
             await readiness(http)
             yield http
@@ -180,7 +180,7 @@ def test_every_token_path_event_and_object_has_a_rule() -> None:
     assert {name.split()[-1] for name in KIND_OF if "/" in name} <= paths
 
 
-async def answer(http: httpx.AsyncClient, request: str, headers: dict[str, str], run: str = "") -> tuple[int, str]:
+async def answer(http: httpx2.AsyncClient, request: str, headers: dict[str, str], run: str = "") -> tuple[int, str]:
     """Return the status and the text of a response. A POST has no body, so it changes nothing."""
     method, path = request.split()
     path = re.sub(r"\{.*?\}", "1", path.replace("{run}", run).replace("{helper}", "north"))
@@ -201,7 +201,7 @@ async def test_paths(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
                 await check_path(http, world, request, holder)
 
 
-async def check_path(http: httpx.AsyncClient, world: World, request: str, holder: Holder) -> None:
+async def check_path(http: httpx2.AsyncClient, world: World, request: str, holder: Holder) -> None:
     may = holder.may(kind_of_request(request))
     if "{run}" not in request:
         status, text = await answer(http, request, holder.headers)
@@ -228,7 +228,7 @@ async def check_path(http: httpx.AsyncClient, world: World, request: str, holder
             assert await answer(http, request, holder.headers, run.name) == unknown, (request, holder, run.name)
 
 
-async def before_start(http: httpx.AsyncClient, world: World, request: str) -> tuple[int, str]:
+async def before_start(http: httpx2.AsyncClient, world: World, request: str) -> tuple[int, str]:
     """Return what a token gets for its own run if that has not begun. The token has the role for all its paths."""
     return await answer(http, request, world.holder("train").headers, UNKNOWN)
 
@@ -278,7 +278,7 @@ async def test_feeds(world: World) -> None:
     seen: dict[tuple[int, str], set[tuple[str, str | None]]] = {}
     caught_up = set()
 
-    async def read(reader: httpx.AsyncClient, number: int, run: str) -> None:
+    async def read(reader: httpx2.AsyncClient, number: int, run: str) -> None:
         holder = world.holders[number]
         got = seen[number, run] = set()
         async with reader.stream("GET", f"/runs/{run}/events?revision=2", headers=holder.headers) as response:
@@ -301,8 +301,8 @@ async def test_feeds(world: World) -> None:
                 await world.bus.publish_live(events.Progress(run=run.name, round=1, user=user, **step))
         return all(seen[key] >= wanted for key, wanted in expected.items())
 
-    limits = httpx.Limits(max_connections=None)
-    async with httpx.AsyncClient(timeout=None, limits=limits) as reader, asyncio.TaskGroup() as readers:  # noqa: SIM117
+    limits = httpx2.Limits(max_connections=None)
+    async with httpx2.AsyncClient(timeout=None, limits=limits) as reader, asyncio.TaskGroup() as readers:  # noqa: SIM117
         # The gateway's end also ends the feeds, so that nothing is still under way in the comparison.
         async with world.gateway() as http:
             reader.base_url = http.base_url
@@ -328,7 +328,7 @@ def kind_of_object(path: str, run: FullRun) -> str:
     return "administration" if path in UNLISTED_OBJECTS else KIND_OF[path]
 
 
-async def check_objects(http: httpx.AsyncClient, world: World) -> None:
+async def check_objects(http: httpx2.AsyncClient, world: World) -> None:
     missing = await http.get(f"/objects/{'0' * 64}", headers=world.holder("admin").headers)
 
     async def check(holder: Holder) -> None:

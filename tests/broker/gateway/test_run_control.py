@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
-import httpx
+import httpx2
 import pytest
 import pytest_asyncio
 
@@ -37,7 +37,7 @@ async def gateway(bus: Bus, tmp_path: Path) -> AsyncIterator[Gateway]:
 
 
 @pytest_asyncio.fixture
-async def page(gateway: Gateway) -> AsyncIterator[httpx.AsyncClient]:
+async def page(gateway: Gateway) -> AsyncIterator[httpx2.AsyncClient]:
     """Return an HTTP client with the token of an administrator."""
     async with reading(gateway, await granted(gateway.bus, "admin")) as http:
         yield http
@@ -48,14 +48,14 @@ async def newest(bus: Bus, run: str, kind: type[Any]) -> Any:
     return found and found.event.data
 
 
-async def test_a_form_has_the_notices_of_a_protected_run_and_refuses_a_hopeless_one(page: httpx.AsyncClient) -> None:
+async def test_a_form_has_the_notices_of_a_protected_run_and_refuses_a_hopeless_one(page: httpx2.AsyncClient) -> None:
     checked = (await page.post("/runs/check", json={"settings": {"protection.epsilon": "8"}})).json()
     assert any(each["is_warning"] and "operator can unmask" in each["text"] for each in checked["notices"])
     refused = await page.post("/runs", json={"settings": {"protection.epsilon": "0.1"}})
     assert (refused.status_code, "unlikely to learn" in refused.text) == (400, True)
 
 
-async def test_a_form_starts_a_run_and_its_first_round(gateway: Gateway, page: httpx.AsyncClient) -> None:
+async def test_a_form_starts_a_run_and_its_first_round(gateway: Gateway, page: httpx2.AsyncClient) -> None:
     names = [field["name"] for field in (await page.get("/runs/new")).json()["fields"]]
     assert names == [field.name for field in fields()]
     settings = {"users": "2", "images_per_user": "3", "rounds": "1", "strategy": "median"}
@@ -103,7 +103,7 @@ async def test_a_form_starts_a_run_and_its_first_round(gateway: Gateway, page: h
     ],
 )
 async def test_problems_of_a_form_are_reported_by_field(
-    page: httpx.AsyncClient, settings: dict[str, str], field: str, text: str
+    page: httpx2.AsyncClient, settings: dict[str, str], field: str, text: str
 ) -> None:
     checked = (await page.post("/runs/check", json={"settings": settings})).json()
     assert text in checked["problems"][field]
@@ -111,7 +111,7 @@ async def test_problems_of_a_form_are_reported_by_field(
 
 
 async def test_the_next_round_can_be_requested_while_one_is_open_and_a_run_can_be_cancelled(
-    gateway: Gateway, page: httpx.AsyncClient
+    gateway: Gateway, page: httpx2.AsyncClient
 ) -> None:
     early = await page.post("/runs/shop/rounds", json={"round": 2})
     assert (early.status_code, "[round_refused]" in early.text) == (400, True)
@@ -131,7 +131,7 @@ async def test_the_next_round_can_be_requested_while_one_is_open_and_a_run_can_b
     assert (await page.post("/runs/unknown/cancel", json={})).status_code == 404
 
 
-async def test_only_administrators_manage_runs_and_only_with_json(gateway: Gateway, page: httpx.AsyncClient) -> None:
+async def test_only_administrators_manage_runs_and_only_with_json(gateway: Gateway, page: httpx2.AsyncClient) -> None:
     async with reading(gateway, await granted(gateway.bus, "train")) as other:
         assert (await other.post("/runs/shop/cancel", json={})).status_code == 403
         assert (await other.get("/me")).json()["role"] == "train"
@@ -167,7 +167,7 @@ async def test_the_gateway_publishes_as_the_operator_only_if_it_has_the_login(tm
                 }
                 async with (
                     running_gateway(bus, GatewaySettings.model_validate(settings), with_dashboard) as url,
-                    httpx.AsyncClient(base_url=url, headers={"Authorization": f"Bearer {token}"}, timeout=20) as http,
+                    httpx2.AsyncClient(base_url=url, headers={"Authorization": f"Bearer {token}"}, timeout=20) as http,
                 ):
                     assert (await http.get("/me")).json()["steers"] is (password is not None)
                     answer = await http.post(f"/runs/{RUN}/end", json={})
@@ -184,7 +184,7 @@ def test_an_invitation_has_an_address_that_other_devices_can_reach() -> None:
             reachable(address, host)
 
 
-async def test_an_invitation_allows_only_training(gateway: Gateway, page: httpx.AsyncClient) -> None:
+async def test_an_invitation_allows_only_training(gateway: Gateway, page: httpx2.AsyncClient) -> None:
     refused = await page.post("/invitations", json={"address": gateway.url + "/"})
     assert "--host" in refused.text
     invitation = (await page.post("/invitations", json={"address": "https://fed.example/"})).json()

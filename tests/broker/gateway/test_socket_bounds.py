@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-import httpx
+import httpx2
 import pytest
 
 from fedbus.agents.core.client_protocol.messages import Ping
@@ -140,7 +140,7 @@ async def test_a_connection_is_closed_if_its_peer_does_not_read(
     caplog.set_level(logging.DEBUG, "fedbus.agents.gateway.transport.connection_limits")
     async with serving(bus, tmp_path, stall_s=0.5) as gateway:
         big = await bus.objects.put(os.urandom(BIG))
-        async with httpx.AsyncClient(base_url=gateway.url) as http:
+        async with httpx2.AsyncClient(base_url=gateway.url) as http:
             await readiness(http)
         with silent(gateway, 1) as (reader,):
             reader.sendall(f"GET /objects/{big.sha256} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())

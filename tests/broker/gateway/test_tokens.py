@@ -9,7 +9,7 @@ import re
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-import httpx
+import httpx2
 import pytest
 from typer.testing import CliRunner
 
@@ -135,7 +135,7 @@ async def test_revoking_a_token_aborts_its_downloads(bus: Bus, tmp_path: Path) -
 
             await wait_for(ended)
             # Only data that was already in the socket buffers arrives.
-            with pytest.raises(httpx.TransportError):
+            with pytest.raises(httpx2.TransportError):
                 async for _ in blocks:
                     pass
         assert await refused(gateway, token) == "token"

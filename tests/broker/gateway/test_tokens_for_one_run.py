@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-import httpx
+import httpx2
 import pytest
 import pytest_asyncio
 from pydantic import ValidationError
@@ -76,7 +76,7 @@ async def start_blog(shop: Gateway) -> Blog:
     return Blog(replace(shop, run="blog", started=started, base=base), manifest, graph)
 
 
-async def statuses(http: httpx.AsyncClient, *refs: Ref) -> list[int]:
+async def statuses(http: httpx2.AsyncClient, *refs: Ref) -> list[int]:
     return [(await http.head(path_of(ref))).status_code for ref in refs]
 
 

@@ -7,7 +7,7 @@ import contextlib
 import json
 from pathlib import Path
 
-import httpx
+import httpx2
 import numpy as np
 import pytest
 import pytest_asyncio
@@ -124,7 +124,7 @@ class Shop:
         return token
 
     async def status(self, token: str, path: str, body: dict | None = None) -> int:
-        async with httpx.AsyncClient(base_url=self.site.url, trust_env=False, verify=False, timeout=60) as http:
+        async with httpx2.AsyncClient(base_url=self.site.url, trust_env=False, verify=False, timeout=60) as http:
             method = "GET" if body is None else "POST"
             return (
                 await http.request(method, path, json=body, headers={"Authorization": f"Bearer {token}"})

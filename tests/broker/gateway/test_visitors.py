@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass, replace
 
-import httpx
+import httpx2
 import numpy as np
 import pytest
 import pytest_asyncio
@@ -135,7 +135,7 @@ async def test_a_school_fills_a_round_and_a_run_without_scores_completes(site):
     finished = await site.event(RunFinished)
     model = await site.model_when(lambda model: not model.is_open)
     assert (finished.status, model.weights, model.round, model.places) == ("completed", finished.final_model, 1, None)
-    with pytest.raises(httpx.HTTPStatusError, match="403"):
+    with pytest.raises(httpx2.HTTPStatusError, match="403"):
         await site.visitor("a").model("another")
 
 

@@ -13,7 +13,7 @@ import fedbus.events
 from fedbus.bus.schemas.payload import payloads
 from tests.conftest import SMALL_RUN
 
-HEAVY = {"numpy", "nats", "pydantic", "onnx", "onnxruntime", "pandas", "polars", "torch", "uvicorn", "httpx"}
+HEAVY = {"numpy", "nats", "pydantic", "onnx", "onnxruntime", "pandas", "polars", "torch", "uvicorn", "httpx2"}
 
 
 def imported(code: str) -> set[str]:

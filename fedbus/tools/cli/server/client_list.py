@@ -15,7 +15,7 @@ from datetime import UTC, datetime, timedelta
 from http import HTTPStatus
 from typing import Annotated
 
-import httpx
+import httpx2
 import typer
 
 from fedbus.agents.client.handshake import GatewayRefusedError
@@ -89,7 +89,7 @@ async def ask_for_clients(gateway: InstanceInfo, token: str, *, is_fresh: bool) 
                 response = await http.get(
                     f"{gateway.gateway_url}/clients", headers={"Authorization": f"Bearer {token}"}
                 )
-            except httpx.HTTPError as error:
+            except httpx2.HTTPError as error:
                 if problem := certificate_problem(error):
                     raise GatewayUnreachableError(f"no gateway at {gateway.gateway_url}: {problem}") from None
                 raise GatewayUnreachableError(

@@ -16,7 +16,7 @@ from functools import partial
 from pathlib import Path
 from typing import Annotated
 
-import httpx
+import httpx2
 import typer
 import websockets
 
@@ -226,8 +226,8 @@ async def _until_moved(target: InstanceInfo, find: Callable[[], InstanceInfo]) -
                 # A proxy answers with an error status while its gateway is away.
                 response = await http.get(f"{url}/healthz")
                 if response.is_error:
-                    raise httpx.HTTPError(f"HTTP {response.status_code}")
-            except httpx.HTTPError as error:
+                    raise httpx2.HTTPError(f"HTTP {response.status_code}")
+            except httpx2.HTTPError as error:
                 if is_connected:
                     errors.print(
                         f"lost the gateway at {url}: {why_unreachable(error)}; the clients keep trying", soft_wrap=True

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Annotated
 from urllib.parse import urlsplit
 
-import httpx
+import httpx2
 import typer
 
 from fedbus.agents.client.settings import ClientSettings
@@ -76,8 +76,8 @@ def address_of(target: InstanceInfo) -> Address:
     return Address(target.gateway_url, target.join_token, ClientSettings().ca)
 
 
-def http_client(gateway: Address, timeout_s: float) -> httpx.AsyncClient:
+def http_client(gateway: Address, timeout_s: float) -> httpx2.AsyncClient:
     """Return an HTTP client that trusts the gateway's certificate authority. It uses no proxy for a local gateway."""
-    return httpx.AsyncClient(
+    return httpx2.AsyncClient(
         timeout=timeout_s, verify=gateway.http_tls(), proxy=proxy_for(gateway.url), trust_env=False
     )

@@ -6,7 +6,7 @@ import asyncio
 import os
 from urllib.parse import quote
 
-import httpx
+import httpx2
 
 from fedbus.agents.client.settings import ClientSettings
 from fedbus.agents.core.client_protocol.site_wheel_info import SITE_WHEEL_PATH, SiteWheelInfo
@@ -71,7 +71,7 @@ async def _offered_wheel() -> SiteWheelInfo | None:
     try:
         async with asyncio.timeout(REPLY_S), http_client(Address(url, authority=ClientSettings().ca)) as http:
             return SiteWheelInfo.model_validate_json(await GatewayConnection(http).get(SITE_WHEEL_PATH, {}))
-    except (FedbusError, TimeoutError, ValueError, httpx.InvalidURL):
+    except (FedbusError, TimeoutError, ValueError, httpx2.InvalidURL):
         return None
 
 

@@ -8,7 +8,7 @@ import shutil
 from collections.abc import AsyncIterator
 from pathlib import Path
 
-import httpx
+import httpx2
 import pytest
 
 from fedbus.agents.core.schemas.events import HelperJoined, MasksSummed, ModelPublished, RunFinished, SealsChecked
@@ -36,7 +36,7 @@ class Operator:
 
     async def visit(self) -> bool:
         """Let a new helper read the events so far, and send what is due. Return whether it is done with the run."""
-        async with httpx.AsyncClient(base_url="http://gateway", transport=httpx.MockTransport(self._respond)) as http:
+        async with httpx2.AsyncClient(base_url="http://gateway", transport=httpx2.MockTransport(self._respond)) as http:
             try:
                 await follow_run(Gateway(http, "north"), HelperFolder(self.path, "north"), RUN, lambda *_: os.urandom)
             except GatewayUnreachableError:
@@ -50,7 +50,7 @@ class Operator:
         self.run.submit(map(self.run.trained, self.run.tasks(number)))
         await self.visit()
 
-    def _respond(self, request: httpx.Request) -> httpx.Response:
+    def _respond(self, request: httpx2.Request) -> httpx2.Response:
         kind = request.url.path.rpartition("/")[2]
         if kind == "events":
             events = enumerate([self.start, *(stored.event for stored in self.run.stream.events)], 0)
@@ -63,19 +63,19 @@ class Operator:
             return streamed(b"published\n")
         self.sums.append(request.content)
         if self.loses_sums:
-            raise httpx.ReadError("lost")
+            raise httpx2.ReadError("lost")
         total = self.run.memory.add(request.content, DEFAULT_TYPE)
         self.run.add(MasksSummed.model_validate({**request.url.params, "helper": "north", "sum": total}))
         return streamed(b"published\n")
 
 
-def streamed(body: bytes, *, times: int = 1) -> httpx.Response:
+def streamed(body: bytes, *, times: int = 1) -> httpx2.Response:
     async def blocks() -> AsyncIterator[bytes]:
         for _ in range(times):
             for at in range(0, len(body), 1_000):
                 yield body[at : at + 1_000]
 
-    return httpx.Response(200, content=blocks())
+    return httpx2.Response(200, content=blocks())
 
 
 @pytest.fixture
@@ -169,14 +169,14 @@ async def test_a_run_with_too_many_events_is_given_up(
     ids=["endless", "path"],
 )
 async def test_a_malformed_list_of_runs_is_refused(body: bytes, times: int, problem: str) -> None:
-    transport = httpx.MockTransport(lambda _: streamed(body, times=times))
-    async with httpx.AsyncClient(base_url="http://gateway", transport=transport) as http:
+    transport = httpx2.MockTransport(lambda _: streamed(body, times=times))
+    async with httpx2.AsyncClient(base_url="http://gateway", transport=transport) as http:
         with pytest.raises(GatewayUnreachableError, match=problem):
             await Gateway(http, "north").runs(None)
 
 
 async def test_an_endless_event_is_refused() -> None:
-    transport = httpx.MockTransport(lambda _: streamed(b"x" * MAX_EVENT_BYTES, times=10**9))
-    async with httpx.AsyncClient(base_url="http://gateway", transport=transport) as http:
+    transport = httpx2.MockTransport(lambda _: streamed(b"x" * MAX_EVENT_BYTES, times=10**9))
+    async with httpx2.AsyncClient(base_url="http://gateway", transport=transport) as http:
         with pytest.raises(GatewayUnreachableError, match=r"event.*more than"):
             await anext(Gateway(http, "north").events(RUN))

@@ -7,7 +7,7 @@ import json
 import logging
 from collections.abc import AsyncIterator, Callable
 
-import httpx
+import httpx2
 import pytest
 
 from fedbus.agents.core.client_protocol.grants import AccessRefusedError
@@ -29,15 +29,15 @@ JOINED = UserJoined(run="heart", user="bern")
 FINISHED = RunFinished(run="heart", status="completed", rounds=1)
 
 
-def response(status: int, body: bytes, media_type: str = "text/plain") -> httpx.Response:
+def response(status: int, body: bytes, media_type: str = "text/plain") -> httpx2.Response:
     async def blocks() -> AsyncIterator[bytes]:
         yield body
 
-    return httpx.Response(status, content=blocks(), headers={"Content-Type": media_type, "Location": "/login"})
+    return httpx2.Response(status, content=blocks(), headers={"Content-Type": media_type, "Location": "/login"})
 
 
-def site_gateway(respond: Callable[[httpx.Request], httpx.Response]) -> SiteGateway:
-    http = httpx.AsyncClient(base_url="http://gateway", transport=httpx.MockTransport(respond))
+def site_gateway(respond: Callable[[httpx2.Request], httpx2.Response]) -> SiteGateway:
+    http = httpx2.AsyncClient(base_url="http://gateway", transport=httpx2.MockTransport(respond))
     return SiteGateway(http, [].append)
 
 
@@ -45,7 +45,7 @@ def event_json(data: Payload) -> dict:
     return json.loads(new_event(data, source="test").to_json())
 
 
-def feed_of(events: list[dict]) -> httpx.Response:
+def feed_of(events: list[dict]) -> httpx2.Response:
     lines = [f"id: {sequence}\ndata: {json.dumps(event)}\n\n" for sequence, event in enumerate(events, 1)]
     return response(200, "".join([*lines, "event: caught-up\ndata: 0\n\n"]).encode(), "text/event-stream")
 
@@ -78,7 +78,7 @@ async def test_the_refusals_of_the_gateway_are_recognised_however_long_they_are(
 async def test_a_site_waits_for_a_change_of_a_list_that_has_later_fields() -> None:
     body, known = b'{"site":"bern","runs":["heart"],"revision":7,"later":1}', []
 
-    def respond(request: httpx.Request) -> httpx.Response:
+    def respond(request: httpx2.Request) -> httpx2.Response:
         known.append(request.url.params.get("known"))
         return response(200, body, "application/json")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 
-import httpx
+import httpx2
 import pytest
 import websockets
 
@@ -116,7 +116,7 @@ async def test_both_libraries_obey_the_systems_exceptions_and_explain_a_login(
         with pytest.raises((OSError, websockets.WebSocketException)) as of_socket:
             await check_reachable(gateway)
         async with http_client(gateway) as http:
-            with pytest.raises(httpx.HTTPError) as of_http:
+            with pytest.raises(httpx2.HTTPError) as of_http:
                 await http.get("/")
     assert asked_as_proxy == [not is_exception] * 2
     if not is_exception:

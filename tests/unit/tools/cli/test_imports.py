@@ -13,7 +13,7 @@ from typer.testing import CliRunner
 
 from fedbus.tools.cli.main import COMMANDS, RUN_COMMANDS, app
 
-HEAVY = {"PIL", "httpx", "matplotlib", "numpy", "onnx", "onnxruntime", "openai", "rapidfuzz", "starlette", "torch"}
+HEAVY = {"PIL", "httpx2", "matplotlib", "numpy", "onnx", "onnxruntime", "openai", "rapidfuzz", "starlette", "torch"}
 HEAVY |= {"transformers", "uvicorn", "watchfiles"}
 WATCHED = """
 import sys

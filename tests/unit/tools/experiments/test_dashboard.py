@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
-import httpx
+import httpx2
 import pytest
 from starlette.testclient import TestClient
 
@@ -60,6 +60,6 @@ def test_the_server_runs_in_a_process_of_its_own_on_every_system(
     (tmp_path / "sweep.json").write_text("{}")
     monkeypatch.setattr(dashboard, "VIEWER", tmp_path / "viewer.html")
     monkeypatch.setattr("fedbus.tools.experiments.subprocesses.START_METHOD", method)
-    with dashboard.dashboard_of(tmp_path) as url, httpx.Client(base_url=url, timeout=60, trust_env=False) as client:
+    with dashboard.dashboard_of(tmp_path) as url, httpx2.Client(base_url=url, timeout=60, trust_env=False) as client:
         assert "fedbus-sweep" in client.get("/").text
         assert client.get("/sweep.json").text == "{}"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import io
 from pathlib import Path
 
-import httpx
+import httpx2
 import numpy as np
 import pytest
 from PIL import Image
@@ -25,8 +25,8 @@ AS_IN_THE_RUN = (32, 32)
 
 
 async def shown_size(labels: LabelList, photo: LabelledPhoto, query: str = "") -> tuple[int, int]:
-    transport = httpx.ASGITransport(application(labels, "secret"))
-    async with httpx.AsyncClient(transport=transport, base_url="http://127.0.0.1:1") as client:
+    transport = httpx2.ASGITransport(application(labels, "secret"))
+    async with httpx2.AsyncClient(transport=transport, base_url="http://127.0.0.1:1") as client:
         path = f"/labels/{photo_id(photo.pixels)}{query}"
         response = await client.get(path, headers={"authorization": "Bearer secret"})
     return Image.open(io.BytesIO(response.content)).size

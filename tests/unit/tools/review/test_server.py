@@ -6,7 +6,7 @@ import io
 from collections.abc import AsyncIterator
 from pathlib import Path
 
-import httpx
+import httpx2
 import pytest
 from PIL import Image
 from typer.testing import CliRunner
@@ -26,14 +26,14 @@ CORRECTION = {"photo": FIRST, "label": "leek"}
 
 
 @pytest.fixture
-async def client() -> AsyncIterator[httpx.AsyncClient]:
-    transport = httpx.ASGITransport(application(await listed(PHOTOS), "secret"))
+async def client() -> AsyncIterator[httpx2.AsyncClient]:
+    transport = httpx2.ASGITransport(application(await listed(PHOTOS), "secret"))
     headers = {"authorization": "Bearer secret"}
-    async with httpx.AsyncClient(transport=transport, base_url="http://127.0.0.1:1", headers=headers) as opened:
+    async with httpx2.AsyncClient(transport=transport, base_url="http://127.0.0.1:1", headers=headers) as opened:
         yield opened
 
 
-async def corrections(client: httpx.AsyncClient) -> list[str | None]:
+async def corrections(client: httpx2.AsyncClient) -> list[str | None]:
     return [photo.correction for photo in Review.model_validate((await client.get("/labels")).json()).photos]
 
 
@@ -46,14 +46,14 @@ async def corrections(client: httpx.AsyncClient) -> list[str | None]:
         ("host", "shop.example", 400),
     ],
 )
-async def test_strangers_are_refused(client: httpx.AsyncClient, header: str, value: str, status: int) -> None:
+async def test_strangers_are_refused(client: httpx2.AsyncClient, header: str, value: str, status: int) -> None:
     for method, path in (("GET", "/labels"), ("GET", f"/labels/{FIRST}"), ("POST", "/labels")):
         response = await client.request(method, path, json={"corrections": [CORRECTION]}, headers={header: value})
         assert response.status_code == status
     assert await corrections(client) == [None, None, None]
 
 
-async def test_a_request_is_saved_whole_or_not_at_all(client: httpx.AsyncClient) -> None:
+async def test_a_request_is_saved_whole_or_not_at_all(client: httpx2.AsyncClient) -> None:
     for refused in ([CORRECTION, {"photo": "0" * 16, "label": "leek"}], [CORRECTION] * (MAX_CORRECTIONS + 1)):
         assert (await client.post("/labels", json={"corrections": refused})).status_code == 400
     assert await corrections(client) == [None, None, None]
@@ -63,7 +63,7 @@ async def test_a_request_is_saved_whole_or_not_at_all(client: httpx.AsyncClient)
     assert Image.open(io.BytesIO((await client.get(f"/labels/{FIRST}")).content)).size == (32, 32)
 
 
-async def test_a_mistake_in_the_file_does_not_stop_the_page(client: httpx.AsyncClient) -> None:
+async def test_a_mistake_in_the_file_does_not_stop_the_page(client: httpx2.AsyncClient) -> None:
     path = LabelList.of_folder(NAME).path
     path.write_text(path.read_text().replace(",pear,", ",aple,", 1))
     saved = await client.post("/labels", json={"corrections": [CORRECTION]})
@@ -73,7 +73,7 @@ async def test_a_mistake_in_the_file_does_not_stop_the_page(client: httpx.AsyncC
 
 
 async def test_a_list_that_is_too_long_names_its_file(
-    client: httpx.AsyncClient, monkeypatch: pytest.MonkeyPatch
+    client: httpx2.AsyncClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(routes, "MAX_PHOTOS", len(PHOTOS))
     assert (await client.get("/labels")).status_code == 200

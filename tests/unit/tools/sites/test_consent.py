@@ -4,7 +4,7 @@ from dataclasses import replace
 from pathlib import Path
 from unittest.mock import AsyncMock
 
-import httpx
+import httpx2
 import pytest
 
 from fedbus.agents.core.client_protocol.absence import Attendance
@@ -142,12 +142,12 @@ async def test_a_refusal_stops_a_repeated_message_and_the_next_frame_of_an_updat
     consent = asked(run)
     approve("heart")
 
-    def refuse_during_outage(request: httpx.Request) -> httpx.Response:
+    def refuse_during_outage(request: httpx2.Request) -> httpx2.Response:
         assert not consent.lacking
         refuse("heart")
-        raise httpx.ConnectError("away")
+        raise httpx2.ConnectError("away")
 
-    async with httpx.AsyncClient(transport=httpx.MockTransport(refuse_during_outage), base_url="http://mock") as http:
+    async with httpx2.AsyncClient(transport=httpx2.MockTransport(refuse_during_outage), base_url="http://mock") as http:
         gateway = SiteGateway(http, [].append)
         with pytest.raises(PausedError):
             await gateway.send(UserJoined(run="heart", user="lyon", examples=7), consent.check)

@@ -7,7 +7,7 @@ import stat
 from dataclasses import replace
 from pathlib import Path
 
-import httpx
+import httpx2
 import numpy as np
 import pytest
 
@@ -180,9 +180,9 @@ async def test_a_released_gateway_gets_a_score_that_follows_from_the_sums_it_can
     with taking_part(study("def train(p, t): return p, None, {'epsilon': 2}"), skip_alone=True) as site:
         train(site, 1)
         message = evaluate(site, 1).message
-    listed = httpx.ByteStream(b'{"site": "oslo", "runs": []}')
-    released = httpx.MockTransport(lambda request: httpx.Response(200, stream=listed))
-    async with httpx.AsyncClient(transport=released, base_url="http://127.0.0.1") as http:
+    listed = httpx2.ByteStream(b'{"site": "oslo", "runs": []}')
+    released = httpx2.MockTransport(lambda request: httpx2.Response(200, stream=listed))
+    async with httpx2.AsyncClient(transport=released, base_url="http://127.0.0.1") as http:
         gateway = SiteGateway(http, [].append)
         assert "epsilon" in gateway.readable(message)
         await gateway.site_runs()

@@ -8,7 +8,7 @@ import shlex
 import zipfile
 from pathlib import Path
 
-import httpx
+import httpx2
 import pytest
 from packaging.metadata import Metadata
 from packaging.requirements import Requirement
@@ -23,8 +23,8 @@ from fedbus.tools.cli.sites import invitation
 
 
 async def test_the_gateway_serves_the_wheel_that_it_names_and_no_other_version() -> None:
-    transport = httpx.ASGITransport(Starlette(routes=SiteWheelPaths().routes()))
-    async with httpx.AsyncClient(transport=transport, base_url="http://gateway") as http:
+    transport = httpx2.ASGITransport(Starlette(routes=SiteWheelPaths().routes()))
+    async with httpx2.AsyncClient(transport=transport, base_url="http://gateway") as http:
         info = (await http.get("/fedbus-site.json")).json()
         wheel = await http.get(info["file"])
         earlier = await http.get("/fedbus_site-0.9-py3-none-any.whl")
@@ -68,8 +68,8 @@ def test_data_in_a_checkout_stay_private_and_changed_code_gets_another_version(
 async def test_an_invitation_names_the_wheel_of_the_gateway_or_warns(
     status: int, file: str, is_taken: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys
 ) -> None:
-    gateway = httpx.ASGITransport(JSONResponse({"file": file, "sha256": "a" * 64, "later": 1}, status))
-    monkeypatch.setattr(invitation, "http_client", lambda at: httpx.AsyncClient(transport=gateway, base_url=at.url))
+    gateway = httpx2.ASGITransport(JSONResponse({"file": file, "sha256": "a" * 64, "later": 1}, status))
+    monkeypatch.setattr(invitation, "http_client", lambda at: httpx2.AsyncClient(transport=gateway, base_url=at.url))
     monkeypatch.setenv("FEDBUS_GATEWAY_URL", "https://fl.example")
     monkeypatch.chdir(tmp_path)
     text = await invitation.install_instructions("https://fl.example")

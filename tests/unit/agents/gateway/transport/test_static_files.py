@@ -5,7 +5,7 @@ from __future__ import annotations
 import gzip
 from pathlib import Path
 
-import httpx
+import httpx2
 import pytest
 from starlette.applications import Starlette
 
@@ -18,9 +18,9 @@ BINARY = bytes(range(256)) * 1000
 async def test_a_binary_is_served_from_its_compressed_copy(tmp_path: Path, encoding: str) -> None:
     (tmp_path / "index.html").touch()
     (tmp_path / "engine.wasm.gz").write_bytes(gzip.compress(BINARY))
-    transport = httpx.ASGITransport(Starlette(routes=[dashboard_route(tmp_path)]))
+    transport = httpx2.ASGITransport(Starlette(routes=[dashboard_route(tmp_path)]))
     headers = {"Accept-Encoding": encoding}
-    async with httpx.AsyncClient(transport=transport, base_url="http://localhost", headers=headers) as http:
+    async with httpx2.AsyncClient(transport=transport, base_url="http://localhost", headers=headers) as http:
         binary = await http.get("/engine.wasm")
         assert binary.content == BINARY
         assert binary.headers["content-type"] == "application/wasm"
