@@ -26,11 +26,12 @@ from numpy.typing import NDArray
 from openai import AsyncOpenAI, Omit
 from tenacity import AsyncRetrying, RetryCallState, retry_if_exception
 
-from fedbus.agents.core.labels.errors import ApiRefusedError
+from fedbus.agents.core.labels.errors import ApiRefusedError, CostLimitError
 from fedbus.agents.labeller.api_errors import (
     MAX_RETRY_AFTER_S,
     forbids_retry,
     has_no_tls,
+    is_out_of_tokens,
     is_unconnected,
     kind_of,
     most_images,
@@ -38,13 +39,14 @@ from fedbus.agents.labeller.api_errors import (
 )
 from fedbus.agents.labeller.api_messages import Messages
 from fedbus.agents.labeller.command_context import CommandContext
-from fedbus.agents.labeller.completions import NoReply, Reply, read_reply
+from fedbus.agents.labeller.completions import NoReply, Reply, out_of_tokens, read_reply
 from fedbus.agents.labeller.context_check import ContextCheck
 from fedbus.agents.labeller.cost_budget import CostBudget, Hold
 from fedbus.agents.labeller.costs import Estimate, estimate, read_models
 from fedbus.agents.labeller.http_client import ReplyTooLongError, size_limited_client
 from fedbus.agents.labeller.prompt import Prompt
-from fedbus.agents.labeller.request_form import STORE, RequestForm
+from fedbus.agents.labeller.prompt_cache import CACHE_OPTIONS
+from fedbus.agents.labeller.request_form import RequestForm
 from fedbus.agents.labeller.settings import LabellerSettings, is_openai
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.tasks import background
@@ -117,6 +119,7 @@ class LabelApi:
             own=settings.request,
             reasoning_effort=self._facts.reasoning_effort,
             is_openai=is_openai(settings.base_url()),
+            cache_key=prompt.version if self._facts.needs_breakpoint(settings.base_url()) else None,
         )
         self._context = ContextCheck(prompt, self._count_tokens)
         self.requests = 0
@@ -164,13 +167,13 @@ class LabelApi:
 
     async def _check_context(self, image: NDArray[np.uint8], reply: Reply) -> None:
         """Raise ContextTooSmallError if the server has cut the request that got this reply."""
-        if not self._settings.server_sees_all and await self._context.was_cut(image, reply.prompt_tokens):
-            raise self._messages.cut_request(reply.prompt_tokens)
+        if not self._settings.server_sees_all and (cut := await self._context.cut_of(image, reply.prompt_tokens)):
+            raise self._messages.cut_request(cut)
 
     async def _count_tokens(self, prompt: Prompt, images: Sequence[NDArray[np.uint8]]) -> int:
         """Return the prompt tokens that the server reports for one image or none, or 0 if it refuses the request."""
         try:
-            reply = await self._attempts(prompt, images, self.form.parameters(prompt, 1))
+            reply = await self._attempts(prompt, images, self.form.for_counting(prompt))
         except openai.APIStatusError as error:
             log.warning("cannot check whether the label API reads whole requests: %s", self._messages.text(error))
             return 0
@@ -186,7 +189,9 @@ class LabelApi:
             retry=retry_if_exception(self._is_worth_retrying),
             reraise=True,
         )
-        messages = await asyncio.to_thread(prompt.messages, images, explain_json=self.form.explains_json)
+        messages = await asyncio.to_thread(
+            prompt.messages, images, explain_json=self.form.explains_json, has_breakpoint=CACHE_OPTIONS in parameters
+        )
         # Estimate the cost of a single request with all images, as if each had the size of the first.
         priced = images or [_ONE_PIXEL]
         expected = estimate(len(priced), priced[0], prompt, self._facts, len(priced))
@@ -222,9 +227,7 @@ class LabelApi:
                 cost = 0.0
                 raise self._stopped_by
             reply = await self._exchange(messages, parameters, expected.images)
-            # Not every server reports the tokens.
-            used = self._facts.cost(reply.prompt_tokens, reply.completion_tokens, cached=reply.cached_tokens)
-            cost = (used if reply.prompt_tokens else expected.cost) or 0.0
+            cost = self._cost_of(reply, expected, hold) or 0.0
             self._prompt_factor = max(self._prompt_factor, reply.prompt_tokens / expected.prompt_tokens)
             return reply
         except openai.APIError as error:
@@ -234,6 +237,15 @@ class LabelApi:
             raise
         finally:
             await self._budget.settle(hold, cost)
+
+    def _cost_of(self, reply: Reply, expected: Estimate, hold: Hold) -> float | None:
+        """Return the cost of a request, or None if the model's price is unknown."""
+        if not reply.prompt_tokens:
+            # Not every server reports the tokens, and no error does.
+            return hold.amount if reply.is_reasoning else expected.cost
+        return self._facts.cost(
+            reply.prompt_tokens, reply.completion_tokens, cached=reply.cached_tokens, written=reply.written_tokens
+        )
 
     async def _set_money_aside(
         self, parameters: Mapping[str, Any], expected: Estimate
@@ -266,6 +278,11 @@ class LabelApi:
             # This limits the whole request. The client's own timeout starts again with each byte that arrives.
             async with asyncio.timeout(self._settings.request_timeout_s):
                 raw = await create(model=self._model, messages=messages, extra_body=parameters)  # type: ignore[arg-type]
+        except openai.APIStatusError as error:
+            # A rate limit can also be one of tokens, but a higher token limit does not help there.
+            if isinstance(error, openai.RateLimitError) or not is_out_of_tokens(error.response.text):
+                raise
+            return out_of_tokens(self._messages.text(error))
         except ReplyTooLongError as error:
             raise NoReply(str(error)) from None
         except TimeoutError:
@@ -327,22 +344,52 @@ class LabelApi:
             return None
         # An error that names a parameter of the operator needs no probe.
         if kind == "request" and self.form.refused_own(error) is None:
-            # The message may not show whether the image is the reason. A request with a grey image does.
-            grey = np.full_like(images[0], _GREY)
-            grey_reply = await self._reply_about(grey, parameters)
-            if grey_reply is not None:
-                # The image was the cause, so undo ``try_fewer_images``.
+            # The message may not show the cause. Requests that differ in one respect do.
+            if reply := await self._probe_tokens(images[0], parameters) or await self._probe_image(
+                images[0], parameters
+            ):
+                # The number of images was not the cause, so undo ``try_fewer_images``.
                 self.form.restore_limit()
-                log.warning("the API refused an image, which gets no label: %s", self._messages.text(error))
-                return Reply(None, "refused", grey_reply.prompt_tokens, grey_reply.completion_tokens)
-            # Some servers refuse the parameter ``store``, which asks them not to keep the request, without naming it.
-            # If the grey image passes without it, leave it out from now on.
-            plain = {name: value for name, value in parameters.items() if name != STORE}
-            if STORE in parameters and await self._reply_about(grey, plain) and self.form.leave_out(STORE, parameters):
+                if reply.failure == "refused":
+                    log.warning("the API refused an image, which gets no label: %s", self._messages.text(error))
+                return reply
+            if await self._probe_optional(images[0], parameters):
                 self.form.restore_limit()
                 return None
         self._refusal = self._messages.refusal(error, kind, parameter=self.form.refused_own(error))
         raise self._refusal from None
+
+    async def _probe_tokens(self, image: NDArray[np.uint8], sent: Mapping[str, Any]) -> Reply | None:
+        """Return the reply about a refused image if the highest token limit gets one, and raise later limits."""
+        reply_tokens = self._prompt.most_reply_tokens(1)
+        generous = self.form.with_most_tokens(sent, reply_tokens)
+        if generous == sent:
+            return None
+        try:
+            reply = await self._reply_about(image, generous)
+        except CostLimitError:
+            # The money may well suffice for all other requests, which have lower limits.
+            return None
+        if reply is None:
+            return None
+        self.form.allow_more_tokens(sent, reply_tokens)
+        await self._check_context(image, reply)
+        return self._adapt(reply, 1, generous)
+
+    async def _probe_image(self, image: NDArray[np.uint8], sent: Mapping[str, Any]) -> Reply | None:
+        """Return the refusal of an image if the same request passes with a grey one."""
+        reply = await self._reply_about(np.full_like(image, _GREY), sent)
+        return reply and Reply(None, "refused", reply.prompt_tokens, reply.completion_tokens)
+
+    async def _probe_optional(self, image: NDArray[np.uint8], sent: Mapping[str, Any]) -> bool:
+        """Return whether a grey image passes without some optional parameters. If so, leave them out from now on."""
+        for names in self.form.optional_sets(sent):
+            plain = {name: value for name, value in sent.items() if name not in names}
+            if await self._reply_about(np.full_like(image, _GREY), plain):
+                for name in sorted(names):
+                    self.form.leave_out(name, sent)
+                return True
+        return False
 
     async def _reply_about(self, image: NDArray[np.uint8], parameters: Mapping[str, Any]) -> Reply | None:
         """Return the reply about one image, or None if the API refuses it."""

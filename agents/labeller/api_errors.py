@@ -17,6 +17,8 @@ from typing import Any, Literal
 import httpx2
 import openai
 
+from fedbus.agents.labeller.prompt_cache import BREAKPOINT, CACHE_OPTIONS
+
 Kind = Literal["temporary", "account", "model", "no_images", "size", "content", "request"]
 """Why a request failed.
 
@@ -27,7 +29,9 @@ an image. ``request``: anything else, such as a parameter that the server does n
 
 _TEMPORARY_STATUS = (408, 409, 429)
 _ACCOUNT_STATUS = (401, 402, 403)
-_ACCOUNT_CODES = ("insufficient_quota", "billing", "account_deactivated")
+_ACCOUNT_CODE = re.compile(
+    r"insufficient_quota|billing|account_deactivated|credit_balance_exhausted|\w+_(?:spend|usage)_limit_exceeded"
+)
 _CONTENT_CODES = ("content_filter", "content_policy_violation", "invalid_image", "image_parse_error", "data_inspection")
 _SIZE_CODES = ("context_length_exceeded", "exceed_context_size_error", "request_too_large")
 _NO_IMAGES = re.compile(
@@ -42,6 +46,10 @@ _SIZE = re.compile(
 )
 _SIZE_AT_LIMIT = re.compile(r"request (?:is )?too large|must be reduced", re.IGNORECASE)
 """Pattern for status 429, where "too many tokens" can also be a rate limit that only asks to wait."""
+_OUT_OF_TOKENS = re.compile(
+    r"\bmax[_ ](?:completion[_ ]|output[_ ])?tokens\b[\w ]{0,30} reached|output limit was reached|higher max_\w*tokens",
+    re.IGNORECASE,
+)
 _DAILY = re.compile(r"\bper day\b|\bdaily\b|\b[RT]PD\b", re.IGNORECASE)
 _MOST_IMAGES = re.compile(r"at most (\d+) image", re.IGNORECASE)
 _FORMAT_WORDS = ("response_format", "response format", "json_schema", "json_object", "structured output")
@@ -60,7 +68,7 @@ def kind_of(error: openai.APIStatusError) -> Kind:
     codes = _codes(error)
     text = words_of(error)
     status = error.status_code
-    if any(code.startswith(_ACCOUNT_CODES) for code in codes):
+    if any(_ACCOUNT_CODE.match(code) for code in codes):
         return "account"
     if _NO_IMAGES.search(text):
         return "no_images"
@@ -75,6 +83,14 @@ def kind_of(error: openai.APIStatusError) -> Kind:
     if status == 404:
         return "model"
     return "content" if any(code.startswith(_CONTENT_CODES) for code in codes) else "request"
+
+
+def is_out_of_tokens(body: str) -> bool:
+    """Return whether the body of an error says that the model used up the request's token limit.
+
+    Most servers report that with a truncated reply. OpenAI and Groq can send an error instead.
+    """
+    return _OUT_OF_TOKENS.search(body) is not None
 
 
 def words_of(error: openai.APIStatusError) -> str:
@@ -115,6 +131,9 @@ def refused_parameter(error: openai.APIStatusError, sent: Iterable[str]) -> str 
         if root in names:
             return root
     text = words_of(error).lower()
+    # The breakpoint is a part of the messages, but is sent only with this parameter.
+    if CACHE_OPTIONS in names and BREAKPOINT in f"{param} {text}":
+        return CACHE_OPTIONS
     for name in sorted(names):
         if re.search(rf"\b{re.escape(name)}\b", text):
             return name

@@ -17,7 +17,7 @@ from fedbus.agents.core.labels.errors import ApiAddressError, ApiRefusedError, A
 from fedbus.agents.labeller.api_errors import MAX_RETRY_AFTER_S, Kind, is_daily, is_unconnected, wanted_wait_s, words_of
 from fedbus.agents.labeller.command_context import CommandContext
 from fedbus.agents.labeller.completions import NoReply, is_web_page
-from fedbus.agents.labeller.context_check import needed_context
+from fedbus.agents.labeller.context_check import Cut, needed_context
 from fedbus.agents.labeller.costs import shutdown_notice
 from fedbus.agents.labeller.prompt import Prompt
 from fedbus.agents.labeller.settings import LabellerSettings
@@ -102,11 +102,11 @@ class Messages:
                 hint = f"add the path to OPENAI_BASE_URL, on most servers /v1, or check the model's name ({model})"
         return ApiRefusedError(f"the label API refuses: {self.text(error)}", hint=hint)
 
-    def cut_request(self, reported_tokens: int) -> ContextTooSmallError:
-        """Return the error for a server that has cut a request to this number of tokens."""
-        context = needed_context(self._prompt, too_small=reported_tokens)
+    def cut_request(self, cut: Cut) -> ContextTooSmallError:
+        """Return the error for a server that has cut a request."""
+        context = needed_context(self._prompt, too_small=cut.sent)
         return ContextTooSmallError(
-            f"the label API read only {reported_tokens} tokens of a request, so the model did not see the image and "
+            f"the label API read only {cut.read} tokens of a request, so the model did not see the image and "
             "all classes; its answer is not used",
             hint=f"give the server a context of {context} tokens or more (OLLAMA_CONTEXT_LENGTH={context} ollama "
             "serve), or use fewer classes",

@@ -32,10 +32,19 @@ CREATE TABLE IF NOT EXISTS probabilities (
 )
 """
 """These have a table of their own, because released versions share the file."""
+_REFUSALS_TABLE = """
+CREATE TABLE IF NOT EXISTS refusals (
+    image TEXT, model TEXT, prompt TEXT, PRIMARY KEY (image, model, prompt)
+) WITHOUT ROWID
+"""
+"""The refusals in ``answers`` that are valid. Released versions also stored a used-up token limit as a refusal."""
 _FIND = """
 SELECT text, failure, prompt_tokens, completion_tokens, probabilities, embedding
-FROM answers LEFT JOIN probabilities USING (image, model, prompt) WHERE (image, model, prompt) = (?, ?, ?)
+FROM answers LEFT JOIN probabilities USING (image, model, prompt) LEFT JOIN refusals USING (image, model, prompt)
+WHERE (image, model, prompt) = (?, ?, ?) AND (failure != 'refused' OR refusals.image IS NOT NULL)
 """
+_DELETE_REFUSED = "DELETE FROM answers WHERE (image, model, prompt) = (?, ?, ?) AND failure = 'refused'"
+_INSERT_REFUSAL = "INSERT OR IGNORE INTO refusals VALUES (?, ?, ?)"
 _INSERT_PROBABILITIES = "INSERT OR IGNORE INTO probabilities VALUES (?, ?, ?, ?, ?)"
 EARLIER_FILE = "labels.sqlite"
 """Name of the old cache in the folder that ``fedbus up --store`` names."""
@@ -68,7 +77,7 @@ class RawLabelCache:
         return raw_labels
 
     def keep(self, raw_labels: Mapping[str, RawLabel]) -> None:
-        """Store raw labels in one transaction. Existing ones are not changed."""
+        """Store raw labels in one transaction. They replace refusals, but no other existing ones."""
         rows = [
             (digest, *self._key, label.text, label.failure, label.prompt_tokens, label.completion_tokens)
             for digest, label in raw_labels.items()
@@ -78,8 +87,11 @@ class RawLabelCache:
             for digest, label in raw_labels.items()
             if label.probabilities
         ]
+        refused = [(digest, *self._key) for digest, label in raw_labels.items() if label.failure == "refused"]
         with self._database:
+            self._database.executemany(_DELETE_REFUSED, [(digest, *self._key) for digest in raw_labels])
             self._database.executemany(_INSERT, rows)
+            self._database.executemany(_INSERT_REFUSAL, refused)
             self._database.executemany(_INSERT_PROBABILITIES, with_probabilities)
 
 
@@ -112,6 +124,7 @@ def open_cache(
             database.execute("PRAGMA journal_mode=WAL")
             database.execute(_TABLE)
             database.execute(_PROBABILITIES_TABLE)
+            database.execute(_REFUSALS_TABLE)
             _adopt_raw_labels(database, store / EARLIER_FILE)
         except sqlite3.Error as error:
             raise _unusable(path, error) from None

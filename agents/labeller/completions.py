@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import json
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, BeforeValidator, ValidationError
 
+from fedbus.agents.labeller.api_errors import is_out_of_tokens
 from fedbus.agents.labeller.prompt import MalformedReply, Prompt
 from fedbus.bus.schemas.problems import describe_error
 
@@ -36,6 +37,7 @@ class Reply:
         is_reasoning: whether reasoning used up the token limit before the reply was complete.
         has_raised_limit: whether ``LabelApi`` has raised the token limit for that reason, so that a retry may help.
         cached_tokens: those of the prompt tokens that the provider read from its cache.
+        written_tokens: those that it wrote into its cache, or None if it does not say.
     """
 
     raw_labels: tuple[str, ...] | None
@@ -47,6 +49,12 @@ class Reply:
     is_reasoning: bool = False
     has_raised_limit: bool = False
     cached_tokens: int = 0
+    written_tokens: int | None = None
+
+
+def out_of_tokens(error_text: str) -> Reply:
+    """Return the reply that stands for a server's error about a used-up token limit."""
+    return Reply(None, "failed", problem=error_text, is_reasoning=True)
 
 
 class NoReply(Exception):
@@ -71,9 +79,14 @@ class _Choice(BaseModel):
     finish_reason: str | None = None
 
 
+def _reported(value: Any) -> int | None:
+    """Return a number of tokens, or None for an invalid value."""
+    return value if type(value) is int and 0 <= value <= _MOST_TOKENS else None
+
+
 def _count(value: Any) -> int:
     """Return a number of tokens, or 0 for an invalid value."""
-    return value if type(value) is int and 0 <= value <= _MOST_TOKENS else 0
+    return _reported(value) or 0
 
 
 _Tokens = Annotated[int, BeforeValidator(_count)]
@@ -82,6 +95,7 @@ _Tokens = Annotated[int, BeforeValidator(_count)]
 class _Details(BaseModel):
     reasoning_tokens: _Tokens = 0
     cached_tokens: _Tokens = 0
+    cache_write_tokens: Annotated[int | None, BeforeValidator(_reported)] = None
 
 
 def _object(value: Any) -> Any:
@@ -115,30 +129,39 @@ def read_reply(content: bytes, images: int, prompt: Prompt) -> Reply:
         if is_web_page(content):
             raise NoReply("a web page came back", "page") from None
         if text := _error_text(content):
+            if is_out_of_tokens(text):
+                return out_of_tokens(text)
             raise NoReply(f"an error came back: {text}") from None
         raise NoReply(f"the response is not a chat completion: {describe_error(error)}") from None
     usage = completion.usage
-    tokens = (usage.prompt_tokens, usage.completion_tokens)
-    cached = usage.prompt_tokens_details.cached_tokens
     choice = completion.choices[0] if completion.choices else _Choice(message=_Message())
+    return replace(
+        _read_choice(choice, usage.completion_tokens_details.reasoning_tokens, images, prompt),
+        prompt_tokens=usage.prompt_tokens,
+        completion_tokens=usage.completion_tokens,
+        cached_tokens=usage.prompt_tokens_details.cached_tokens,
+        written_tokens=usage.prompt_tokens_details.cache_write_tokens,
+    )
+
+
+def _read_choice(choice: _Choice, reasoning_tokens: int, images: int, prompt: Prompt) -> Reply:
+    """Return the reply without its tokens."""
     if choice.message.refusal or choice.finish_reason == "content_filter":
-        return Reply(None, "refused", *tokens, cached_tokens=cached)
+        return Reply(None, "refused")
     text = choice.message.content or ""
     try:
-        return Reply(tuple(prompt.read(text, images)), "", *tokens, cached_tokens=cached)
+        return Reply(tuple(prompt.read(text, images)), "")
     except MalformedReply as error:
         is_cut = choice.finish_reason == "length"
-        is_reasoning = is_cut and _is_reasoning(text, usage.completion_tokens_details.reasoning_tokens)
+        is_reasoning = is_cut and _is_reasoning(text, reasoning_tokens)
         raw_label = _label_in_text(text) if images == 1 and not is_reasoning else ""
         # A text that was cut after "apple" might have gone on with "pie".
         if raw_label and not (is_cut and prompt.is_class(raw_label)):
-            return Reply((raw_label,), "", *tokens, cached_tokens=cached, not_json=True)
+            return Reply((raw_label,), "", not_json=True)
         reason = f"{error}{', cut off at its limit of tokens' if is_cut else ''}"
         return Reply(
             None,
             "failed",
-            *tokens,
-            cached_tokens=cached,
             problem=f"{reason}: {text[:_SAMPLE]!r}",
             not_json=not (is_cut or error.incomplete),
             is_reasoning=is_reasoning,

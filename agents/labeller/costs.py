@@ -38,6 +38,8 @@ _MOST_PATCHES = 2_500
 patches. These are 2,942 tokens at 1.2 per patch."""
 _CACHED_FROM = 1_024
 """Tokens from which OpenAI writes a prompt into its cache, without being asked to."""
+_SURELY_CACHED_FROM = 5 * _CACHED_FROM
+"""Characters from which a text has that many tokens, even if its words are long."""
 _WRITE_FACTOR = 1.25
 """Price of a token that is written into the cache, divided by that of other input. This ratio of GPT-6 applies to each
 entry without ``cache_write``."""
@@ -62,25 +64,41 @@ class ModelFacts(BaseModel):
     source: str = ""
 
     def cost(
-        self, prompt_tokens: int, completion_tokens: int, *, cached: int = 0, per_request: int = 0
+        self,
+        prompt_tokens: int,
+        completion_tokens: int,
+        *,
+        cached: int = 0,
+        written: int | None = None,
+        per_request: int = 0,
     ) -> float | None:
         """Return the price of these tokens in US dollars, or None if the model's price is unknown.
 
-        All tokens of a long prompt count as written into the provider's cache, except those that were read from it.
-
         Args:
             cached: the prompt tokens that were read from the provider's cache.
+            written: those that were written into it. By default, these are all other tokens of a long prompt.
             per_request: the prompt tokens of one request, if the tokens belong to several.
         """
         if self.input is None or self.output is None:
             return None
         write_price = _WRITE_FACTOR * self.input if self.cache_write is None else self.cache_write
         read_price = self.input if self.cache_read is None else self.cache_read
-        is_written_to_cache = (per_request or prompt_tokens) >= _CACHED_FROM
-        new_price = max(write_price, self.input) if is_written_to_cache else self.input
         cached = min(cached, prompt_tokens)
-        prompt_cost = (prompt_tokens - cached) * new_price + cached * read_price
+        new = prompt_tokens - cached
+        if written is None:
+            written = new if (per_request or prompt_tokens) >= _CACHED_FROM else 0
+        written = min(written, new)
+        prompt_cost = cached * read_price + written * max(write_price, self.input) + (new - written) * self.input
         return (prompt_cost + completion_tokens * self.output) / _MILLION
+
+    def needs_breakpoint(self, base_url: str | None) -> bool:
+        """Return whether the model at this address caches as ``prompt_cache.py`` describes.
+
+        The sign is that writes cost extra. Without a price, a model counts as a new one only at OpenAI itself.
+        """
+        if self.input is None:
+            return is_openai(base_url)
+        return self.input > 0 and (self.cache_write is None or self.cache_write > self.input)
 
     def completion_tokens(self, dollars: float, prompt_tokens: int) -> int:
         """Return the number of completion tokens that a sum pays for after the prompt. The price must be known."""
@@ -184,13 +202,19 @@ def _entry(entries: Mapping[str, T], model: str) -> T | None:
 
 @dataclass(frozen=True)
 class Estimate:
-    """Expected tokens and cost of a labelling. ``cost`` is in US dollars, or None if the model's price is unknown."""
+    """Expected tokens and costs of a labelling. Costs are in US dollars, or None if the model's price is unknown.
+
+    Attributes:
+        cost: the cost if the provider reads nothing from its prompt cache.
+        cost_with_cache: the cost if that cache works as requested.
+    """
 
     images: int
     requests: int
     prompt_tokens: int
     completion_tokens: int
     cost: float | None
+    cost_with_cache: float | None
 
     def __add__(self, other: Estimate) -> Estimate:
         return Estimate(
@@ -198,11 +222,16 @@ class Estimate:
             self.requests + other.requests,
             self.prompt_tokens + other.prompt_tokens,
             self.completion_tokens + other.completion_tokens,
-            None if self.cost is None or other.cost is None else self.cost + other.cost,
+            _sum(self.cost, other.cost),
+            _sum(self.cost_with_cache, other.cost_with_cache),
         )
 
 
-NO_COST = Estimate(0, 0, 0, 0, 0.0)
+def _sum(cost: float | None, other: float | None) -> float | None:
+    return None if cost is None or other is None else cost + other
+
+
+NO_COST = Estimate(0, 0, 0, 0, 0.0, 0.0)
 
 
 def dollars(amount: float) -> str:
@@ -235,11 +264,20 @@ def _squares(height: float, width: float, side: int) -> int:
 
 
 def estimate(
-    images: int, like: NDArray[np.uint8], prompt: Prompt, facts: ModelFacts, images_per_request: int
+    images: int,
+    like: NDArray[np.uint8],
+    prompt: Prompt,
+    facts: ModelFacts,
+    images_per_request: int,
+    *,
+    cache_writes: int | None = None,
 ) -> Estimate:
     """Return the expected tokens and cost for a number of images that have the size of the image ``like``.
 
     Tokens for reasoning are not included, because only the replies show how many a model uses.
+
+    ``cache_writes`` is the number of requests that write the classes into the provider's cache, from which the others
+    read them. It is None if the requests have no breakpoint.
     """
     requests = math.ceil(images / images_per_request)
     text = prompt.system + prompt.schema_text(min(images, images_per_request)) if images else ""
@@ -250,4 +288,9 @@ def estimate(
     largest_prompt = text_tokens + min(images, images_per_request) * per_image
     completion_tokens = images * prompt.reply_tokens + requests * _MESSAGE_TOKENS
     cost = facts.cost(prompt_tokens, completion_tokens, per_request=largest_prompt)
-    return Estimate(images, requests, prompt_tokens, completion_tokens, cost)
+    cost_with_cache = cost
+    if cache_writes is not None and len(text) >= _SURELY_CACHED_FROM:
+        writes = min(cache_writes, requests)
+        cached, written = (requests - writes) * text_tokens, writes * text_tokens
+        cost_with_cache = facts.cost(prompt_tokens, completion_tokens, cached=cached, written=written)
+    return Estimate(images, requests, prompt_tokens, completion_tokens, cost, cost_with_cache)

@@ -263,11 +263,15 @@ def estimate_new(
 
     All images must have the same size.
     """
+    facts = read_models(settings.prices).facts(spec.model)
+    cache_writes = None
+    if facts.needs_breakpoint(settings.openai_base_url):
+        # The first requests of a labelling run in parallel, so each of them finds the provider's cache empty.
+        cache_writes = 0 if seen else spec.concurrency
     new = {image_digest(image) for image in images} - seen
     seen |= new
-    facts = read_models(settings.prices).facts(spec.model)
     batch_size = settings.images_per_request(spec.images_per_request)
-    return estimate(len(new) - len(cache.find(new)), images[0], prompt, facts, batch_size)
+    return estimate(len(new) - len(cache.find(new)), images[0], prompt, facts, batch_size, cache_writes=cache_writes)
 
 
 def _failure(reply: Reply) -> Literal["", "refused", "failed"]:
@@ -282,13 +286,15 @@ def check_limit(total: Estimate, model: str, settings: LabellerSettings, command
         CostLimitError: the estimate is above the limit, or the model's price is unknown.
     """
     _check_price(model, settings)
-    if settings.max_cost is None or total.cost is None or total.cost <= settings.max_cost:
+    # If the provider's cache fails, ``CostBudget`` still keeps the limit.
+    cost = total.cost_with_cache
+    if settings.max_cost is None or cost is None or cost <= settings.max_cost:
         return
     more_images = command.images_per_request
     if not settings.server_sees_all:
         more_images = "FEDBUS_LABELLER_SEES_ALL_IMAGES=1, if the server never drops any"
     raise CostLimitError(
-        f"{total.images} images may cost {dollars(total.cost)}, the limit is {dollars(settings.max_cost)}",
+        f"{total.images} images may cost {dollars(cost)}, the limit is {dollars(settings.max_cost)}",
         hint=f"raise the limit ({command.max_cost}), use low detail or put more images into a request ({more_images})",
     )
 

@@ -18,6 +18,7 @@ from PIL import Image
 
 from fedbus.agents.core.labels.matching import LabelMatcher, Matched
 from fedbus.agents.labeller.json_replies import json_values, labels_in_json
+from fedbus.agents.labeller.prompt_cache import with_breakpoint
 from fedbus.data.class_names import as_given, synonyms_of
 
 MAX_ENUM = 200
@@ -133,12 +134,15 @@ class Prompt:
         """Return the schema as the text that is sent."""
         return json.dumps(self.schema(images))
 
-    def messages(self, images: Sequence[NDArray[np.uint8]], *, explain_json: bool = False) -> list[dict[str, Any]]:
+    def messages(
+        self, images: Sequence[NDArray[np.uint8]], *, explain_json: bool = False, has_breakpoint: bool = False
+    ) -> list[dict[str, Any]]:
         """Return the messages about these images, uint8 [height, width, channels] each.
 
         Args:
             images: the pixels.
             explain_json: also describe the format of the reply, for a server that does not enforce the schema.
+            has_breakpoint: mark the system message as the part that the provider should cache.
         """
         content: list[dict[str, Any]] = []
         are_numbered = len(images) > 1
@@ -153,7 +157,8 @@ class Prompt:
         if explain_json:
             example = ", ".join(f'"{_key(index)}": "CLASS"' for index in range(len(images)))
             system += f"\n\nAnswer with a JSON object and nothing else: {{{example}}}"
-        return [{"role": "system", "content": system}, {"role": "user", "content": content}]
+        system_content = with_breakpoint(system) if has_breakpoint else system
+        return [{"role": "system", "content": system_content}, {"role": "user", "content": content}]
 
     def most_reply_tokens(self, images: int) -> int:
         """Return the token limit of a reply: twice the estimate, to bound the price of a reply that does not end."""

@@ -14,6 +14,7 @@ import openai
 
 from fedbus.agents.labeller.api_errors import refused_parameter
 from fedbus.agents.labeller.prompt import Prompt
+from fedbus.agents.labeller.prompt_cache import CACHE_KEY, CACHE_OPTIONS, cache_parameters
 
 FIRST_RESERVE = 2_048
 """Tokens allowed for reasoning, in addition to the raw labels, after the first reply that ran out of tokens."""
@@ -21,8 +22,10 @@ MOST_RESERVE = 32_768
 """Maximum tokens allowed for reasoning. A model that needs more counts as unable to answer."""
 _RESERVE_GROWTH = 4
 """Factor by which the tokens for reasoning grow after each further reply that ran out of them."""
-STORE = "store"
-"""The parameter that asks the provider not to keep a request. It does not change the replies."""
+_STORE = "store"
+"""The parameter that asks the provider not to keep a request."""
+_OPTIONAL = ({CACHE_OPTIONS, CACHE_KEY}, {_STORE}, {CACHE_OPTIONS, CACHE_KEY, _STORE})
+"""Sets of parameters that do not change the replies, in the order in which they are given up."""
 _LIMITS = ("max_completion_tokens", "max_tokens")
 """Names of the token limit: OpenAI's present one, and the older one, which other servers get first.
 Ollama silently ignores the present one, whereas a proxy for OpenAI refuses the older one with an error."""
@@ -42,9 +45,12 @@ class RequestForm:
         own: the operator's parameters. They override those of this class, and None as a value removes a parameter.
         reasoning_effort: value of the parameter with this name, or None to leave it out.
         is_openai: whether the server is OpenAI's own.
+        cache_key: the key for the provider's prompt cache, or None to send no parameters for that cache.
     """
 
-    def __init__(self, *, own: Mapping[str, Any], reasoning_effort: str | None, is_openai: bool) -> None:
+    def __init__(
+        self, *, own: Mapping[str, Any], reasoning_effort: str | None, is_openai: bool, cache_key: str | None = None
+    ) -> None:
         self._most_images: int | None = None
         self._trial_limit: int | None = None
         """Limit for images in a request, which overrides the confirmed limit ``_most_images``.
@@ -53,7 +59,10 @@ class RequestForm:
         this limit with ``try_fewer_images``, and lifts it again if one image was the cause."""
         self._overrides = own
         # Without ``store``, OpenAI keeps the requests of projects that log by default, with their images.
-        self._parameters: dict[str, Any] = {"temperature": 0, STORE: False}
+        self._parameters: dict[str, Any] = {"temperature": 0, _STORE: False}
+        removes_cache = CACHE_OPTIONS in own and own[CACHE_OPTIONS] is None
+        if cache_key is not None and not removes_cache:
+            self._parameters |= cache_parameters(cache_key)
         if reasoning_effort is not None:
             self._parameters["reasoning_effort"] = reasoning_effort
         self._format: Format = "json_schema"
@@ -79,6 +88,33 @@ class RequestForm:
         if self._limit_name is not None:
             parameters[self._limit_name] = prompt.most_reply_tokens(images) + self._reserve
         return {name: value for name, value in (parameters | dict(self._overrides)).items() if value is not None}
+
+    def for_counting(self, prompt: Prompt) -> dict[str, Any]:
+        """Return the arguments of a request that only serves to count the tokens of its prompt.
+
+        They have no format, because Ollama then lets a model think first, and may count the thoughts as a part of the
+        prompt. Nobody reads the reply, so it gets no tokens for reasoning either.
+        """
+        parameters = self.parameters(prompt, 1)
+        parameters.pop("response_format", None)
+        return self._with_reserve(parameters, prompt.most_reply_tokens(1), 0)
+
+    def with_most_tokens(self, sent: Mapping[str, Any], reply_tokens: int) -> dict[str, Any]:
+        """Return a request's arguments with the highest token limit. A limit of the operator stays."""
+        return self._with_reserve(sent, reply_tokens, self._most_reserve)
+
+    def _with_reserve(self, sent: Mapping[str, Any], reply_tokens: int, reserve: int) -> dict[str, Any]:
+        limits = (name for name in _LIMITS if name in sent and name not in self._overrides)
+        return {**sent, **dict.fromkeys(limits, reply_tokens + reserve)}
+
+    def optional_sets(self, sent: Mapping[str, Any]) -> list[set[str]]:
+        """Return the sets of parameters that a request can do without, in the order in which to try that."""
+        found: list[set[str]] = []
+        for optional in _OPTIONAL:
+            names = (optional & sent.keys()) - self._overrides.keys()
+            if names and names not in found:
+                found.append(names)
+        return found
 
     @property
     def explains_json(self) -> bool:

@@ -27,7 +27,7 @@ from fedbus.agents.core.labels.label_file import LabelFile, match_raw_labels, ra
 from fedbus.agents.core.labels.matching import DEFAULT_THRESHOLD
 from fedbus.agents.core.labels.sources import image_digest
 from fedbus.agents.core.schemas.run_config import CONVNEXT, SIGLIP, LabellingSpec
-from fedbus.agents.labeller.costs import read_models, shutdown_notice, written
+from fedbus.agents.labeller.costs import Estimate, read_models, shutdown_notice, written
 from fedbus.agents.labeller.label_file import (
     check_label_output,
     kept_aside,
@@ -323,7 +323,7 @@ async def _run(
         typer.echo(
             f"{estimated.images} of {total} images to label, {estimated.requests} requests, "
             f"{estimated.prompt_tokens} + {estimated.completion_tokens} tokens, "
-            f"{_cost(estimated.cost, read_models(settings.prices).facts(spec.model).as_of)}"
+            f"{_cost(estimated, read_models(settings.prices).facts(spec.model).as_of)}"
         )
         # Images with a cached raw label need no request, so the bar does not count them.
         total = estimated.images
@@ -350,11 +350,17 @@ async def _run(
     return file
 
 
-def _cost(dollars: float | None, as_of: date | None) -> str:
-    if dollars is None:
+def _cost(estimated: Estimate, as_of: date | None) -> str:
+    if estimated.cost is None or estimated.cost_with_cache is None:
         return "price unknown"
-    amount = f"about ${dollars:.2f}" if dollars >= _CENT else "less than $0.01"
+    amount, without_cache = _amount(estimated.cost_with_cache), _amount(estimated.cost)
+    if without_cache != amount:
+        amount += f" ({without_cache} if the provider's prompt cache fails)"
     return amount if as_of is None else f"{amount} at the price of {written(as_of)}"
+
+
+def _amount(dollars: float) -> str:
+    return f"about ${dollars:.2f}" if dollars >= _CENT else "less than $0.01"
 
 
 def _print_summary(file: LabelFile, path: Path) -> None:

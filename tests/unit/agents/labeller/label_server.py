@@ -20,6 +20,8 @@ import numpy as np
 from PIL import Image
 
 PROMPT_TOKENS, COMPLETION_TOKENS = 101, 13
+GREY = 128
+"""First pixel of the image with which the labeller probes for the cause of a refusal."""
 
 
 @dataclass(frozen=True)
@@ -220,6 +222,12 @@ class _Handler(BaseHTTPRequestHandler):
 
     def log_message(self, *_: object) -> None:
         """Do not log requests."""
+
+
+def system_text(request: dict[str, Any]) -> str:
+    """Return the text of a request's system message, which is a list of parts if it has a cache breakpoint."""
+    content = request["messages"][0]["content"]
+    return content if isinstance(content, str) else "".join(part["text"] for part in content)
 
 
 def _first_pixel(url: str) -> int:

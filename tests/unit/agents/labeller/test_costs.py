@@ -97,6 +97,8 @@ def test_a_long_prompt_costs_more_unless_it_comes_from_the_cache():
     assert LUNA.cost(1_024, 0) == pytest.approx(1_024 * 0.125e-6)
     assert LUNA.cost(3_000, 10, cached=2_000) == pytest.approx(1_000 * 0.125e-6 + 2_000 * 0.01e-6 + 10 * 0.5e-6)
     assert LUNA.cost(3_000, 0, cached=9_000) == pytest.approx(3_000 * 0.01e-6)
+    assert LUNA.cost(3_000, 0, written=2_000) == pytest.approx(2_000 * 0.125e-6 + 1_000 * 0.1e-6)
+    assert LUNA.cost(3_000, 0, cached=2_000, written=0) == pytest.approx(2_000 * 0.01e-6 + 1_000 * 0.1e-6)
     assert GPT_4O.cost(3_000, 0) == pytest.approx(3_000 * 2.5e-6)
 
 

@@ -12,7 +12,7 @@ import pytest
 from fedbus.agents.labeller import prompt
 from fedbus.agents.labeller.cache import adopt_store
 from tests.unit.agents.labeller.conftest import Labelling
-from tests.unit.agents.labeller.label_server import LabelServer
+from tests.unit.agents.labeller.label_server import LabelServer, system_text
 
 TABLE = """
 CREATE TABLE answers (
@@ -120,4 +120,4 @@ async def test_old_and_new_answers_outlive_the_wording_of_the_prompt(
 async def test_descriptions_reach_the_model_and_need_new_answers(server: LabelServer, labelling: Labelling) -> None:
     labelling.descriptions = {"beagle": "any small hound"}
     assert (await labelling.label(1, model="gpt-4o")).labels == (1,)
-    assert "beagle: any small hound" in server.requests[0]["messages"][0]["content"]
+    assert "beagle: any small hound" in system_text(server.requests[0])

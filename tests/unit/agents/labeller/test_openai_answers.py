@@ -8,7 +8,7 @@ import pytest
 
 from fedbus.agents.core.labels.errors import UnreadableRepliesError
 from tests.unit.agents.labeller.conftest import CLASSES, Labelling
-from tests.unit.agents.labeller.label_server import COMPLETION_TOKENS, PROMPT_TOKENS, WRAPPERS, LabelServer
+from tests.unit.agents.labeller.label_server import COMPLETION_TOKENS, PROMPT_TOKENS, WRAPPERS, LabelServer, system_text
 
 
 async def test_images_are_sent_in_batches_and_get_the_answered_classes(labelling: Labelling, server: LabelServer):
@@ -38,7 +38,7 @@ async def test_a_thousand_classes_are_listed_in_the_prompt_instead_of_the_schema
     server.wrong = {1: "kind-9999x", 2: "something else entirely"}
     result = await Labelling(server, tmp_path, classes=classes).label(0, 1, 2, 3)
     assert "enum" not in server.requests[0]["response_format"]["json_schema"]["schema"]["$defs"]["class"]
-    assert "kind-0999x" in server.requests[0]["messages"][0]["content"]
+    assert "kind-0999x" in system_text(server.requests[0])
     assert result.labels[0] == 0
     assert result.labels[3] == 3
     assert result.labels[2] is None
@@ -123,7 +123,7 @@ async def test_a_name_of_two_classes_is_in_the_prompt_once_and_drops_its_images(
     assert [(image.reason, image.answer) for image in result.dropped] == [("ambiguous", "crane")] * 2
     schema = server.requests[0]["response_format"]["json_schema"]["schema"]
     assert schema["$defs"]["class"]["enum"] == ["crane", "lion", "I don't know"]
-    assert ":\ncrane\nlion\n\n" in server.requests[0]["messages"][0]["content"]
+    assert ":\ncrane\nlion\n\n" in system_text(server.requests[0])
 
 
 @pytest.mark.parametrize("trouble", ["truncated", "missing", "empty", "prose"])

@@ -8,13 +8,13 @@ from typing import Any
 import pytest
 
 from fedbus.agents.core.labels.errors import ApiRefusedError, ContextTooSmallError, UnreadableRepliesError
-from fedbus.agents.labeller.context_check import CHECKED_FROM
+from fedbus.agents.labeller.context_check import CHECKED_FROM, needed_context
 from fedbus.agents.labeller.openai_provider import MAX_STRAY_REPLIES
 from fedbus.agents.labeller.prompt import Prompt
 from fedbus.agents.labeller.request_form import RequestForm
 from fedbus.agents.labeller.settings import LabellerSettings, is_openai
 from tests.unit.agents.labeller.conftest import CLASSES, Labelling
-from tests.unit.agents.labeller.label_server import Answered, LabelServer, completion
+from tests.unit.agents.labeller.label_server import Answered, LabelServer, completion, system_text
 from tests.unit.agents.labeller.providers import Provider
 
 IMAGE_TOKENS = 768
@@ -30,7 +30,7 @@ def silently_cutting(context: int, how: str = "images") -> Provider:
     """Imitate Ollama, whose model answers with the first class about what it has not seen."""
 
     def answer(request: dict[str, Any], pixels: list[int]) -> Answered:
-        text_tokens = len(request["messages"][0]["content"]) // 3
+        text_tokens = len(system_text(request)) // 3
         fitting = min(len(pixels), max(0, context - text_tokens) // IMAGE_TOKENS)
         tokens = text_tokens + len(pixels) * IMAGE_TOKENS
         if tokens > context:
@@ -65,7 +65,58 @@ async def test_a_cut_request_names_the_needed_context_and_caches_nothing(
     assert (await labelling.label(1, 2, 3)).labels == (1, 2, 3)
 
 
-@pytest.mark.parametrize(("tokens", "checks"), [(CHECKED_FROM - 1, 0), (CHECKED_FROM, 3)])
+def counting_thoughts(server: Provider, *, of_photo: int, of_text: int) -> Provider:
+    """Imitate Ollama until September 2026. With a schema, it counts a model's thoughts as a part of the prompt."""
+
+    def answer(request: dict[str, Any], pixels: list[int]) -> Answered | None:
+        answered = server(request, pixels)
+        has_all_classes = "beagle" in system_text(request)
+        thoughts = of_text if has_all_classes and not pixels else of_photo
+        if request["max_tokens"] <= thoughts:
+            answered.content["choices"] = completion("", finish_reason="length")["choices"]
+        elif "response_format" in request:
+            answered.content["usage"]["prompt_tokens"] += thoughts
+        return answered
+
+    return answer
+
+
+@pytest.mark.parametrize(("of_photo", "of_text"), [(150, 700), (10, 40)])
+async def test_a_model_that_thinks_passes_the_check(
+    labelling: Labelling, server: LabelServer, of_photo: int, of_text: int
+):
+    labelling.classes = MANY_CLASSES[:100]
+    server.provider = counting_thoughts(silently_cutting(4096), of_photo=of_photo, of_text=of_text)
+    assert (await labelling.label(1, 2, 3)).labels == (1, 2, 3)
+
+
+async def test_thoughts_do_not_hide_a_dropped_image(labelling: Labelling, server: LabelServer):
+    labelling.classes = MANY_CLASSES
+    server.provider = counting_thoughts(silently_cutting(4096), of_photo=50, of_text=0)
+    with pytest.raises(ContextTooSmallError) as raised:
+        await labelling.label(1)
+    assert f"read only {len(system_text(server.requests[0])) // 3} tokens" in raised.value.message
+
+
+def test_no_advised_context_is_below_the_default_of_ollama():
+    assert needed_context(Prompt(CLASSES), too_small=CHECKED_FROM) == 4096
+
+
+async def test_the_advised_context_has_room_for_a_large_image(labelling: Labelling, server: LabelServer):
+    labelling.classes = MANY_CLASSES[:400]
+
+    def drop_large_image(request: dict[str, Any], pixels: list[int]) -> Answered:
+        text = len(system_text(request)) // 3
+        whole = text + 3_500 * len(pixels)
+        return Answered(200, completion("beagle") | {"usage": {"prompt_tokens": whole if whole <= 4096 else text}})
+
+    server.provider = drop_large_image
+    with pytest.raises(ContextTooSmallError) as raised:
+        await labelling.label(1)
+    assert "OLLAMA_CONTEXT_LENGTH=8192" in raised.value.hint
+
+
+@pytest.mark.parametrize(("tokens", "checks"), [(CHECKED_FROM - 1, 0), (CHECKED_FROM, 4)])
 async def test_only_long_prompts_are_checked_and_only_once(
     labelling: Labelling, server: LabelServer, tokens: int, checks: int
 ):

@@ -68,9 +68,9 @@ async def test_a_request_that_fails_with_any_image_ends_the_labelling(
 ) -> None:
     server.provider = lambda _, __: Answered(400, {"error": {"message": "out of order", "code": "E-1"}})
     with pytest.raises(ApiRefusedError, match="out of order") as raised:
-        await labelling.label(*range(8), images_per_request=4, concurrency=1)
+        await labelling.label(*range(MANY), images_per_request=4, concurrency=1)
     assert "FEDBUS_LABELLER_REQUEST" in raised.value.hint
-    assert len(server.requests) < 8
+    assert len(server.requests) < MANY / 2
 
 
 @pytest.mark.parametrize(
@@ -139,7 +139,15 @@ def limit(message: str, **rest: Any) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize(
-    ("code", "headers"), [("billing_not_active", {}), ("rate_limit_exceeded", {"x-should-retry": "false"})]
+    ("code", "headers"),
+    [
+        ("billing_not_active", {}),
+        ("credit_balance_exhausted", {}),
+        ("organization_spend_limit_exceeded", {}),
+        ("project_spend_limit_exceeded", {}),
+        ("organization_usage_limit_exceeded", {}),
+        ("rate_limit_exceeded", {"x-should-retry": "false"}),
+    ],
 )
 async def test_a_permanent_429_ends_the_labelling_at_once(
     labelling: Labelling, server: LabelServer, code: str, headers: dict[str, str]

@@ -31,7 +31,7 @@ from fedbus.data.errors import DatasetError
 from fedbus.data.image_format import ImageFormat
 from fedbus.tools.cli.datasets.labels import app
 from fedbus.tools.cli.main import main
-from tests.unit.agents.labeller.label_server import LabelServer, label_server
+from tests.unit.agents.labeller.label_server import LabelServer, label_server, system_text
 
 CLASSES = ("tabby, tabby cat", "crane", "crane (bird)", "beagle")
 
@@ -195,7 +195,7 @@ def test_a_dry_run_warns_of_tiny_images(dataset: Path, server: LabelServer, tmp_
 def test_descriptions_in_the_file_of_classes_reach_the_model(dataset: Path, server: LabelServer, tmp_path: Path):
     (tmp_path / "classes.csv").write_text("name,description\nbeagle,a small hound\ntabby,\n")
     run("run", dataset, "-o", tmp_path / "labels.json", "--classes", tmp_path / "classes.csv")
-    assert "beagle: a small hound" in server.requests[0]["messages"][0]["content"]
+    assert "beagle: a small hound" in system_text(server.requests[0])
 
 
 def test_a_classifier_labels_without_a_key_or_a_price_and_its_labels_become_those_of_the_dataset(
