@@ -16,6 +16,7 @@ from numpy.typing import NDArray
 
 from fedbus.data.encodings import read_text
 from fedbus.data.errors import SourceMissingError, TextError, importing
+from fedbus.data.model_code import NEEDS_OWN_CODE, is_refused_code
 
 PADDING = -1
 """Fills the positions after the end of a short text to classify. A model replaces it by its own padding token."""
@@ -85,6 +86,8 @@ def open_tokenizer(source: Path | None = None) -> Tokenizer:
     except SourceMissingError:
         raise
     except Exception as error:
+        if is_refused_code(error):
+            raise TextError(f"the tokenizer {source} {NEEDS_OWN_CODE}", hint=f"use a {TOKENIZER_NAME}") from None
         # The library raises plain `Exception` for malformed files.
         raise TextError(
             f"cannot read the tokenizer {source}: {' '.join(str(error).split())[:_REASON_LENGTH]}",

@@ -31,9 +31,9 @@ class TransformersModel:
 
     def __init__(self, source: str) -> None:
         with loading(source):
-            self._processor = AutoImageProcessor.from_pretrained(source)
+            self._processor = AutoImageProcessor.from_pretrained(source, trust_remote_code=False)
             model, loaded = AutoModelForImageClassification.from_pretrained(
-                source, dtype=torch.float32, output_loading_info=True
+                source, dtype=torch.float32, output_loading_info=True, trust_remote_code=False
             )
         if loaded["missing_keys"]:
             raise LabelModelError(

@@ -79,7 +79,7 @@ def _merge(source: str, base: str, settings: dict[str, Any]) -> Any:
     """Return the merged torch model. Raise ExportError if weights are missing, or the adapter cannot be merged."""
     from peft import PeftModel, load_peft_weights
 
-    config = transformers.AutoConfig.from_pretrained(base)
+    config = transformers.AutoConfig.from_pretrained(base, trust_remote_code=False)
     tensors = load_peft_weights(source, device="cpu")
     head_tensors = [value for name, value in tensors.items() if _is_head(name)]
     head_widths = [len(value) for value in head_tensors if value.ndim == 2]
@@ -88,7 +88,12 @@ def _merge(source: str, base: str, settings: dict[str, Any]) -> Any:
     if head_widths and min(head_widths) != config.num_labels:
         config.num_labels = min(head_widths)
     model, loaded = getattr(transformers, _model_class(settings, config)).from_pretrained(
-        base, config=config, dtype=torch.float32, ignore_mismatched_sizes=True, output_loading_info=True
+        base,
+        config=config,
+        dtype=torch.float32,
+        ignore_mismatched_sizes=True,
+        output_loading_info=True,
+        trust_remote_code=False,
     )
     adapted = PeftModel.from_pretrained(model, source, torch_device="cpu")
     # The adapter has to supply the weights that the base model lacks, or has in another shape.

@@ -12,12 +12,19 @@ import re
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from http import HTTPStatus
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
-from huggingface_hub import HfApi, hf_hub_download, try_to_load_from_cache
-from huggingface_hub.errors import EntryNotFoundError, HfHubHTTPError, HFValidationError, RepositoryNotFoundError
+from huggingface_hub import HfApi, get_hf_file_metadata, hf_hub_download, hf_hub_url, try_to_load_from_cache
+from huggingface_hub.errors import (
+    EntryNotFoundError,
+    GatedRepoError,
+    HfHubHTTPError,
+    HFValidationError,
+    RepositoryNotFoundError,
+)
 from huggingface_hub.utils.tqdm import disable_progress_bars
 from tqdm.std import tqdm
 
@@ -25,12 +32,14 @@ from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.missing_packages import missing_package_error, timm_advice
 from fedbus.artifacts.progress import Stage, StageReporter, repeating
 from fedbus.data.encodings import read_text
+from fedbus.data.model_code import NEEDS_OWN_CODE, is_refused_code
 from fedbus.data.tokens import TOKENIZER_NAME, VOCABULARIES, convert_tokenizer
 from fedbus.data.wording import some_of
 
 CHECKPOINT = re.compile(r"checkpoint-(\d+)")
 """Name of a folder that a Trainer of transformers writes, with the number of its step."""
 _HINT = "check the spelling; name a folder written by save_pretrained, or a model on a hub that this machine can reach"
+_TOKEN_HINT = "set HF_TOKEN to the token of an account on huggingface.co, or try again in five minutes"
 _TIMM = "timm"
 # Seconds to wait for the hub's response.
 _TIMEOUT_S = 10
@@ -62,11 +71,16 @@ def loading(source: str, stage: Stage | None = None) -> Iterator[None]:
         download_weights(source, stage)
         stage(f"loading {source}")
     try:
-        with _quiet_transformers():
+        with _quiet_transformers(), _without_questions():
             yield
     except ExportError:
         raise
     except Exception as error:
+        if is_refused_code(error):
+            hint = "use a model of a type that transformers itself has, or upgrade transformers"
+            raise ExportError(f"{source!r} {NEEDS_OWN_CODE}", hint=hint) from None
+        if _is_rate_limit(error):
+            raise _rate_limit_error(source) from error
         # transformers wraps the models of timm, but does not install this library.
         if isinstance(error, ImportError) and _TIMM in str(error) and find_spec(_TIMM) is None:
             raise ExportError(f"{source!r} needs the package {_TIMM}", hint=timm_advice()) from None
@@ -93,6 +107,22 @@ def _quiet_transformers() -> Iterator[None]:
         transformers.logging.set_verbosity(verbosity)
 
 
+@contextmanager
+def _without_questions() -> Iterator[None]:
+    """Make transformers refuse a model's code without asking, also where one of its models loads a part by itself."""
+    if sys.modules.get("transformers") is None:
+        yield
+        return
+    from transformers import dynamic_module_utils
+
+    seconds_to_answer = dynamic_module_utils.TIME_OUT_REMOTE_CODE
+    dynamic_module_utils.TIME_OUT_REMOTE_CODE = 0
+    try:
+        yield
+    finally:
+        dynamic_module_utils.TIME_OUT_REMOTE_CODE = seconds_to_answer
+
+
 def download_weights(source: str, stage: Stage) -> None:
     """Download the weights of a model on the hub unless they are cached, and show the progress."""
     weights = [f"{name}{end}" for name in _WEIGHT_FILES.values() for end in _WEIGHT_ENDINGS]
@@ -106,7 +136,7 @@ def load_config(source: str) -> Any:
     import transformers
 
     with suppress(ExportError), loading(source):
-        return transformers.AutoConfig.from_pretrained(source)
+        return transformers.AutoConfig.from_pretrained(source, trust_remote_code=False)
     return None
 
 
@@ -116,7 +146,9 @@ def load_pretrained(model_class: Any, source: str, *, optional: tuple[str, ...] 
     Raises ExportError if weights are missing, except those whose names begin with one of `optional`.
     """
     with loading(source):
-        model, loaded = model_class.from_pretrained(source, dtype="float32", output_loading_info=True, **options)
+        model, loaded = model_class.from_pretrained(
+            source, dtype="float32", output_loading_info=True, trust_remote_code=False, **options
+        )
     missing = sorted(name for name in loaded["missing_keys"] if not name.startswith(optional))
     if missing:
         raise ExportError(f"{source!r} lacks weights: {some_of(missing)}")
@@ -136,8 +168,10 @@ def _cached(source: str, name: str) -> Path | None:
 def _ask_hub(source: str) -> None:
     """Raise ExportError with the reason unless the hub confirms that it has the model."""
     try:
-        HfApi().model_info(source, timeout=_TIMEOUT_S)
+        _look_up(source)
     except Exception as error:
+        if _is_rate_limit(error):
+            raise _rate_limit_error(source) from error
         if isinstance(error, HFValidationError | RepositoryNotFoundError):
             why = "has no model of this name"
         elif isinstance(error, HfHubHTTPError):
@@ -147,6 +181,39 @@ def _ask_hub(source: str) -> None:
             why = f"could not be reached to look for a model of this name: {' '.join(str(error).split())}"
         message = f"the folder {source!r} does not exist, and the Hugging Face hub {why}"
         raise ExportError(message, hint=_HINT) from error
+
+
+def _look_up(source: str) -> None:
+    """Raise the error of the hub's client unless the hub has this model."""
+    try:
+        HfApi().model_info(source, timeout=_TIMEOUT_S)
+    except HfHubHTTPError as error:
+        if not _is_rate_limit(error):
+            raise
+        # Requests for files have a separate and higher limit. These two errors also show that the model exists.
+        with suppress(EntryNotFoundError, GatedRepoError):
+            get_hf_file_metadata(hf_hub_url(source, "config.json"), timeout=_TIMEOUT_S)
+
+
+def _is_rate_limit(error: BaseException | None) -> bool:
+    """Return whether the hub's rate limit has caused an error. The libraries wrap it in errors of their own."""
+    while error is not None and not isinstance(error, HfHubHTTPError):
+        error = error.__cause__
+    return error is not None and error.response.status_code == HTTPStatus.TOO_MANY_REQUESTS
+
+
+def _rate_limit_error(source: str) -> ExportError:
+    return ExportError(f"cannot download {source!r}: the Hugging Face hub's rate limit is reached", hint=_TOKEN_HINT)
+
+
+def _weight_files(source: str) -> list[str]:
+    """Return the files with weights that transformers will load, or the usual one if the hub does not list them."""
+    try:
+        files = [file.rfilename for file in HfApi().model_info(source, timeout=_TIMEOUT_S).siblings or ()]
+    except HfHubHTTPError:
+        files = list(_WEIGHT_FILES.values())
+    by_format = [fnmatch.filter(files, pattern) for pattern in _WEIGHT_FILES]
+    return next(filter(None, by_format), [])
 
 
 def _download_weights(source: str, progress: StageReporter) -> None:
@@ -168,10 +235,7 @@ def _download_weights(source: str, progress: StageReporter) -> None:
             progress.detail = f"{self.done / 1e6:.0f} of {(self.total or 0) / 1e6:.0f} MB"
 
     with suppress(Exception):
-        files = [file.rfilename for file in HfApi().model_info(source, timeout=_TIMEOUT_S).siblings or ()]
-        by_format = [fnmatch.filter(files, pattern) for pattern in _WEIGHT_FILES]
-        preferred = next(filter(None, by_format), [])
-        for name in preferred:
+        for name in _weight_files(source):
             progress(f"downloading {name} of {source}")
             hf_hub_download(source, name, tqdm_class=Bar)
 
@@ -194,7 +258,7 @@ def fetch_file(source: str, name: str) -> Path | None:
     """Return the path of a file in a local model folder, or of a downloaded file of a model on the hub.
 
     For a checkpoint of a Trainer, the file may also be in the folder above. Return None when the file does not exist or
-    cannot be downloaded.
+    cannot be downloaded, but raise ExportError if the hub's rate limit is the reason.
     """
     if not Path(source).is_dir():
         return _downloaded(source, name)
@@ -212,6 +276,9 @@ def _downloaded(source: str, name: str) -> Path | None:
         # Network failures have many exception types. None of them should hide a file that is here already.
         if cached := _cached(source, name):
             return cached
+        # The cache also remembers which files a model lacks. Any other file may exist, and hold needed settings.
+        if _is_rate_limit(error) and try_to_load_from_cache(source, name) is None:
+            raise _rate_limit_error(source) from error
         if isinstance(error, EntryNotFoundError | HfHubHTTPError):
             return None
         raise

@@ -139,11 +139,11 @@ def load_base(
             do not fit it, or `classes` is invalid. A model without a classification head needs `classes`.
     """
     with loading(source, stage):
-        config = AutoConfig.from_pretrained(source)
+        config = AutoConfig.from_pretrained(source, trust_remote_code=False)
         if type(config) not in MODEL_FOR_IMAGE_CLASSIFICATION_MAPPING:
             raise ExportError(f"{source!r} has the type {config.model_type!r}, which is not an image classifier")
         model, loaded = _classifier_for(config).from_pretrained(
-            source, attn_implementation="eager", dtype=torch.float32, output_loading_info=True
+            source, attn_implementation="eager", dtype=torch.float32, output_loading_info=True, trust_remote_code=False
         )
     prefix = f"{model.base_model_prefix}."
     missing_body = sorted(name for name in loaded["missing_keys"] if name.startswith(prefix))

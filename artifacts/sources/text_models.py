@@ -107,7 +107,7 @@ def load_text_classifier(
         TextError: the tokenizer cannot be read.
     """
     with loading(source):
-        config = AutoConfig.from_pretrained(source)
+        config = AutoConfig.from_pretrained(source, trust_remote_code=False)
     if config.is_encoder_decoder:
         raise ExportError(
             f"{source!r} has an encoder and a decoder, which is not supported",

@@ -6,6 +6,7 @@ import contextlib
 import json
 import os
 import pty
+import re
 import signal
 import subprocess
 import sys
@@ -351,6 +352,15 @@ def test_a_dry_run_needs_no_key_and_asks_nothing(
     assert not (tmp_path / "labels.json").exists()
     with pytest.raises(ApiKeyMissingError):
         run("run", dataset, "-o", tmp_path / "labels.json")
+
+
+@pytest.mark.usefixtures("server")
+def test_a_dry_run_with_many_classes_names_the_cost_with_and_without_the_prompt_cache(tmp_path: Path):
+    (tmp_path / "classes.txt").write_text("\n".join(f"thing {index}" for index in range(1_000)))
+    options = ("-o", tmp_path / "labels.json", "--classes", tmp_path / "classes.txt", "--dry-run")
+    output = run("run", DEFAULT_HELD_OUT_DATA, *options).output
+    with_cache, without_cache = map(float, re.findall(r"about \$([\d.]+)", output))
+    assert 3 * with_cache < without_cache
 
 
 def test_a_run_that_may_cost_too_much_is_refused_before_it_asks(server: LabelServer, tmp_path: Path):
