@@ -18,15 +18,17 @@ from fedbus.data.images.image_sources import ImageSource, image_file
 from fedbus.data.preparing.boxes import check_boxes, find_boxes
 from fedbus.data.preparing.folder_layout import find_parts, folder_roles, roles_for_classes
 from fedbus.data.preparing.options import SourceOptions
-from fedbus.data.preparing.table_images import file_column, table_of
+from fedbus.data.preparing.table_images import file_column, is_table_name, table_of
 from fedbus.data.preparing.table_use import find_use, possible_labels
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.notation import Notation
 from fedbus.data.wording import Note, printable, some_of
 
+_TABLE_PROBLEM = "a table, not an image"
+
 
 class _File(NamedTuple):
-    """A file below the folder. `problem` says why it cannot be opened, if listing it has shown that."""
+    """A file below the folder. `problem` says why it cannot be read as an image, if listing it has shown that."""
 
     relative: Path
     path: Path
@@ -113,7 +115,7 @@ def folder_sources(
         raise PreparationError(f"{folder} is not a folder", hint="use a folder of images")
     hidden: list[Path] = []
     files = [
-        _File(path.relative_to(folder), path, problem)
+        _File(path.relative_to(folder), path, problem or (_TABLE_PROBLEM if is_table_name(path) else ""))
         for path, problem in files_below(folder, leave_out=leave_out, hidden=hidden.append)
     ]
     if hidden:

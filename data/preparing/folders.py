@@ -93,7 +93,7 @@ def read_folder(folder: Path, options: SourceOptions, *, leave_out: Path | None,
     # 5. Images, with labels from a table or else from their folders.
     if options.label:
         # --label names a column, so look for a table that lists the images.
-        table = table_of((path.name for path in first_files), folder)
+        table = table_of((path.name for path in files()), folder)
         if table:
             note(f"{table} chooses the images and their labels; to use another table, prepare that file")
             return {WHOLE: read_table(table, encoding=options.encoding, sheet=options.sheet)}

@@ -25,6 +25,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.data.errors import ImageFileError, QuestionError, TableError
 from fedbus.data.examples import Examples
 from fedbus.data.file_access import files_below, is_hidden
+from fedbus.data.formats.part_names import TEST, TRAIN, VALIDATION, part_name
 from fedbus.data.formats.table_files import TABLE_ENDINGS, read_table
 from fedbus.data.images.image_sources import ImageSource, image_file
 from fedbus.data.images.recognising import image_suffixes
@@ -40,6 +41,8 @@ _MAX_TABLES = 10
 """Most tables of a folder that are read to find the labels of images. The search is a guess, and has to be quick."""
 _TABLE_BYTES = 1 << 24
 """Maximum size of such a table."""
+_SUBMISSION = "submission"
+"""Names a competition's form for predictions, such as Kaggle's sample_submission.csv. Its labels are placeholders."""
 
 
 def file_column(table: Table, folder: Path) -> str | None:
@@ -125,17 +128,36 @@ def named_images(
 
 
 def table_of(images: Iterable[str], folder: Path) -> Path | None:
-    """Return a table in `folder` or beside it that names some of the images, if there is one."""
+    """Return a table that names some of the images, in `folder`, beside it, or in its part for training."""
     names = {*map(_file_name, images)}
     names |= {os.path.splitext(name)[0] for name in names}
-    for candidate in (folder, folder.absolute().parent):
-        with suppress(OSError), os.scandir(candidate) as entries:
-            tables = sorted(entry.path for entry in entries if os.path.splitext(entry.name.lower())[1] in TABLE_ENDINGS)
-            for path in tables[:_MAX_TABLES]:
-                with suppress(FedbusError):
-                    if not names.isdisjoint(_first_named_files(Path(path), candidate)):
-                        return Path(path)
+    training_folders = [path for path in _entries(folder) if part_name(path.name).part == TRAIN]
+    for place in (folder, folder.absolute().parent, *training_folders):
+        for path in _likely_label_tables(place):
+            with suppress(FedbusError, OSError):
+                if not names.isdisjoint(_first_named_files(path, place)):
+                    return path
     return None
+
+
+def _likely_label_tables(folder: Path) -> list[Path]:
+    """Return the first tables of a folder that may have labels. Those for evaluation often lack them, and come last."""
+    tables = [path for path in _entries(folder) if is_table_name(path) and _SUBMISSION not in path.name.lower()]
+    tables.sort(key=lambda path: part_name(path.name).part in (TEST, VALIDATION))
+    return tables[:_MAX_TABLES]
+
+
+def is_table_name(path: Path) -> bool:
+    """Return whether a file is a table by its ending."""
+    return path.suffix.lower() in TABLE_ENDINGS
+
+
+def _entries(folder: Path) -> list[Path]:
+    """Return what a folder contains, sorted by name. A file or an unreadable folder contains nothing."""
+    try:
+        return [folder / name for name in sorted(os.listdir(folder))]
+    except OSError:
+        return []
 
 
 def _first_named_files(path: Path, folder: Path) -> list[str]:

@@ -6,7 +6,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from fedbus.data.errors import QuestionError, TableError
+from fedbus.data.errors import ImageFileError, QuestionError, TableError
 from fedbus.data.file_access import ListedPath, files_below
 from fedbus.data.image_format import ImageFormat, Resizing
 from fedbus.data.images.image_sources import ImageSource
@@ -147,3 +147,41 @@ def test_a_table_with_labels_is_found_beside_images_without_labels(place: str, t
         f"{tmp_path / place / 'labels.csv'} names these images; to use its labels, prepare it: "
         f"fedbus data prepare {tmp_path / place / 'labels.csv'}"
     ]
+
+
+def competition(folder: Path) -> Path:
+    """Write images as Kaggle publishes them. Its tables for the test part have placeholders or no labels."""
+    images(folder, "train/1.png", "train/2.png", "test/3.png", "test/4.png")
+    (folder / "train.csv").write_text("image,label\n1.png,pug\n2.png,beagle\n")
+    (folder / "test.csv").write_text("image\n3.png\n4.png\n")
+    (folder / "sample_submission.csv").write_text("image,label\n3.png,pug\n4.png,pug\n")
+    return folder
+
+
+def test_the_labels_of_a_competition_are_those_of_its_training_part(tmp_path: Path) -> None:
+    folder = competition(tmp_path / "dogs")
+    notes: list[str] = []
+    read_source(folder, SourceOptions(), note=notes.append)
+    assert f"fedbus data prepare {folder / 'train.csv'}" in notes[0]
+    chosen = read_source(folder, SourceOptions(label="label"))
+    assert isinstance(chosen, Table)
+    assert chosen.source == str(folder / "train.csv")
+
+
+@pytest.mark.parametrize("name", ["sample_submission.csv", "SampleSubmission.csv", "submission.csv"])
+def test_the_placeholders_of_a_submission_are_never_proposed(name: str, tmp_path: Path) -> None:
+    folder = images(tmp_path / "dogs" / "test", "3.png", "4.png")
+    (folder.parent / name).write_text("image,label\n3.png,pug\n4.png,pug\n")
+    assert table_of(["3.png", "4.png"], folder) is None
+
+
+def test_a_table_inside_the_training_part_is_proposed_and_is_no_broken_image(tmp_path: Path) -> None:
+    folder = images(tmp_path / "dogs", "train/1.png", "train/2.png", "test/3.png", "test/4.png")
+    (folder / "train" / "_classes.csv").write_text("filename,pug,beagle\n1.png,1,0\n2.png,0,1\n")
+    (folder / "test" / "_classes.csv").write_text("filename,pug,beagle\n3.png,1,0\n4.png,0,1\n")
+    notes: list[str] = []
+    read_source(folder, SourceOptions(), note=notes.append)
+    assert f"fedbus data prepare {folder / 'train' / '_classes.csv'}" in notes[0]
+    (table,) = (source for source in folder_sources(folder) if source.name == "train/_classes.csv")
+    with pytest.raises(ImageFileError, match="a table"):
+        table.open()
