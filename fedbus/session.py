@@ -11,6 +11,7 @@ import contextlib
 import logging
 import os
 from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import AbstractAsyncContextManager
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, Unpack
@@ -76,14 +77,23 @@ class Fedbus:
     Attributes:
         dashboard: URL of the dashboard with a token. The token allows managing runs after ``connect`` with the
             operator's password, and otherwise watching and training. The URL is empty if this program knows no gateway.
+            ``page`` is its earlier name.
     """
 
-    def __init__(self, bus: Bus, group: asyncio.TaskGroup, dashboard: str, diagnosis: Diagnosis) -> None:
+    def __init__(
+        self,
+        bus: Bus,
+        group: asyncio.TaskGroup,
+        dashboard: str = "",
+        diagnosis: Diagnosis | None = None,
+        *,
+        page: str = "",
+    ) -> None:
         self._diagnosis = diagnosis
         self._bus = bus
         self._group = group
         self._followers: dict[Run, asyncio.Task[None]] = {}
-        self.dashboard = dashboard
+        self.dashboard = dashboard or page
 
     @property
     def page(self) -> str:
@@ -197,12 +207,15 @@ class Fedbus:
 class Run:
     """One run. It is updated until the ``async with`` block of its ``Fedbus`` ends; ``view`` and ``table`` stay usable.
 
+    A ``Run`` that you construct yourself has no background task. ``wait``, ``events``, ``report`` and ``obstacles``
+    update its ``view``.
+
     Attributes:
         name: Name of the run.
         view: Status, rounds, tasks and clients, computed from all events so far.
     """
 
-    def __init__(self, bus: Bus, name: str, diagnosis: Diagnosis) -> None:
+    def __init__(self, bus: Bus, name: str, diagnosis: Diagnosis | None = None) -> None:
         self.name = name
         self.view = RunView(name)
         self._bus = bus
@@ -210,6 +223,8 @@ class Run:
         self._changed = asyncio.Condition()
         self._last_read = 0
         """Stream sequence of the last event in ``view``."""
+        self._has_follower = False
+        """Whether ``_follow`` was started. Until then, methods read the events that they need."""
         self._is_current = False
         """Whether ``view`` has all events that existed when the run was opened."""
         self._is_disconnected = False
@@ -229,9 +244,12 @@ class Run:
         if end is not None and end.sequence <= after:
             # The run ended before ``since``, so there is nothing to wait for.
             return
+        await self._catch_up()
         async with self._bus.follow(events_of(self.name), after=after) as items:
             async for item in items:
                 if isinstance(item, Stored):
+                    if not self._has_follower:
+                        await self._fold(item)
                     await self._until_read(item.sequence)
                     yield public_event(item)
                     if isinstance(item.event.data, RunFinished):
@@ -243,11 +261,20 @@ class Run:
         The list is empty if all is well, or if the run has ended. In the first six seconds of a connection, this
         waits for the agents' heartbeats.
         """
+        await self._catch_up()
+        async with self._diagnosing() as diagnosis:
+            return await self._obstacles_by(diagnosis)
+
+    async def _obstacles_by(self, diagnosis: Diagnosis) -> list[Obstacle]:
         if self._is_disconnected:
             # This raises DisconnectedError unless the run has ended.
             await self._until(lambda: self.view.finished is not None)
-        await self._diagnosis.hear_agents_of(self.view)
-        return await self._diagnosis.obstacles(self.view)
+        await diagnosis.hear_agents_of(self.view)
+        return await diagnosis.obstacles(self.view)
+
+    def _diagnosing(self) -> AbstractAsyncContextManager[Diagnosis]:
+        """Open the connection's diagnosis, or else one that listens during the block."""
+        return diagnosing(self._bus) if self._diagnosis is None else contextlib.nullcontext(self._diagnosis)
 
     async def wait(self) -> Literal["completed", "cancelled"]:
         """Wait until the run ends, and return its final status. Meanwhile, log each obstacle as a warning.
@@ -258,7 +285,12 @@ class Run:
             RunFailedError: The run failed.
         """
         warnings = ObstacleLog(partial(log.warning, "%s: %s", self.name))
-        async with background(report_changes(self.obstacles, warnings.report)):
+        await self._catch_up()
+        async with (
+            contextlib.nullcontext() if self._has_follower else background(self._read_to_the_end()),
+            self._diagnosing() as diagnosis,
+            background(report_changes(partial(self._obstacles_by, diagnosis), warnings.report)),
+        ):
             await self._until(lambda: self.view.finished is not None)
         end = self.view.finished
         assert end is not None
@@ -286,6 +318,7 @@ class Run:
 
     async def report(self) -> Report:
         """Return a report on the run so far."""
+        await self._catch_up()
         details = await read_details(self._bus, self.view)
         return report_of(self.view, details, await events_so_far(self._bus, self.name))
 
@@ -326,26 +359,45 @@ class Run:
         return load_recording(path)
 
     async def _follow(self) -> None:
-        """Fold the run's events into ``view`` until it has ended, and wake those who wait for a change."""
+        """Keep ``view`` current until the run or the connection ends."""
+        self._has_follower = True
         try:
-            async with self._bus.follow(events_of(self.name)) as items:
-                async for item in items:
-                    async with self._changed:
-                        if isinstance(item, Stored):
-                            self.view.fold(item)
-                            await self._note_fit(item)
-                            self._last_read = item.sequence
-                        else:
-                            # This item follows the last event that existed at the start.
-                            self._is_current = True
-                        self._changed.notify_all()
-                    # The last evaluation of a cancelled run can be stored after its end. So read all events that
-                    # existed at the start before returning.
-                    if self.view.finished is not None and self._is_current:
-                        return
+            await self._read_to_the_end()
         finally:
             self._is_disconnected = True
             async with self._changed:
+                self._changed.notify_all()
+
+    async def _read_to_the_end(self) -> None:
+        """Fold the run's events into ``view`` until it has ended."""
+        async with self._bus.follow(events_of(self.name)) as items:
+            async for item in items:
+                if isinstance(item, Stored):
+                    await self._fold(item)
+                else:
+                    # This item follows the last event that existed at the start.
+                    async with self._changed:
+                        self._is_current = True
+                        self._changed.notify_all()
+                # The last evaluation of a cancelled run can be stored after its end. So read all events that existed at
+                # the start before returning.
+                if self.view.finished is not None and self._is_current:
+                    return
+
+    async def _catch_up(self) -> None:
+        """Fold the events so far, unless a task follows them. Raise RunUnknownError if the run does not exist."""
+        if not self._has_follower:
+            await find_run(self._bus, self.name)
+            for stored in await events_so_far(self._bus, self.name):
+                await self._fold(stored)
+
+    async def _fold(self, stored: Stored) -> None:
+        """Apply an event that is new to ``view``, and wake those who wait for a change."""
+        async with self._changed:
+            if stored.sequence > self._last_read:
+                self.view.fold(stored)
+                await self._note_fit(stored)
+                self._last_read = stored.sequence
                 self._changed.notify_all()
 
     async def _note_fit(self, stored: Stored) -> None:

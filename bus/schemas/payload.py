@@ -126,11 +126,13 @@ class Payload(BusMessage):
 
     Attributes:
         TYPE: the event type, as noun.verb.
+        FORM: the earlier name of ``TYPE_PATTERN``.
         UPGRADES: how to convert events from older recordings.
         run: the run that the event belongs to.
     """
 
     TYPE_PATTERN = _NOUN_VERB
+    FORM: ClassVar[re.Pattern[str]] = _NOUN_VERB
     UPGRADES: ClassVar[Upgrades] = {}
     run: Annotated[Name, Token("name of the run")]
 

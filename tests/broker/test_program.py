@@ -11,6 +11,7 @@ import pytest
 import fedbus
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.connection import InstanceInfo
+from fedbus.bus.client import Bus
 from fedbus.bus.errors import BrokerUnavailableError
 from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.data.samples import write_images
@@ -40,6 +41,24 @@ async def test_events_come_live_and_again_however_late(fedbus_bus: fedbus.Fedbus
     assert [one async for one in late.events(since=live[-1].sequence)] == live[-1:]
     for nothing_yet in (live[-1].sequence + 1, live[-1].sequence + 1_000_000):
         assert [one async for one in late.events(since=nothing_yet)] == []
+
+
+async def test_a_connection_and_a_run_can_be_constructed_from_a_bus_alone(fedbus_system: InstanceInfo) -> None:
+    async with Bus.connect(fedbus_system.settings(), name="program") as bus, asyncio.TaskGroup() as group:
+        connection = fedbus.Fedbus(bus, group, "http://dashboard")
+        assert connection.dashboard == fedbus.Fedbus(bus, group, page="http://dashboard").dashboard
+        followed = await connection.start(go=False, **SMALL)
+        waited, watched, reported = (fedbus.Run(bus, followed.name) for _ in range(3))
+        assert await waited.obstacles() == []
+
+        await waited.start_round()
+        waiting = group.create_task(waited.wait())
+        events = [event async for event in watched.events()]
+        assert await waiting == await followed.wait() == watched.view.status == "completed"
+        assert events == [event async for event in followed.events()]
+        assert await reported.report() == await followed.report()
+        with pytest.raises(RunUnknownError):
+            await fedbus.Run(bus, "nobody").wait()
 
 
 async def test_a_run_is_reported_tabled_recorded_and_replayed(fedbus_bus: fedbus.Fedbus, tmp_path: Path) -> None:
