@@ -88,7 +88,7 @@ async def correction(page: Page) -> list[str]:
 async def test_dashboard_and_report_show_the_same_photos_and_table(
     finished: Finished, page: Page, tmp_path: Path
 ) -> None:
-    labels = {each.user: each.labels for each in finished.events if isinstance(each, TaskAssigned)}
+    labels = (await get(finished, "truth", TOKEN)).json()
     said = {
         (each.user, each.round): each.metrics.predictions
         for each in finished.events
@@ -130,6 +130,18 @@ async def test_dashboard_and_report_show_the_same_photos_and_table(
     assert (await download(page, "Table", tmp_path / "offline")).read_text() == table
 
 
+async def test_labels_that_are_wrong_on_purpose_are_marked(finished: Finished, page: Page) -> None:
+    truth = (await get(finished, "truth", TOKEN)).json()
+    given = {each.user: each.labels for each in finished.events if isinstance(each, TaskAssigned)}
+    wrong = {user: sum(np.not_equal(given[user], truth[user])) for user in given}
+    user = max(wrong, key=wrong.__getitem__)
+    assert wrong[user] > 0
+    await page.goto(f"{finished.url}/#/runs/shop?token={TOKEN}")
+    await expect(page.locator("#photos")).to_contain_text(f"gave {sum(wrong.values())} of the photos a wrong label")
+    await page.goto(f"{finished.url}/#/runs/shop/rounds/1/users/{user}")
+    await expect(page.locator("#examples .wrong-label")).to_have_count(int(wrong[user]))
+
+
 async def test_the_downloaded_model_predicts(finished: Finished, page: Page, tmp_path: Path) -> None:
     await page.goto(f"{finished.url}/#/runs/shop?token={TOKEN}")
     file = await download(page, "Model of round", tmp_path)
@@ -145,7 +157,7 @@ async def test_a_watcher_gets_neither_photos_nor_the_model(finished: Finished, p
     await page.goto(f"{finished.url}/#/runs/shop?token={finished.watcher}")
     await expect(page.locator("#downloads button")).to_have_text(["Table of rounds (CSV)", "Report"])
     await expect(page.locator("#no-photos")).to_contain_text("This token does not allow")
-    for path in ("photos", "rounds/1/model.zip", "report-with-photos.html"):
+    for path in ("photos", "truth", "rounds/1/model.zip", "report-with-photos.html"):
         assert (await get(finished, path, finished.watcher)).status_code == 403
     await page.goto((await download(page, "Report", tmp_path)).as_uri())
     await expect(page.locator("#no-photos")).to_contain_text("fedbus report shop --photos")

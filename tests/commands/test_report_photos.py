@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import base64
 import io
+import json
 
 import numpy as np
 import pytest
 from PIL import Image
 
 from fedbus.agents.core.learning.augment import augment
-from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.events import ImagesLabelled, TaskAssigned
 from fedbus.data.user_dataset import decode_examples
 from fedbus.tools.cli.shared.run_source import opened_run
 from fedbus.tools.run_control import photos
 from fedbus.tools.run_control.run_lookup import events_so_far
+from fedbus.tools.run_control.truth import read_truth
 from tests.commands.conftest import Shell
 from tests.support.small_data import few_held_out
 
@@ -57,6 +59,23 @@ async def test_a_report_has_photos_only_on_request_and_within_limits(
         assert (shown.total, limited.total) == (80, 60)
         assert len({photo.user for photo in kept}) == 1
         assert {opened(photo.image).size for photo in kept} == {(27, 27)}
+
+
+async def test_a_label_that_is_wrong_on_purpose_is_marked_and_is_no_mistake_of_the_model(shell: Shell) -> None:
+    await simulate(shell, "--users 4 --rounds 2 --label-noise 0.5 --include all")
+    async with opened_run(str(shell.folder / "run"), command="test") as source:
+        shown = await photos.read_photos(source.bus, source.started)
+        truth = json.loads(await read_truth(source.bus, source.started))
+        events = await events_so_far(source.bus, source.started.run, ImagesLabelled)
+    labels = {data.user: data.labels for stored in events if isinstance(data := stored.event.data, ImagesLabelled)}
+    pairs = [(user, true, given) for user in labels for true, given in zip(truth[user], labels[user], strict=True)]
+    falsified = [(user, true, given) for user, true, given in pairs if true != given]
+    assert shown.wrong_labels == len(falsified)
+
+    samples = [(group.outcome, photo) for group in shown.groups for photo in group.photos]
+    marked = {(photo.user, photo.label, photo.wrong_label) for _, photo in samples if photo.wrong_label is not None}
+    assert set() < marked <= set(falsified)
+    assert all((photo.after == photo.label) == (outcome == "corrected") for outcome, photo in samples)
 
 
 @pytest.mark.parametrize(

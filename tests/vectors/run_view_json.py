@@ -158,6 +158,7 @@ def _client(client: ClientView) -> Json:
         "kind": client.kind,
         "updates": client.updates,
         "trained_examples": client.trained_examples,
+        "predict_s": client.predict_s,
         "train_s": client.train_s,
         "last_at": _time(client.last_at),
         "progress": client.progress.model_dump(mode="json", exclude={"run", "client"}) if client.progress else None,

@@ -371,12 +371,12 @@ def own_figures() -> dict[str, Any]:
     return case.json("a run measured on the users' own examples")
 
 
-def with_labeller(*agreeing: int, has_things: bool = True, true_classes: bool = False) -> Case:
+def with_labeller(*agreeing: int, has_things: bool = True, true_classes: bool = False, new_head: bool = False) -> Case:
     """Complete a run whose models agree with a labeller on so many of 8 held-out photos. Two show unseen things."""
     case = Case(RunView(RUN))
     settings = config(rounds=len(agreeing), users=1)
     started = run_started(settings.model_copy(update={"labelling": LabellingSpec(provider="openai")}))
-    case.add(started.model_copy(update={"true_classes": true_classes}))
+    case.add(started.model_copy(update={"true_classes": true_classes, "new_head": new_head}))
     unseen = UnseenCounts(images=2, base=2, updated=1) if has_things else None
     for number, count in enumerate(agreeing, start=1):
         plan_round(case, number, 1)
@@ -562,6 +562,7 @@ def view_cases() -> list[dict[str, Any]]:
         with_labeller(7, 6, 5, has_things=False).json("a labeller, and the first model is the best"),
         with_labeller(7, 6, true_classes=True).json("a labeller, and true classes"),
         with_labeller(5).json("a labeller, and a single round"),
+        with_labeller(5, 7, new_head=True).json("a labeller, and a new head"),
         at_sites().json("a run at sites"),
         converging_fit().json("a fit"),
         *paced_cases(),

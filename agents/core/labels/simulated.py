@@ -18,6 +18,14 @@ from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER
 _TRUTH = TypeAdapter(dict[str, list[int]])
 
 
+def parse_truth(truth: bytes) -> dict[str, list[int]]:
+    """Return the true class indices of each user's examples. Raise TruthMissingError for any other JSON."""
+    try:
+        return _TRUTH.validate_json(truth)
+    except ValidationError:
+        raise TruthMissingError("the dataset's truth object is not a map from user to class indices") from None
+
+
 class SimulatedLabeller:
     """Returns the true labels, each replaced by a wrong one with probability ``error_rate``.
 
@@ -26,10 +34,7 @@ class SimulatedLabeller:
     """
 
     def __init__(self, truth: bytes, *, classes: int, error_rate: float, seed: int) -> None:
-        try:
-            self._truth = _TRUTH.validate_json(truth)
-        except ValidationError:
-            raise TruthMissingError("the dataset's truth object is not a map from user to class indices") from None
+        self._truth = parse_truth(truth)
         self._classes = classes
         self._error_rate = error_rate
         self._seed = seed

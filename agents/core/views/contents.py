@@ -83,6 +83,10 @@ class RunContents(TaskTraits):
         """Return a measure on the users' own examples under the name that texts about this run give it."""
         return AGREEMENT if self.labeller and measure is ACCURACY else measure
 
+    def only_guesses(self, number: int) -> bool:
+        """Return whether the model of this round is an untrained head. Displays leave out its scores."""
+        return self.untrained_base and number == 0
+
     def survives(self, code: str | None) -> bool:
         """Return whether the run goes on after a round has failed with this code."""
         return self.places and code in SURVIVED_FAILURES
@@ -108,13 +112,15 @@ def contents_of(started: RunStarted) -> RunContents:
     protection = config.protection
     population = config.population
     has_labeller = config.labelling.provider != "truth" and not population.keeps_examples
+    # Earlier versions did not record a new head. Class sums start from one, unless they continue another run.
+    has_new_head = started.new_head or (config.has_class_sums and started.forked_from is None)
     skips_predictions = started.simulated is not None and not started.simulated.has_predictions
     return RunContents(
         **vars(traits_of(config.kind)),
         labels=not population.keeps_examples,
         labeller=has_labeller,
         true_classes=started.true_classes,
-        untrained_base=has_labeller and config.has_class_sums and started.forked_from is None,
+        untrained_base=has_labeller and has_new_head,
         held_out=config.has_held_out,
         predictions=not population.keeps_examples and not skips_predictions,
         user_figures=protection is None,

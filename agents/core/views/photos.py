@@ -11,7 +11,8 @@ from fedbus.bus.schemas.values import Frozen, optional
 class Photo(Frozen):
     """A photo as JPEG in base64, with its label and the predictions of the base model and the trained one.
 
-    A held-out photo has an empty `user`.
+    A held-out photo has an empty `user`. If the run has made the photo's label wrong on purpose, `label` is the true
+    class, and the user has trained with `wrong_label`.
     """
 
     user: str
@@ -19,6 +20,7 @@ class Photo(Frozen):
     label: int
     before: int
     after: int
+    wrong_label: int | None = optional(None, "the label that the run gave this photo on purpose")
 
 
 class PhotoGroup(Frozen):
@@ -45,5 +47,6 @@ class Photos(Frozen):
     round: int = 0
     total: int = 0
     is_held_out: bool = optional(False, "whether the groups have held-out photos instead of those of the users")
+    wrong_labels: int = optional(0, "number of the photos with a label that is wrong on purpose")
     groups: tuple[PhotoGroup, ...] = ()
     correction: Correction | None = None

@@ -24,7 +24,10 @@ Predictions = Mapping[str, tuple[TaskAssigned, UpdateMetrics]]
 
 
 class Compared(NamedTuple):
-    """The example with the index ``at`` in a stored object, with its label and the classes that two models predict."""
+    """The example with the index ``at`` in a stored object, with its label and the classes that two models predict.
+
+    ``wrong_label`` is what the user got instead of ``label``, if the run made it wrong on purpose.
+    """
 
     user: str  # Empty for a held-out example.
     stored: Ref
@@ -32,6 +35,7 @@ class Compared(NamedTuple):
     label: int
     before: int
     after: int
+    wrong_label: int | None = None
 
     @property
     def outcome(self) -> Outcome:
@@ -96,6 +100,14 @@ def compared(before: Predictions, after: Predictions) -> list[Compared]:
             if label is not None:
                 examples.append(Compared(user, on_server(task.shard), index, label, first, last))
     return examples
+
+
+def with_true_label(example: Compared, truth: Mapping[str, Sequence[int]]) -> Compared:
+    """Replace a label that is wrong on purpose, so that a right prediction does not count as a mistake."""
+    classes = truth.get(example.user, ())
+    if example.at >= len(classes) or classes[example.at] == example.label:
+        return example
+    return example._replace(label=classes[example.at], wrong_label=example.label)
 
 
 def sample_of(examples: Sequence[Compared], most: int, seed: int) -> list[Compared]:

@@ -61,7 +61,7 @@ class ClientView:
 
     Attributes:
         engine, kind: the software that trains, and its sort, such as native. Both are known from the first update on.
-        trained_examples, train_s: sums over all its updates.
+        trained_examples, predict_s, train_s: sums over all its updates.
         progress: its latest live message, until the round has its model or has failed.
     """
 
@@ -70,6 +70,7 @@ class ClientView:
     kind: EngineKind = "other"
     updates: int = 0
     trained_examples: int = 0
+    predict_s: float = 0.0
     train_s: float = 0.0
     last_at: datetime | None = None
     progress: Progress | None = None
@@ -262,7 +263,7 @@ class RunView(RunPhase):
         scored = self.scored
         shared = self.visitors.shared_round if self.visitors else None
         model = result_model(scored.values(), has_ended=self.finished is not None, shared=shared)
-        if model is None or self.started is None:
+        if model is None or self.started is None or self.has.only_guesses(model.round):
             return None
         return result_of(model, scored.get(0), self.has, has_stop_rule=self.started.config.has_stop_rule)
 
@@ -312,6 +313,11 @@ class RunView(RunPhase):
         # ``base_agreement`` is the accuracy of the model that a round starts from, which is that of the round before.
         rounds = ((number - 1, round_.base_agreement) for number, round_ in sorted(self.rounds.items()))
         return {number: agreement for number, agreement in rounds if agreement is not None}
+
+    @property
+    def shown_own_accuracy(self) -> dict[int, float]:
+        """``own_accuracy`` without that of a head which can only guess."""
+        return {number: value for number, value in self.own_accuracy.items() if not self.has.only_guesses(number)}
 
     def fold(self, stored: Stored) -> bool:
         """Apply one event. Return whether it was accepted."""
@@ -460,6 +466,7 @@ class RunView(RunPhase):
         client.last_at = stored.time
         client.updates += 1
         client.trained_examples += data.metrics.trained_images
+        client.predict_s += data.metrics.predict_s
         client.train_s += data.metrics.train_s
         if user := self.real_users.get(data.user):
             if not user.examples:

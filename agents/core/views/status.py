@@ -181,6 +181,6 @@ class RunSummary(RunPhase):
         scores = (*self._scores.values(), *self._trained)
         shared = self.evaluated if self._choice else None
         model = result_model(scores, has_ended=self.finished is not None, shared=shared)
-        if model is None:
+        if model is None or self.has.only_guesses(model.round):
             return None
         return result_of(model, self._scores[0], self.has, has_stop_rule=self.has_stop_rule)

@@ -3,7 +3,7 @@ import { keptRounds } from '../runs/best';
 import { type ClassResults, parseDetails } from '../runs/details';
 import { chosenModel } from '../runs/result';
 import type { RunStart } from '../runs/settings_table';
-import { optional, parseJson } from '../schemas/checks';
+import { type Check, type Checked, integer, list, optional, parseJson } from '../schemas/checks';
 import type { Manifest } from '../schemas/generated/manifest';
 import { Details, type Ranked } from '../schemas/generated/results';
 import { RunDataset, Scaling, TableSchema } from '../schemas/generated/tables';
@@ -71,6 +71,34 @@ export function useTableOrigin(name: string | null): Loadable<TableOrigin> {
     const { scaling, table } = parseJson(bytes, RunDataset, 'dataset');
     return { scaling, schema: table };
   });
+}
+
+/** Load the true classes of a user's examples. The list is empty unless the run `name` makes labels wrong on purpose. */
+export function useTrueClasses(name: string, user: string): readonly number[] {
+  const model = useModel();
+  const { value: byUser } = useLoaded(name, async () => {
+    // A tab that only trains has not opened the run, and need not follow its events.
+    const run = model.opened.get(name);
+    if (run === undefined || run.feed !== null) return model.api!.get(`runs/${name}/truth`, TRUTH);
+    return recordedTruth(run);
+  });
+  return byUser?.get(user) ?? [];
+}
+
+const CLASS_INDICES = list(integer(0));
+
+/** Check an object with the class indices of each user. */
+const TRUTH: Check<ReadonlyMap<string, readonly number[]>> = (value, where) =>
+  new Map(Object.entries(value ?? {}).map(([user, classes]) => [user, CLASS_INDICES(classes, where)]));
+
+/** Read the true classes from a recording, which may have left them out. */
+async function recordedTruth(run: OpenRun): Promise<Checked<typeof TRUTH> | null> {
+  const start = runStartOf(run);
+  if (start === null || run.playback.view.has.labeller) return null;
+  const dataset = await run.object(start.dataset);
+  const ref = dataset && parseJson(dataset, RunDataset, 'dataset').truth;
+  const truth = ref && (await run.object(ref));
+  return truth && parseJson(truth, TRUTH, 'truth');
 }
 
 export function useManifest(run: OpenRun): Loadable<Manifest> {

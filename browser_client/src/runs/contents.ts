@@ -74,6 +74,7 @@ export function contentsOf({
   simulated,
   true_classes,
   forked_from,
+  new_head,
 }: DataOf<'fedbus.run.started'>): RunContents {
   const has = {
     ...BEFORE_START,
@@ -89,9 +90,14 @@ export function contentsOf({
   if (config.fit !== null) Object.assign(has, OF_FITS);
   if (config.protection) Object.assign(has, { user_figures: false, masks: true, helpers: config.protection.helpers });
   has.labeller = has.labels && config.labelling.provider !== 'truth';
-  has.untrained_base = has.labeller && config.strategy === 'class-sums' && forked_from === null;
+  // Earlier versions did not record a new head. Class sums start from one, unless they continue another run.
+  const hasNewHead = new_head || (config.strategy === 'class-sums' && forked_from === null);
+  has.untrained_base = has.labeller && hasNewHead;
   return has;
 }
+
+/** Return true if the model of this round is an untrained head. Pages leave out its scores and predictions. */
+export const onlyGuesses = (has: RunContents, round: number): boolean => has.untrained_base && round === 0;
 
 /** The part of a run's contents that the gateway's list of runs reveals. */
 export type ListedContents = Pick<RunContents, 'labels' | 'places' | 'interim_models' | 'coefficients' | 'study'>;

@@ -1,6 +1,7 @@
 /** Computes the points of the dashboard's learning curves, for a whole run or for a single task. */
 import { MAX_LOSSES } from '../schemas/generated/constants';
 import type { ReportedMetrics } from '../schemas/generated/events';
+import { onlyGuesses } from './contents';
 import { valueIn } from './criterion';
 import { ownAccuracyByRound, type RunView } from './run_view';
 import { secondsBetween } from './timing';
@@ -32,7 +33,7 @@ function curveOf(view: RunView, axis: XAxis, valueOf: (round: number) => number 
   const models = rounds.map(({ round, published_at }) => [round, secondsBetween(start, published_at)] as const);
   return [[0, 0] as const, ...models].flatMap(([round, seconds]) => {
     const x = axis === 'round' ? round : seconds;
-    const value = valueOf(round);
+    const value = onlyGuesses(view.has, round) ? null : valueOf(round);
     return x === null || value === null ? [] : [[x, value] as [number, number]];
   });
 }

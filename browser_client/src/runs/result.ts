@@ -1,8 +1,12 @@
 /** Decides which model is the result of a run, in all views. Mirrors agents/core/views/result.py. */
-import { bestRound, isIndependent, keptRounds, type ScoredRound } from './best';
-import { hasBestRound } from './contents';
+import { bestRound, isIndependent, keptRounds, type ScoredRound, scoredRounds } from './best';
+import { hasBestRound, onlyGuesses } from './contents';
 import { needsClasses } from './criterion';
 import type { RunView } from './run_view';
+
+/** Return false if the rounds do not compete, or if the only rival of a single round can only guess. */
+export const hasChoice = (view: RunView): boolean =>
+  hasBestRound(view.has) && scoredRounds(view).filter(({ round }) => !onlyGuesses(view.has, round)).length > 1;
 
 /** Return the best trained model of a run that has ended, if its rounds compete. */
 export function chosenModel(view: RunView): ScoredRound | null {
@@ -11,7 +15,11 @@ export function chosenModel(view: RunView): ScoredRound | null {
 }
 
 /** Return the model that a run's page is about: the chosen one, that of visitors' pages, or else the newest. */
-export const shownModel = (view: RunView): ScoredRound | undefined => chosenModel(view) ?? keptRounds(view).at(-1);
+export const shownModel = (view: RunView): ScoredRound | undefined =>
+  chosenModel(view) ??
+  keptRounds(view)
+    .filter(({ round }) => !onlyGuesses(view.has, round))
+    .at(-1);
 
 /** Count the held-out examples behind a round's score. A measure by class gets 0: events lack the classes' sizes. */
 export function heldOutCount(view: RunView, round: number, criterion = 'accuracy'): number {

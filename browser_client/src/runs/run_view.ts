@@ -24,8 +24,9 @@ export interface RunClient {
   /** Empty until its first update. */
   engine: string;
   updates: number;
-  /** Examples trained on in all updates, and the seconds that this took. */
+  /** Examples trained on in all updates, and the seconds in which the client predicted and trained for them. */
   trained_examples: number;
+  predict_s: number;
   train_s: number;
   progress: Progress | null;
 }
@@ -277,6 +278,7 @@ function clientOf(view: RunView, name: string): RunClient {
     engine: '',
     updates: 0,
     trained_examples: 0,
+    predict_s: 0,
     train_s: 0,
     progress: null,
   };
@@ -308,6 +310,7 @@ function applyToRound(view: RunView, event: RoundEvent, sequence: number, time: 
       client.engine = engine;
       client.updates += 1;
       client.trained_examples += metrics.trained_images;
+      client.predict_s += metrics.predict_s;
       client.train_s += metrics.train_s;
       break;
     }

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import { percent } from '../../src/dashboard/format';
 import { shownChange } from '../../src/dashboard/metric';
 import { NO_GATEWAY } from '../../src/dashboard/obstacles';
+import { speedText } from '../../src/dashboard/run/clients';
 import { readingsOf } from '../../src/dashboard/run/readings';
 import { type Situation, situationOf } from '../../src/dashboard/run/situation';
 import { modelText, userName } from '../../src/dashboard/run_texts';
@@ -53,4 +54,10 @@ test('models and updates of visitors have plain names', () => {
   expect(modelText('fashion-vit lora:8')).toBe('fashion-vit, with small adapters trained');
   expect(modelText('suggested full')).toBe('A new model for this data, with all layers trained');
   expect(['place-1-r16', 'bern'].map(userName)).toEqual(['Update 1', 'bern']);
+});
+
+test('the speed of a device includes the time in which it computed the frozen layers', () => {
+  const client = { client: 'tab', engine: '', updates: 6, trained_examples: 116, progress: null };
+  expect(speedText({ ...client, predict_s: 75, train_s: 0.034 })).toBe('1.5');
+  expect(speedText({ ...client, predict_s: 2, train_s: 0 })).toBe('58');
 });

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { modelCurve } from '../../src/runs/curves';
+import { shownModel } from '../../src/runs/result';
 import { newRoundView, type RoundView } from '../../src/runs/round_view';
 import { newRunView, type RunView } from '../../src/runs/run_view';
 import { parseJson } from '../../src/schemas/checks';
@@ -33,4 +34,11 @@ test('curves begin with the base model and leave out models without a score', ()
     [7_200, 0.7],
   ]);
   expect(modelCurve(newRunView('run'), 'time', 'loss')).toEqual([]);
+});
+
+test('a head that can only guess has no point, and is no result', () => {
+  const withNewHead = (view: RunView): RunView => ({ ...view, has: { ...view.has, untrained_base: true } });
+  expect(modelCurve(withNewHead(runOf([130, 0.6])), 'round', 'accuracy')).toEqual([[1, 0.6]]);
+  expect(shownModel(runOf())?.round).toBe(0);
+  expect(shownModel(withNewHead(runOf()))).toBeUndefined();
 });

@@ -23,6 +23,7 @@ from fedbus.tools.dashboard.research import Research
 from fedbus.tools.dashboard.run_control import RunControl
 from fedbus.tools.dashboard.run_labels import RunLabels
 from fedbus.tools.dashboard.run_photos import RunPhotos
+from fedbus.tools.dashboard.run_truth import serve_truth
 from fedbus.tools.dashboard.status import StatusPaths
 from fedbus.tools.dashboard.undo import Undo
 from fedbus.tools.dashboard.visitor_runs import VisitorRuns
@@ -96,6 +97,7 @@ async def with_dashboard(driver: CoreDriver, gateway_routes: list[BaseRoute]) ->
             route("POST", "/data/{id}/delete", data.delete),
             route("GET", "/runs/{run}/rounds/{round:int}/users/{user}/audit", PrivacyAudits(driver.bus), "exports"),
             route("GET", "/runs/{run}/photos", RunPhotos(driver.bus), "photos"),
+            route("GET", "/runs/{run}/truth", partial(serve_truth, driver.bus), "examples"),
             route("GET", "/runs/{run}/labels", labels.review),
             route("POST", "/runs/{run}/labels", labels.correct),
             route("GET", "/runs/{run}/labels/{photo}", labels.thumbnail),

@@ -4,7 +4,8 @@ Photos are grouped by their outcome: training has *corrected* the prediction, it
 *lost*. Each group shows a random sample, which the run's seed decides.
 
 A finished run with a labeller shows held-out photos, with the evaluator's predictions of the run's result. Other runs
-show the users' photos. The updates of round n + 1 have their predictions by the model of round n.
+show the users' photos. The updates of round n + 1 have their predictions by the model of round n. A photo whose label
+is wrong on purpose is judged by its true class.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from numpy.typing import NDArray
 from PIL import Image
 from safetensors import safe_open
 
+from fedbus.agents.core.labels.simulated import parse_truth
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.learning.interfaces import Copies
 from fedbus.agents.core.learning.task_types.image_classification import ImageClassification
@@ -39,6 +41,7 @@ from fedbus.agents.core.views.predictions import (
     predicted_rounds,
     predictions_of,
     sample_of,
+    with_true_label,
 )
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_specs import ImageSpec
@@ -50,6 +53,7 @@ from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import filter_of
 from fedbus.data.user_dataset import decode_examples
 from fedbus.tools.run_control.run_models import RunModels, find_models
+from fedbus.tools.run_control.truth import read_truth
 
 MAX_PHOTOS = 12
 """Most photos of a group. A report embeds them, and should stay small."""
@@ -123,7 +127,7 @@ async def _held_out_photos(bus: EventBus, started: RunStarted, models: RunModels
         total=len(examples),
         is_held_out=True,
         groups=_filled(groups, photos),
-        correction=await _correction(bus, started, await _predictions(bus, started, models, number=0)),
+        correction=await _correction(bus, started, await _predictions(bus, started, models, number=0), truth={}),
     )
 
 
@@ -133,13 +137,20 @@ async def _users_photos(bus: EventBus, started: RunStarted, models: RunModels) -
     if not rounds:
         return Photos(missing="the predictions of a trained model are known only after two rounds")
     before = await _predictions(bus, started, models, number=0)
+    truth = await asyncio.to_thread(parse_truth, await read_truth(bus, started))
     for number in rounds[:MAX_ROUNDS]:
         after = await _predictions(bus, started, models, number)
-        if examples := await asyncio.to_thread(compared, before, after):
+        if labelled := await asyncio.to_thread(compared, before, after):
+            examples = [with_true_label(example, truth) for example in labelled]
             groups = _grouped(examples, started)
             photos = await _photos_in_shards(bus, _shown(groups, started))
-            correction = await _correction(bus, started, before)
-            return Photos(round=number, total=len(examples), groups=_filled(groups, photos), correction=correction)
+            return Photos(
+                round=number,
+                total=len(examples),
+                wrong_labels=sum(example.wrong_label is not None for example in examples),
+                groups=_filled(groups, photos),
+                correction=await _correction(bus, started, before, truth),
+            )
     return Photos(missing="no image on the server has predictions of both the base model and a trained model")
 
 
@@ -206,12 +217,22 @@ async def _photos_in_shards(bus: EventBus, shown: Sequence[Compared]) -> dict[Co
 
 def _photo(pixels: NDArray[np.uint8], example: Compared) -> Photo:
     image = _encoded(pixels, "JPEG")
-    return Photo(user=example.user, image=image, label=example.label, before=example.before, after=example.after)
+    return Photo(
+        user=example.user,
+        image=image,
+        label=example.label,
+        before=example.before,
+        after=example.after,
+        wrong_label=example.wrong_label,
+    )
 
 
-async def _correction(bus: EventBus, started: RunStarted, before: Predictions) -> Correction | None:
+async def _correction(
+    bus: EventBus, started: RunStarted, before: Predictions, truth: Mapping[str, Sequence[int]]
+) -> Correction | None:
     """Return a random one of the steps that round 1 has trained with all copies, whether it has helped or not."""
-    if not before or not contents_of(started).training_steps:
+    has = contents_of(started)
+    if not before or not has.training_steps or has.untrained_base:
         return None
     any_task, _ = next(iter(before.values()))
     spec = await read_document(bus, any_task.spec, TaskSpec)
@@ -226,7 +247,7 @@ async def _correction(bus: EventBus, started: RunStarted, before: Predictions) -
     images, _ = await asyncio.to_thread(decode_examples, await bus.objects.get(example.stored))
     manifest = await read_document(bus, spec.artifacts, ArtifactManifest)
     return Correction(
-        photo=await asyncio.to_thread(_photo, images[example.at], example),
+        photo=await asyncio.to_thread(_photo, images[example.at], with_true_label(example, truth)),
         copies=spec.augmentations,
         is_thinned=SHORTCUTS[spec.corrections].thinning > 1,
         images=await asyncio.to_thread(_batch, images, example.at, task, spec, manifest.images),

@@ -26,7 +26,7 @@ from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.artifacts.fit_manifest import FitManifest
-from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest
+from fedbus.artifacts.manifest import FROM_NAMES_KEY, TRAINABLE, ArtifactManifest
 from fedbus.bus.interface import EventBus
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.user_dataset import decode_examples
@@ -91,13 +91,13 @@ async def publish_start(
     """
     if config.has_stop_rule or config.best_by != DEFAULT_CRITERION:
         await _check_measurable(bus, config, sources.dataset)
-    # The aggregator needs the sizes of the batch norms, to tell their running statistics from the other parameters.
     try:
-        batch_norms = batch_norms_of(ArtifactManifest.model_validate_json(await bus.objects.get(sources.artifacts)))
+        manifest = ArtifactManifest.model_validate_json(await bus.objects.get(sources.artifacts))
     except ValidationError:
         # A model of own code has another kind of manifest, without a graph. A damaged manifest can pass here too,
         # because clients will refuse the run's tasks and report the reason.
-        batch_norms = ()
+        manifest = None
+    has_labeller = config.labelling.provider != "truth"
     started = RunStarted(
         run=run,
         config=config,
@@ -110,18 +110,27 @@ async def publish_start(
         by=starter.by,
         owner=starter.researcher,
         forked_from=sources.forked_from,
-        batch_norms=batch_norms,
+        # The aggregator needs the sizes of the batch norms, to tell their running statistics from the other parameters.
+        batch_norms=batch_norms_of(manifest) if manifest else (),
+        new_head=has_labeller and manifest is not None and _has_random_head(manifest, sources.base_model),
         findings=sources.findings,
         fit=await _first_sums(bus, config, sources) if config.fit else None,
         # This supplies the field `dataset` in every run, and the hostile users if the run simulates an attack.
         **await prepare_attack(bus, config, sources.dataset),
     )
-    if config.labelling.provider != "truth":
+    if has_labeller:
         started = await _with_true_classes(bus, started)
     if config.has_class_sums:
         started = await with_first_head(bus.objects, started)
     await bus.publish(started)
     return started
+
+
+def _has_random_head(manifest: ArtifactManifest, base_model: Ref) -> bool:
+    """Return whether a run starts from a new head as it was built, which knows neither examples nor class names."""
+    if not manifest.has_new_head or manifest.base.get(FROM_NAMES_KEY):
+        return False
+    return base_model.sha256 == manifest.files[TRAINABLE].sha256
 
 
 async def _with_true_classes(bus: EventBus, started: RunStarted) -> RunStarted:

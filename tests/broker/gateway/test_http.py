@@ -15,6 +15,7 @@ from websockets.asyncio.client import connect
 from websockets.exceptions import InvalidStatus
 
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, TaskAssigned
+from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.gateway.service import running_gateway
 from fedbus.bus.client import Bus
@@ -177,6 +178,23 @@ async def test_clients_can_read_how_a_runs_values_were_made_and_standardised(bus
         async with reading(gateway, await granted(bus, "watch")) as http:
             for path in ("standardisation", "schema"):
                 assert (await http.get(f"/runs/table/{path}")).status_code == 403
+
+
+async def test_true_classes_are_served_only_to_trainers_of_a_run_that_falsifies_labels(
+    bus: Bus, tmp_path: Path
+) -> None:
+    truth = await bus.objects.put(b'{"u0": [1, 0]}')
+    dataset = RunDataset(classes=("a", "b"), users=(UserShard(user="u0", shard=truth),), held_out=truth, truth=truth)
+    ref = await bus.objects.put(dataset.model_dump_json().encode())
+    runs = {"noisy": LabellingSpec(), "exact": LabellingSpec(error_rate=0), "asked": LabellingSpec(provider="openai")}
+    for run, labelling in runs.items():
+        started = run_started(config().model_copy(update={"labelling": labelling}))
+        await bus.publish(started.model_copy(update={"run": run, "dataset": ref}))
+    async with serving(bus, tmp_path, join_token=JOIN) as gateway:
+        async with reading(gateway, await granted(bus, "train")) as http:
+            assert [(await http.get(f"/runs/{run}/truth")).json() for run in runs] == [{"u0": [1, 0]}, {}, {}]
+        async with reading(gateway, await granted(bus, "watch")) as http:
+            assert (await http.get("/runs/noisy/truth")).status_code == 403
 
 
 async def test_a_labelled_run_is_listed_as_waiting_until_its_first_round(

@@ -1,7 +1,7 @@
 /** The table that compares the results of runs: what their models score, and what that has cost. */
 import type { ComponentChildren, JSX } from 'preact';
 import { areComparable, bestRound, isIndependent, keptRounds, resultOf, type ScoredRound } from '../../runs/best';
-import { hasBestRound } from '../../runs/contents';
+import { hasBestRound, onlyGuesses } from '../../runs/contents';
 import { valueIn } from '../../runs/criterion';
 import { duration, formatSeconds } from '../../runs/durations';
 import { privacyText } from '../../runs/privacy';
@@ -93,8 +93,8 @@ function resultText(view: RunView, criterion: string): string {
 
 /** Format the change from the base model to the result, if both were scored on the same users' data. */
 function gainText(view: RunView): string {
-  // Only the last model of a fit is a result, so there is no gain.
-  if (!view.has.interim_models) return NONE;
+  // Only the last model of a fit is a result, and a gain over an untrained head would only flatter.
+  if (!view.has.interim_models || view.has.untrained_base) return NONE;
   const shown = shownModel(view);
   if (shown === undefined || !areComparable(view, 0, shown.round)) return NONE;
   const before = valueOf(view, keptRounds(view)[0], DEFAULT_CRITERION);
@@ -112,7 +112,7 @@ function modelName(view: RunView): string {
 /** Format the best model's value, and name that model. Set `namesMetric` if the row's heading lacks the measure. */
 function bestText(view: RunView, namesMetric: boolean): string {
   const best = bestRound(view);
-  if (best === null) return NONE;
+  if (best === null || onlyGuesses(view.has, best.round)) return NONE;
   const metric = metricBy(view.best_by, view.kind);
   const value = metric.text(valueOf(view, best, view.best_by));
   const text = `${value}, ${wordingOf(view.has).bestModel(best.round)}`;

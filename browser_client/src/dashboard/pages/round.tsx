@@ -2,7 +2,7 @@
 import type { JSX } from 'preact';
 import { useMemo } from 'preact/hooks';
 import { areComparable } from '../../runs/best';
-import { hasEvaluations } from '../../runs/contents';
+import { hasEvaluations, onlyGuesses } from '../../runs/contents';
 import { isNamed, valueIn } from '../../runs/criterion';
 import { formatSeconds } from '../../runs/durations';
 import { heldOutCount } from '../../runs/result';
@@ -185,7 +185,8 @@ function Neighbours({ view, number }: { view: RunView; number: number }): JSX.El
 function HeldOutScores({ view, round }: { view: RunView; round: RoundView }): JSX.Element[] {
   const previous = view.visitors?.went_back.get(round.round) ?? round.round - 1;
   const before = previous === 0 ? view.base : view.rounds.get(previous)?.score;
-  const showsChange = view.has.interim_models && areComparable(view, round.round - 1, round.round);
+  const showsChange =
+    view.has.interim_models && !onlyGuesses(view.has, previous) && areComparable(view, round.round - 1, round.round);
   const examples = `held-out ${thingsOf(view.kind)}`;
   const [main, ...others] = reportedCriteria(view);
   const criteria = [main, ...others.filter(isNamed)];
@@ -214,6 +215,7 @@ function FurtherFigures(props: { run: OpenRun; round: RoundView; hasScores: bool
   const metric = ownMetricIn(view);
   const things = thingsOf(view.kind);
   const ownAccuracy = ownAccuracyByRound(view);
+  const startsFromGuess = onlyGuesses(view.has, number - 1);
   return (
     <>
       {ownAccuracy.has(number) && (
@@ -222,10 +224,12 @@ function FurtherFigures(props: { run: OpenRun; round: RoundView; hasScores: bool
           label={`${metric.name} on own ${things} after this round`}
           value={ownAccuracy.get(number)}
           examples={round.compared_examples}
-          before={ownAccuracy.get(number - 1)}
+          before={startsFromGuess ? null : ownAccuracy.get(number - 1)}
         />
       )}
-      {measuresOwn(view) && <Figure value={round.mismatched_examples} label={`own ${things} misclassified before`} />}
+      {measuresOwn(view) && !startsFromGuess && (
+        <Figure value={round.mismatched_examples} label={`own ${things} misclassified before`} />
+      )}
       {/* The model estimates a `quantity`, a number, instead of a class. */}
       {view.has.quantity && hasScores && (
         <Figure value={errorText(round.score?.mean_absolute_error)} label="mean absolute error" />

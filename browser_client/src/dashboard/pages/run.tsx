@@ -109,7 +109,7 @@ function Breakdown({ run, loaded }: { run: OpenRun; loaded: Loadable<ClassResult
         {details !== null && (hasComparison || view.status === 'completed') && view.has.classes && (
           <Classes run={run} details={details} />
         )}
-        {details !== null && hasComparison && <Confusion details={details} hasClasses={view.has.classes} />}
+        {details !== null && hasComparison && <Confusion details={details} has={view.has} />}
       </div>
       {showsUsers && <UserResults run={run} details={details} isLoading={isLoading} />}
     </>

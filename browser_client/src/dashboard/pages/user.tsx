@@ -1,5 +1,6 @@
 /** The page of one user's task in one round, from its examples to its update. */
 import type { JSX } from 'preact';
+import { onlyGuesses } from '../../runs/contents';
 import { lossCurve } from '../../runs/curves';
 import { formatSeconds } from '../../runs/durations';
 import { type Entry, fullData, idsOf } from '../../runs/entry';
@@ -141,7 +142,8 @@ function Metrics(props: { run: OpenRun; task: TaskView; update: UpdateSubmitted 
   const waited = secondsWaited(task);
   const isSubmitted = task.submitted_at !== null;
   const usedOwnExamples = update?.metrics.own_examples === true;
-  const countsMistakes = measuresOwn(run.playback.view);
+  const isOfGuess = update !== null && onlyGuesses(has, update.round - 1);
+  const countsMistakes = measuresOwn(run.playback.view) && !isOfGuess;
   return (
     <dl class="figures">
       {countsMistakes && (

@@ -4,7 +4,7 @@ import { useState } from 'preact/hooks';
 import { bestRound, isOutdone, scoredRounds } from '../../runs/best';
 import { NO_CLEAR_CHANGE, verdictOn } from '../../runs/chance';
 import { leadingClasses, measuredClasses } from '../../runs/class_measures';
-import { hasBestRound } from '../../runs/contents';
+import { hasBestRound, onlyGuesses } from '../../runs/contents';
 import { measureOf } from '../../runs/criterion';
 import {
   changes,
@@ -14,7 +14,7 @@ import {
   mostFrequent,
   pointsGained,
 } from '../../runs/details';
-import { chosenModel, shownModel } from '../../runs/result';
+import { chosenModel, hasChoice, shownModel } from '../../runs/result';
 import type { RunView } from '../../runs/run_view';
 import { FEW_CLASS_EXAMPLES } from '../../schemas/generated/results';
 import { capital, percent } from '../format';
@@ -40,7 +40,9 @@ export function Classes({ run, details }: { run: OpenRun; details: ClassResults 
   // Begin with the measures where accuracy says little: if the run selects its best model by such a measure
   // (`best_by`), or if it has leading classes, which are rare or named in that criterion.
   const needsMeasures = measureOf(view.best_by) !== null || leadingClasses(classes, view).length > 0;
-  const rounds = scoredRounds(view).map((scored) => scored.round);
+  const rounds = scoredRounds(view)
+    .map((scored) => scored.round)
+    .filter((number) => !onlyGuesses(view.has, number));
   // A change needs two scores, of which the base model's is the first.
   const hasChange = rounds.length >= 2 && !view.has.untrained_base;
   const byDefault = needsMeasures || !hasChange ? 'measures' : 'change';
@@ -51,6 +53,7 @@ export function Classes({ run, details }: { run: OpenRun; details: ClassResults 
   const result = chosenModel(view);
   const optionText = (option: number): string => {
     const name = option === 0 ? 'Base model' : `Round ${option}`;
+    if (!hasChoice(view)) return name;
     if (result !== null) return option === result.round ? `${name}, chosen` : name;
     if (option !== best?.round) return name;
     // Half of the held-out examples select the round. If another one outdoes it on all of them, "best" would be wrong.
@@ -76,12 +79,14 @@ export function Classes({ run, details }: { run: OpenRun; details: ClassResults 
               ))}
             </select>
           )}
-          <Choice
-            label="Table"
-            options={{ change: 'Change', measures: 'Measures' }}
-            chosen={shown}
-            onChoose={setChosen}
-          />
+          {!view.has.untrained_base && (
+            <Choice
+              label="Table"
+              options={{ change: 'Change', measures: 'Measures' }}
+              chosen={shown}
+              onChoose={setChosen}
+            />
+          )}
         </div>
       }
     >

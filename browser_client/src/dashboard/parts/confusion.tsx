@@ -3,6 +3,7 @@
  */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
+import type { RunContents } from '../../runs/contents';
 import { changes, type ClassChange, type ClassResults, mostFrequent } from '../../runs/details';
 import { sum } from '../../runs/statistics';
 import { MAX_CLASSES } from './class_measures';
@@ -17,10 +18,11 @@ const OTHER_CLASSES = { index: -1, name: '(other)' };
 const SMALLEST_SHOWN_SHARE = 0.005;
 
 /**
- * The confusion matrix of the base model or of the trained one (`updated`). Without `hasClasses`, the model estimates a
+ * The confusion matrix of the base model or of the trained one (`updated`). Without classes, the model estimates a
  * number, and the classes are ranges of that number.
  */
-export function Confusion({ details, hasClasses }: { details: ClassResults; hasClasses: boolean }): JSX.Element {
+export function Confusion({ details, has }: { details: ClassResults; has: RunContents }): JSX.Element {
+  const hasClasses = has.classes;
   const [model, setModel] = useState<'base' | 'updated'>('updated');
   const shown = mostFrequent(changes(details), MAX_CLASSES);
   // Percentages would mislead for a class with few examples, so all cells then show counts.
@@ -56,12 +58,14 @@ export function Confusion({ details, hasClasses }: { details: ClassResults; hasC
       id="confusion"
       class={widthFor(shown.length)}
       aside={
-        <Choice
-          label="Model"
-          options={{ base: 'Base model', updated: 'Trained model' }}
-          chosen={model}
-          onChoose={setModel}
-        />
+        !has.untrained_base && (
+          <Choice
+            label="Model"
+            options={{ base: 'Base model', updated: 'Trained model' }}
+            chosen={model}
+            onChoose={setModel}
+          />
+        )
       }
     >
       <p class="lead">

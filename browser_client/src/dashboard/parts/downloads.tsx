@@ -85,7 +85,7 @@ export function Downloads({ run }: { run: OpenRun }): JSX.Element {
       <Problem>{problem}</Problem>
       <p class="lead">
         <code>{`fedbus model export ${view.run} --round ${round} -o model`}</code> writes the{' '}
-        {wording.exported(best !== null)}.{' '}
+        {wording.exported(best !== null && roundsDone(view) > 1)}.{' '}
         {!isServed && !run.table && (
           <>
             <code>fedbus report {view.run}</code> writes a report, which offers the table.{' '}

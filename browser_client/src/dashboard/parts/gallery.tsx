@@ -9,7 +9,7 @@ import type { Exhibit } from '../../training/kind';
 import { useModel } from '../context';
 import { counted } from '../format';
 import { useLoaded } from '../loading';
-import { useTableOrigin } from '../run_objects';
+import { useTableOrigin, useTrueClasses } from '../run_objects';
 import { shownColumns, type TableOrigin, UNKNOWN_ORIGIN } from '../units';
 import { ExternalText } from './elements';
 import { ImageCanvas } from './image_canvas';
@@ -29,6 +29,8 @@ const MAX_COLUMNS = 30;
 interface Props {
   /** The run's name in dashboard URLs. */
   readonly run: string;
+  /** The user whose examples these are. */
+  readonly user: string;
   readonly exhibit: Exhibit;
   /** The model's `tokenizer.json`, if it has one. */
   readonly tokenizer: Ref | null;
@@ -50,6 +52,8 @@ interface Props {
 interface Shown {
   readonly index: number;
   readonly label: string | null;
+  /** The label that the run gave the example on purpose. `label` is then its true class. */
+  readonly wrongLabel: string | null;
   /** Undefined if the run hides predictions. */
   readonly prediction: string | null | undefined;
   /** Whether the prediction is right. */
@@ -59,7 +63,7 @@ interface Shown {
 }
 
 export function Gallery(props: Props): JSX.Element {
-  const { run, classes, labels, predictions, hasClasses, children } = props;
+  const { run, user, classes, labels, predictions, hasClasses, children } = props;
   const exhibit = useReadable(run, props.tokenizer, props.exhibit);
   const [showsAll, setShowsAll] = useState(false);
   const { value } = useTableOrigin('rows' in exhibit ? run : null);
@@ -69,13 +73,16 @@ export function Gallery(props: Props): JSX.Element {
     if (index === NOT_PREDICTED) return 'not predicted';
     return index === null ? null : classNameOf(classes, index, exhibit.type);
   };
-  const shown = labels.slice(0, showsAll ? labels.length : first).map((label, index): Shown => {
+  const trueClasses = useTrueClasses(run, user);
+  const shown = labels.slice(0, showsAll ? labels.length : first).map((given, index): Shown => {
+    const label = given === null ? null : (trueClasses[index] ?? given);
     const prediction = predictions?.[index] ?? null;
     let match: Shown['match'] = 'unknown';
     if (hasClasses && label !== null && prediction !== null) match = label === prediction ? 'yes' : 'no';
     return {
       index,
       label: name(label),
+      wrongLabel: label === given ? null : name(given),
       prediction: predictions === null ? undefined : name(prediction),
       match,
       more: children?.(index),
@@ -165,8 +172,18 @@ function Example({ exhibit, ...example }: Shown & { exhibit: ReadableExhibit }):
   );
 }
 
-const Label = ({ label }: Shown): JSX.Element => (
-  <span class="label">{label === null ? 'no label' : <ExternalText>{label}</ExternalText>}</span>
+const Label = ({ label, wrongLabel }: Shown): JSX.Element => (
+  <>
+    <span class="label">{label === null ? 'no label' : <ExternalText>{label}</ExternalText>}</span>
+    {wrongLabel !== null && <WrongLabel name={wrongLabel} />}
+  </>
+);
+
+/** The remark below the true class of an example to which the run gave another label. */
+export const WrongLabel = ({ name }: { name: string }): JSX.Element => (
+  <small class="wrong-label">
+    labelled “<ExternalText>{name}</ExternalText>” on purpose
+  </small>
 );
 
 const Prediction = ({ prediction }: Shown): JSX.Element | null =>

@@ -37,8 +37,10 @@ export function Curves({ view, baseName }: { view: RunView; baseName: string }):
   // Without held-out examples on the server, the curve shows the combined score of the sites.
   const curves: Curve[] = [
     { name: view.has.held_out ? `held-out ${things}` : 'sites pooled', colour: 'accent', points },
-    { name: baseName.replace(/^the /, ''), colour: 'soft', points: baseLine(points, end), dashed: true },
   ];
+  if (!view.has.untrained_base) {
+    curves.push({ name: baseName.replace(/^the /, ''), colour: 'soft', points: baseLine(points, end), dashed: true });
+  }
   // On the users' own training examples, only the accuracy is measured, which is the default criterion.
   const onOwnExamples = criterion === DEFAULT_CRITERION ? ownCurve(view, axis) : [];
   const ownName = view.has.true_classes ? `agreement on own ${things}` : `own ${things}`;

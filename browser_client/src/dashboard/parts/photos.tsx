@@ -18,6 +18,7 @@ import { useLoaded } from '../loading';
 import type { OpenRun } from '../model';
 import { useManifest } from '../run_objects';
 import { Card, Chip, ExternalText, Link } from './elements';
+import { WrongLabel } from './gallery';
 
 /** Photos of each group that are shown at first. */
 const SHOWN_FIRST = 3;
@@ -89,7 +90,7 @@ export function RunPhotos({ run }: { run: OpenRun }): JSX.Element | null {
 
 /** The photos that the trained model now gets right, still gets wrong, or no longer gets right. */
 function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Element {
-  const { round, total, is_held_out, groups, correction } = photos;
+  const { round, total, is_held_out, wrong_labels, groups, correction } = photos;
   const { view } = run.playback;
   const [isOpen, setOpen] = useState(false);
   const hasTrueClasses = is_held_out && view.has.true_classes;
@@ -127,7 +128,10 @@ function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Elem
         {showsBase
           ? `The base model and the model of round ${round} on ${which}, ${words.both(counted(right))}.`
           : `The model of round ${round} on ${which}.`}{' '}
-        Each group shows a random sample, with the {hasTrueClasses ? 'true class' : 'label'} in bold.
+        Each group shows a random sample, with the {hasTrueClasses || wrong_labels > 0 ? 'true class' : 'label'} in
+        bold.
+        {wrong_labels > 0 &&
+          ` The run gave ${counted(wrong_labels)} of the photos a wrong label on purpose; their true class counts here.`}
         {!is_held_out &&
           round === roundsDone(view) - 1 &&
           ` Round ${round + 1} is not shown, because users try a model only in the round after it.`}
@@ -147,6 +151,7 @@ function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Elem
                   <b>
                     <ExternalText>{nameOf(photo.label)}</ExternalText>
                   </b>
+                  {photo.wrong_label !== null && <WrongLabel name={nameOf(photo.wrong_label)} />}
                   {showsBase && prediction('base', photo.before, photo)}
                   {prediction(`round ${round}`, photo.after, photo)}
                 </li>
@@ -172,16 +177,21 @@ function Step({
   images,
   nameOf,
 }: Correction & { nameOf: (index: number) => string }): JSX.Element {
-  const { user, label, before } = photo;
+  const { user, label, wrong_label, before } = photo;
   return (
     <div class="correction">
       <div>
         <h3>One correction, chosen at random</h3>
         <p class="lead">
           The base model said “<ExternalText>{nameOf(before)}</ExternalText>”, but the label is “
-          <ExternalText>{nameOf(label)}</ExternalText>”. So{' '}
-          <Link to={{ view: 'user', run: useRunName(), round: 1, user }}>{user}</Link> trained on the photo and {copies}{' '}
-          augmented {copies === 1 ? 'copy' : 'copies'} in round 1.
+          <ExternalText>{nameOf(wrong_label ?? label)}</ExternalText>”
+          {wrong_label !== null && (
+            <>
+              , which is wrong on purpose: the true class is “<ExternalText>{nameOf(label)}</ExternalText>”
+            </>
+          )}
+          . So <Link to={{ view: 'user', run: useRunName(), round: 1, user }}>{user}</Link> trained on the photo and{' '}
+          {copies} augmented {copies === 1 ? 'copy' : 'copies'} in round 1.
           {is_thinned && ' To save time, the model may skip some patches of a copy.'}
           {images.length <= copies && ` These are the first ${images.length} images.`}
         </p>

@@ -1,7 +1,7 @@
 /** The card with the examples that the server gave to one task. It marks those that the client trained on. */
 import type { JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
-import { hasUserPredictions } from '../../runs/contents';
+import { hasUserPredictions, onlyGuesses } from '../../runs/contents';
 import { type Entry, fullData } from '../../runs/entry';
 import { parseJson } from '../../schemas/checks';
 import { FROM_IMAGES, TOKENIZER } from '../../schemas/generated/constants';
@@ -54,7 +54,7 @@ export function TaskExamples(props: { run: OpenRun; assignment: Entry; update: U
   const trained = new Set(update === null ? [] : selectExamples(predictions, task.labels, spec.select));
   const classes = manifest!.model.classes;
   const isMasked = !has.user_figures;
-  const isPredicted = hasUserPredictions(has);
+  const isPredicted = hasUserPredictions(has) && !onlyGuesses(has, task.round - 1);
   // Only a task without a batch size augments: each of its steps takes one image with its copies.
   const hasCopies = spec.batch_size === null && exhibit.type === 'images' && spec.augmentations > 0;
   return (
@@ -68,6 +68,7 @@ export function TaskExamples(props: { run: OpenRun; assignment: Entry; update: U
       </p>
       <Gallery
         run={name}
+        user={task.user}
         exhibit={exhibit}
         tokenizer={manifest!.files[TOKENIZER] ?? null}
         classes={classes}

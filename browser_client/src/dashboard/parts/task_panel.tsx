@@ -35,6 +35,7 @@ export function TaskPanel(props: { view: ClientView; held: ActiveTask; isIdle: b
       </dl>
       <Gallery
         run={held.task.run}
+        user={held.task.user}
         exhibit={exhibit}
         tokenizer={tokenizer}
         classes={classes}

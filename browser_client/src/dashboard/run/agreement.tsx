@@ -71,9 +71,11 @@ function TrueAccuracies({ view, agreement: { groups, round }, labeller, baseline
           : `True accuracy on ${quantity(whole.images, 'held-out photos')}, whose folders name their classes.`}
       </p>
       <div class="groups">
-        <Share title="Base model" value={whole.base}>
-          {view.has.untrained_base ? 'its new head can only guess' : 'before training'}
-        </Share>
+        {!view.has.untrained_base && (
+          <Share title="Base model" value={whole.base}>
+            before training
+          </Share>
+        )}
         {baseline && <BaselineFigure {...baseline} />}
         <Share title="Trained model" value={whole.trained} change={changeIn(view, whole)}>
           {view.has.untrained_base ? 'from the users’ labels' : 'compared with the base model'}
@@ -113,8 +115,8 @@ function LabellerFigure({ labeller, images, right, labelled, labelled_right }: L
 function GroupFigure({ title, view, group }: { title: string; view: RunView; group: GroupAgreement }): JSX.Element {
   return (
     <Share title={title} value={group.trained} change={changeIn(view, group)}>
-      of {quantity(group.images, 'photos')}; {view.has.untrained_base ? 'untrained head' : 'base model'}:{' '}
-      {ACCURACY.text(group.base)}
+      of {quantity(group.images, 'photos')}
+      {!view.has.untrained_base && `; base model: ${ACCURACY.text(group.base)}`}
     </Share>
   );
 }

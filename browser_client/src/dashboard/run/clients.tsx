@@ -10,6 +10,8 @@ import { currentTask } from './client_activity';
 
 /** Number of clients to show at first. */
 const MAX_CLIENTS = 100;
+/** Examples per second below which a whole number would be too rough. */
+const SLOW_SPEED = 10;
 
 /** Show the clients that took part in a run and, until it ends, all that are connected to the gateway. */
 export function Clients({ view }: { view: RunView }): JSX.Element | null {
@@ -26,7 +28,7 @@ export function Clients({ view }: { view: RunView }): JSX.Element | null {
   const hasSpeeds = view.has.user_figures;
   const speed = {
     text: 'Examples/s',
-    title: 'Training examples per second of training time, including augmented copies',
+    title: 'Training examples per second of predicting and training, including augmented copies',
   };
   return (
     <Card title="Devices" id="clients" aside={<span class="soft">{rows.length}</span>}>
@@ -50,9 +52,13 @@ export function Clients({ view }: { view: RunView }): JSX.Element | null {
   );
 }
 
-function speedText(client: RunClient | undefined): string {
-  if (client === undefined || client.train_s <= 0) return NONE;
-  return toDecimals(client.trained_examples / client.train_s, 0);
+/** Format the examples per second. Predicting counts too, because it computes the frozen layers for the training. */
+export function speedText(client: RunClient | undefined): string {
+  if (client === undefined) return NONE;
+  const seconds = client.predict_s + client.train_s;
+  if (seconds <= 0) return NONE;
+  const speed = client.trained_examples / seconds;
+  return toDecimals(speed, speed < SLOW_SPEED ? 1 : 0);
 }
 
 /** Describe a client's task in this run. Without one, show its number of leases in any run. */

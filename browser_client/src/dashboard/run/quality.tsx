@@ -85,7 +85,7 @@ function QualityCard({ run, details, baseline }: Props & { baseline: Baseline | 
   );
 }
 
-/** Return true if one round has made a new head. A curve would then say no more than the figures. */
+/** Return true if one round has made a new head. A curve would then have a single point. */
 const isSingleStep = (view: RunView): boolean => view.has.untrained_base && roundsDone(view) === 1;
 
 /** Return whether there is enough for a curve, from evaluations or else from what visitors report. */
@@ -193,7 +193,7 @@ function NoScore({ run }: { run: OpenRun }): JSX.Element {
 }
 
 function whyNoScore({ playback }: OpenRun): string {
-  const { has, finished_at } = playback.view;
+  const { has, finished_at, base } = playback.view;
   const failure = playback.latestData('fedbus.evaluation.failed');
   if (failure) return `${asSentence(failure.reason)} Training does not need scores.`;
   // Only a run with visitors and without held-out examples is never evaluated.
@@ -202,6 +202,7 @@ function whyNoScore({ playback }: OpenRun): string {
     const reports = has.classes && has.user_figures ? 'Visitors report how often the model is right. ' : '';
     return `${reports}For a score of your own, start a run with held-out examples (--held-out).`;
   }
+  if (has.untrained_base && base !== null) return 'The base model has a new head, which can only guess.';
   if (finished_at !== null) return 'The run ended before a model was measured.';
   if (has.held_out) return 'The base model has yet to be measured.';
   // The server has no held-out examples, so sites measure the model.

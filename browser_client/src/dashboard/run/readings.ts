@@ -23,7 +23,7 @@ import {
   measuredClasses,
   rareClasses,
 } from '../../runs/class_measures';
-import { hasBestRound } from '../../runs/contents';
+import { hasBestRound, onlyGuesses } from '../../runs/contents';
 import { type ClassMeasure, classOf, isNamed, needsClasses, valueIn } from '../../runs/criterion';
 import { changes, type ClassResults, displayName } from '../../runs/details';
 import { userCurves } from '../../runs/real_users';
@@ -241,6 +241,7 @@ function ofEarlierBest(evidence: Evidence): Reading[] {
   const { view, shown } = evidence;
   const best = view.finished_at === null ? bestRound(view) : null;
   if (best === null || best.round === shown.round || !hasBestRound(view.has)) return [];
+  if (onlyGuesses(view.has, best.round)) return [];
   const value = valueIn(resultOf(view, best), view.best_by, view.best_by);
   const metric = metricIn(view, view.best_by);
   // One half of the examples has selected the round, so another round can look better on all examples or on the report

@@ -1,11 +1,11 @@
 /** Chooses the columns for the table of a run's rounds, by what the run has measured. */
 import type { JSX } from 'preact';
 import { scoredRounds } from '../../runs/best';
-import { hasEvaluations } from '../../runs/contents';
+import { hasEvaluations, onlyGuesses } from '../../runs/contents';
 import { isNamed, valueIn } from '../../runs/criterion';
 import { formatSeconds } from '../../runs/durations';
 import { countedUpdates, rejectedTasks, type RoundView } from '../../runs/round_view';
-import { measuresOwn, ownAccuracyByRound, type RunView } from '../../runs/run_view';
+import { measuresOwn, ownAccuracyByRound, roundsNeeded, type RunView } from '../../runs/run_view';
 import { roundSeconds } from '../../runs/timing';
 import { capital, counted, NONE, quantity, toDecimals } from '../format';
 import { errorText, furtherCriterion, metricBy, metricIn, metricOf, reportedCriteria, ownMetricIn } from '../metric';
@@ -24,6 +24,10 @@ export const roundColumns = (view: RunView, shown: readonly RoundView[]): RoundC
   ...scoreColumns(view),
   ...workColumns(view, shown),
 ];
+
+/** Return false if users measure nothing, or in a single round only a head that can only guess. */
+export const showsOwnAccuracy = (view: RunView): boolean =>
+  measuresOwn(view) && !onlyGuesses(view.has, roundsNeeded(view) - 1);
 
 const textColumn = (heading: ColumnHeading, textOf: (round: RoundView) => string): RoundColumn => ({
   heading,
@@ -47,7 +51,7 @@ function* scoreColumns(view: RunView): Generator<RoundColumn> {
     yield textColumn(capital(metric.name), ({ score }) => metric.text(valueIn(score, further, best_by)));
   }
   if (reported.includes('accuracy')) yield accuracyColumn(view);
-  if (measuresOwn(view)) yield ownAccuracyColumn(view);
+  if (showsOwnAccuracy(view)) yield ownAccuracyColumn(view);
   // A run with visitors may have no evaluations at all.
   if (has.quantity && hasEvaluations(has)) {
     const title = 'Mean absolute error on held-out examples, in the unit of the label';

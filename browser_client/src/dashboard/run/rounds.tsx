@@ -1,9 +1,8 @@
 /** The table of a run's rounds, newest first. round_columns.tsx chooses the columns with figures. */
 import type { JSX } from 'preact';
 import { bestRound, isOutdone, type ScoredRound } from '../../runs/best';
-import { hasBestRound } from '../../runs/contents';
 import { valueIn } from '../../runs/criterion';
-import { chosenModel } from '../../runs/result';
+import { chosenModel, hasChoice } from '../../runs/result';
 import type { RoundView } from '../../runs/round_view';
 import { ownAccuracyByRound, roundsNeeded, type RunView } from '../../runs/run_view';
 import type { Score } from '../../schemas/generated/events';
@@ -16,7 +15,7 @@ import { Table, usePage } from '../parts/tables';
 import { roundName, roundRange, thingsOf } from '../run_texts';
 import { useCommands } from './command';
 import { CommandResponse } from './command_response';
-import { roundColumns } from './round_columns';
+import { roundColumns, showsOwnAccuracy } from './round_columns';
 import { RoundMarks, RoundUndo } from './undo';
 
 /** Number of rounds on a page of their table. It is small because keyboard users must tab through each round's link. */
@@ -34,12 +33,12 @@ export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
     roundRange({ first: oldest.round, last: newest.round }),
   );
   if (rounds.length === 0) return null;
-  const best = hasBestRound(view.has) ? bestRound(view) : null;
+  const best = hasChoice(view) ? bestRound(view) : null;
   // The best round is selected on one half of the held-out examples, but the table shows scores on all of them. If
   // another round looks better there, the selected one is marked "chosen" instead of "best".
   const looksOutdone = best !== null && isOutdone(view, best);
   // A run that has ended is about a trained model, even if the base model is the best.
-  const chosen = chosenModel(view) ?? best;
+  const chosen = best && (chosenModel(view) ?? best);
   const passesOverBest = chosen?.round !== best?.round;
   const mark = looksOutdone || passesOverBest ? 'chosen' : 'best';
   const mayUndo = view.has.shared_model && commands.isAllowed;
@@ -69,7 +68,7 @@ export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
         {shown.map(row)}
       </Table>
       {looksOutdone && !passesOverBest && <ChoiceNote view={view} chosen={best} />}
-      {ownAccuracyByRound(view).size > 0 && (
+      {showsOwnAccuracy(view) && ownAccuracyByRound(view).size > 0 && (
         <p class="lead">
           Users measure a model on their own {things} in the next round, so the newest model has no such figure.
         </p>

@@ -440,6 +440,7 @@ export const RunStarted = record({
   forked_from: optional(ForkedFrom),
   true_classes: withDefault(flag, false),
   labeller_score: optional(LabellerScore),
+  new_head: withDefault(flag, false),
   fit: optional(FitProgress),
   head: optional(FirstHead),
   server_state: optional(Ref),

@@ -9,6 +9,7 @@ export const Photo = record({
   label: integer(0),
   before: real,
   after: real,
+  wrong_label: optional(integer(0)),
 });
 export type Photo = Checked<typeof Photo>;
 
@@ -35,6 +36,7 @@ export const Photos = record({
   round: withDefault(integer(0), 0),
   total: withDefault(integer(0), 0),
   is_held_out: withDefault(flag, false),
+  wrong_labels: withDefault(integer(0), 0),
   groups: withDefault(list(PhotoGroup), []),
   correction: optional(Correction),
 });

@@ -2,6 +2,7 @@
 /** How the examples of a run were made from a table. */
 import { type Checked, byType, flag, integer, list, literal, optional, real, record, text,
   withDefault } from '../checks';
+import { Ref } from './protocol';
 
 /** Cells that mean that a value is missing, in lower case. */
 export const GAPS: readonly string[] = ['', '#bezug!', '#div/0!', '#n/a', '#na', '#name?', '#null!', '#num!', '#nv',
@@ -76,5 +77,5 @@ export const TableSchema = record({
 export type TableSchema = Checked<typeof TableSchema>;
 
 /** The dataset of a run: references to the examples of all users, and to the held-out examples. */
-export const RunDataset = record({ scaling: optional(Scaling), table: optional(TableSchema) });
+export const RunDataset = record({ truth: optional(Ref), scaling: optional(Scaling), table: optional(TableSchema) });
 export type RunDataset = Checked<typeof RunDataset>;

@@ -22,6 +22,7 @@ _TITLES: dict[Group, str] = {
 _BASELINE = "baseline without training"
 _ROW = "  {:<29}  {:>7}  {:>10}  {:>8}  {}"
 """The columns of the table. The first is as wide as the longest title."""
+_ROW_WITHOUT_BASE = "  {:<29}  {:>7}  {:>8}"
 
 
 def agreement_in_words(report: RunReport) -> list[str]:
@@ -84,12 +85,13 @@ def _title_of(score: LabellerScore) -> str:
 def _true_rows(report: RunReport, agreement: Agreement) -> list[tuple[str, float, str]]:
     """Return the title, the true accuracy and a remark for both models, the baseline and the labeller."""
     whole = agreement.groups["held_out"]
-    rows = [("base model", whole.base, "")]
-    gain = f"  {_change(whole)}"
-    if report.untrained_base:
-        # A gain over an untrained head would only flatter.
-        gain = ""
-    elif baseline := report.baseline:
+    rows = []
+    gain = ""
+    # The accuracy of an untrained head is chance, and a gain over it would only flatter.
+    if not report.untrained_base:
+        rows.append(("base model", whole.base, ""))
+        gain = f"  {_change(whole)}"
+    if baseline := report.baseline:
         rows.append((_BASELINE, baseline.accuracy, f"  {_meaning_of(baseline)}"))
         gain += " from the base model"
     rows.append((f"trained model (round {agreement.round})", whole.trained, gain))
@@ -115,11 +117,13 @@ def _further_groups(agreement: Agreement) -> dict[str, GroupAgreement]:
 def _table(report: RunReport, groups: dict[str, GroupAgreement]) -> list[str]:
     if not groups:
         return []
+    if report.untrained_base:
+        rows = [(title, f"{group.images:,}", ACCURACY.text(group.trained)) for title, group in groups.items()]
+        return [_ROW_WITHOUT_BASE.format(*row) for row in [("", "photos", "trained"), *rows]]
     lines = [_ROW.format("", "photos", "base model", "trained", "")]
     for title, group in groups.items():
         shares = map(ACCURACY.text, (group.base, group.trained))
-        change = "" if report.untrained_base else _change(group)
-        lines.append(_ROW.format(title, f"{group.images:,}", *shares, change))
+        lines.append(_ROW.format(title, f"{group.images:,}", *shares, _change(group)))
     return [line.rstrip() for line in lines]
 
 

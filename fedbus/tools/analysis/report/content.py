@@ -221,7 +221,7 @@ class RunReport(Frozen):
     agreement: Agreement | None = optional(None, "only in completed runs with a labeller and no stop rule: the result")
     true_classes: bool = optional(False, "only with a labeller: figures on held-out photos are true accuracies")
     labeller_score: LabellerScore | None = optional(None, "only with true classes: the labeller on the same photos")
-    untrained_base: bool = optional(False, "only with a labeller: the base model has a new head")
+    untrained_base: bool = optional(False, "only with a labeller: the base model has a new head, and only guesses")
     baseline: Baseline | None = optional(None, "only with a labeller: the base model among the labels' classes")
     comparison: Comparison | None = optional(None, "only in ended runs with a labeller: what training has added")
     seed: int
@@ -294,8 +294,12 @@ class RunReport(Frozen):
 
     @property
     def own_by_round(self) -> dict[int, float]:
-        """The accuracy of each model on the users' own examples, by round. The base model counts as round 0."""
-        accuracies = [(0, self.base_own_accuracy), *((row.round, row.own_accuracy) for row in self.rounds)]
+        """The accuracy of each model on the users' own examples, by round. The base model counts as round 0.
+
+        A head that can only guess is left out.
+        """
+        of_base = None if self.untrained_base else self.base_own_accuracy
+        accuracies = [(0, of_base), *((row.round, row.own_accuracy) for row in self.rounds)]
         return {number: accuracy for number, accuracy in accuracies if accuracy is not None}
 
     @property
@@ -320,6 +324,12 @@ class RunReport(Frozen):
         return any(row.measures() for row in self.rounds)
 
     @property
+    def has_choice(self) -> bool:
+        """Whether several models compete for the best one. A head that can only guess does not."""
+        trained = sum(bool(row.measures()) for row in self.rounds)
+        return trained > (1 if self.untrained_base else 0)
+
+    @property
     def merits(self) -> dict[int, float]:
         """The criterion's value by round, with the sign that makes more better."""
         criterion = Criterion.parse(self.best_by)
@@ -334,7 +344,7 @@ class RunReport(Frozen):
     @property
     def marks(self) -> dict[int, str]:
         """The word before a model's score in the table of rounds, by round."""
-        if not self.compared or self.best is None or self.result is None:
+        if not self.has_choice or self.best is None or self.result is None:
             return {}
         is_decided = self.status != "running" or self.visitors is not None
         return marks_for(self.result.round if is_decided else self.best.round, self.merits)

@@ -70,7 +70,9 @@ def model_headings(report: RunReport) -> tuple[str, ...]:
 
 def _metric_columns(report: RunReport) -> MetricColumns:
     """Return the columns of the main measure, such as the accuracy on the users' own and on held-out examples."""
-    return MetricColumns(report.kind, report.has_user_figures)
+    # In a single round, users measure only the base model.
+    has_only_guesses = report.untrained_base and not report.own_by_round
+    return MetricColumns(report.kind, report.has_user_figures and not has_only_guesses)
 
 
 def _last_headings(report: RunReport) -> tuple[str, ...]:
@@ -121,7 +123,7 @@ def model_rows(report: RunReport, time_text: Callable[[float], str], *, with_bac
         return [*cells, cell(Criterion("loss"), number, model)]
 
     rows = []
-    if report.base:
+    if report.base and not report.untrained_base:
         trained = updates = time = NONE
         rows.append(["base", *scores(0, report.base), trained, updates, time])
     for row in report.rounds:

@@ -56,10 +56,13 @@ def result_line(report: RunReport) -> str:
 
 def choice_line(report: RunReport) -> str:
     """Name the best model if it is not the result, or else explain why another round looks better. Or return ""."""
+    if report.untrained_base and report.best is not None and report.best.round == 0:
+        return "no round is better than the base model, which can only guess" if report.result else ""
     if report.result is None or report.best is None or report.best.round != report.result.round:
         return best_in_words(report)
     notes = []
-    if report.is_best_outdone:
+    # After a single round, the other model is the base model, with which the result is compared anyway.
+    if report.is_best_outdone and len(report.rounds) > 1:
         notes.append("half of the held-out examples choose the round, so another one scores better on all of them")
     if _has_several_scorers(report):
         notes.append(_SAME_SITES)
@@ -102,7 +105,7 @@ def _step_back_line(report: RunReport) -> str:
     """Return a line if a model after the result is clearly worse than the base model, or else ""."""
     values = report.held_out_by_round
     newest = max(values, default=0)
-    if 0 not in values or report.result is None or report.result.round == newest:
+    if 0 not in values or report.untrained_base or report.result is None or report.result.round == newest:
         return ""
     metric = metric_of(report.kind)
     if verdict_on(metric, values[0], values[newest], report.held_out_images or 0) != "loss":

@@ -13,7 +13,7 @@ from typing import Annotated
 import typer
 
 from fedbus.agents.core.schemas.measures import ACCURACY
-from fedbus.agents.core.views.contents import contents_of
+from fedbus.agents.core.views.contents import RunContents, contents_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_statistics import UserResults, summary_of
 from fedbus.bus.errors import ObjectMissingError
@@ -58,23 +58,26 @@ def users(
         # Refuse to overwrite a file that does not begin with this command's header.
         check_output(out, "user,examples,before,after")
         out.parent.mkdir(parents=True, exist_ok=True)
-    results, measure = asyncio.run(_measure(run, alone, workers))
+    results, has = asyncio.run(_measure(run, alone, workers))
     if isinstance(results, RunView):
         print_sites(build_report(results, None), results)
         table = table_of(results, "user_results")
     else:
         summary = summary_of(results)
         table = results_table(results)
-        console.print(users_table(summary, measure))
-        console.print(users_caption(summary), soft_wrap=True)
-        console.print(lowest_users_table(summary, measure))
+        worded = has.worded_on_own if results.measured_on == "held-back" else has.worded
+        measure = worded(ACCURACY).name
+        with_base = not has.untrained_base
+        console.print(users_table(summary, measure, with_base=with_base))
+        console.print(users_caption(summary, with_base=with_base), soft_wrap=True)
+        console.print(lowest_users_table(summary, measure, with_base=with_base))
     if out is not None:
         write_atomically(out, as_csv(table).encode(), durable=False)
         console.print(str(out), soft_wrap=True)
 
 
-async def _measure(run: str, alone: bool, workers: int | None) -> tuple[UserResults | RunView, str]:
-    """Return the accuracy for each user, and the run's word for it. At sites, the run's state has their scores."""
+async def _measure(run: str, alone: bool, workers: int | None) -> tuple[UserResults | RunView, RunContents]:
+    """Return the accuracy for each user, and what the run has. At sites, the run's state has their scores."""
     # Imported here, because the engines load slowly, and fedbus --help imports this module.
     from fedbus.agents.runtime.machine import available_cores
     from fedbus.tools.analysis.users import measure_users, results_from_events
@@ -83,10 +86,9 @@ async def _measure(run: str, alone: bool, workers: int | None) -> tuple[UserResu
         refuse_study(source.started, "accuracy for each user")
         events = await events_so_far(source.bus, source.started.run)
         has = contents_of(source.started)
-        measure = has.worded(ACCURACY).name
         users_are_sites = has.named_users
         if users_are_sites:
-            return RunView.of(events), measure
+            return RunView.of(events), has
         try:
             with progress_bar("users") as progress:
                 results = await measure_users(
@@ -97,6 +99,4 @@ async def _measure(run: str, alone: bool, workers: int | None) -> tuple[UserResu
                 raise
             # A recording may lack the examples. Fall back on the predictions that clients reported during the run.
             results = await results_from_events(source.bus, events)
-        if results.measured_on == "held-back":
-            measure = has.worded_on_own(ACCURACY).name
-        return results, measure
+        return results, has

@@ -37,6 +37,7 @@ from fedbus.agents.core.views.visitors import VisitorsView
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.data.wording import first_of, number_of
 from fedbus.tools.cli.watching.run_phrases import (
+    ONLY_GUESSES,
     SHOWN_USERS,
     attack_text,
     further_of,
@@ -234,11 +235,11 @@ def _rejection_line(data: UpdateRejected, view: RunView) -> str | None:
 
 def _own_accuracy_line(view: RunView, round_number: int) -> str | None:
     """Return a line with the accuracy of a round's model on the users' own examples, or ``None`` if it is unknown."""
-    accuracies = view.own_accuracy
+    accuracies = view.shown_own_accuracy
     if (accuracy := accuracies.get(round_number)) is None:
         return None
     gain = ""
-    if round_number and 0 in accuracies and not view.has.untrained_base:
+    if round_number and 0 in accuracies:
         examples = view.rounds[round_number + 1].compared_examples
         gain = f" ({change_text(ACCURACY, accuracies[0], accuracy, examples)})"
     model = f"round {round_number}" if round_number else "base model"
@@ -277,6 +278,8 @@ def _evaluation_line(data: ModelEvaluated, view: RunView) -> str:
         examples += f" of {number_of(len(data.users), 'sites')}"
     criterion = further_of(view, data.updated)
     further = f", {criterion_text(criterion, data.updated)}" if criterion else ""
+    if view.has.only_guesses(data.round):
+        return f"base model: {ONLY_GUESSES}"
     if data.round == 0:
         return f"base model: {metric.named(before)} on {data.images} {examples}{further}"
 

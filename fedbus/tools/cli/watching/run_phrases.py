@@ -20,6 +20,9 @@ SHOWN_USERS = 8
 SHOWN_ATTACKERS = 5
 """Names of hostile users in the line about a run's attack, so that it fits a terminal."""
 
+ONLY_GUESSES = "its new head can only guess"
+"""Stands in place of the scores of such a base model."""
+
 
 def result_text(view: RunView) -> str:
     """Return the run's result with its round, or "" without the score of a trained model."""

@@ -18,6 +18,7 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.tools.cli.shared.console import one_line
 from fedbus.tools.cli.shared.terminal_text import sparkline
 from fedbus.tools.cli.watching.run_phrases import (
+    ONLY_GUESSES,
     best_text,
     further_of,
     noun_of,
@@ -34,7 +35,7 @@ def labelled_row(label: str, *parts: str | tuple[str, str]) -> RenderableType:
 
 def score_rows(view: RunView, width: int, *, plain: bool) -> Iterator[RenderableType]:
     """Yield charts of the accuracy on own and on held-out examples and of the loss, and the best round."""
-    if accuracies := view.own_accuracy:
+    if accuracies := view.shown_own_accuracy:
         yield _own_examples_row(view, accuracies, width, plain=plain)
     if view.base is not None:
         yield from _held_out_rows(view, width, plain=plain)
@@ -66,7 +67,11 @@ def _held_out_rows(view: RunView, width: int, *, plain: bool) -> Iterator[Render
     """Yield the charts of the held-out scores, and rows with the result, the best round and an attack's success."""
     # A curve leaves out discarded models. If sites evaluate on their own data, it also leaves out rounds that other
     # sites have scored than the newest one.
-    scores = [scored.score for scored in comparable_rounds(view.scored.values()) if view.is_kept(scored.round)]
+    kept = (scored for scored in comparable_rounds(view.scored.values()) if view.is_kept(scored.round))
+    scores = [scored.score for scored in kept if not view.has.only_guesses(scored.round)]
+    if not scores:
+        yield labelled_row("base", ONLY_GUESSES)
+        return
     first = scores[0]
     last = scores[-1]
     metric = view.has.worded(last.metric)
@@ -99,7 +104,7 @@ def _held_out_rows(view: RunView, width: int, *, plain: bool) -> Iterator[Render
         yield labelled_row("result" if view.finished else "so far", result.headline(view.criterion, noun_of(view)))
     better = view.best_before_newest
     # If web pages use the run's model (``shared_model``), the run itself decides which round they get.
-    if better and not view.has.shared_model and not view.finished:
+    if better and not (view.has.shared_model or view.finished or view.has.only_guesses(better.round)):
         yield labelled_row("best", f"{better.name}, {best_text(view, better)}")
     if first.backdoor is not None and last.backdoor is not None:
         yield labelled_row("backdoor", f"{first.backdoor:.1%} ", ("→", "dim"), (f" {last.backdoor:.1%}", "red"))

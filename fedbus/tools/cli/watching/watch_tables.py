@@ -49,16 +49,17 @@ def rounds_listing(view: RunView) -> Listing:
     # A run with a privacy budget hides its numbers of trained examples, so that column shows the spent ε.
     count_heading = "ε" if view.has.masks else "trained"
     headings = ("round", *scores.headings, count_heading, "updates", "seconds")
+    shows_base = not view.has.untrained_base
 
     def draw(height: int) -> RenderableType:
         newest = islice((round_ for round_ in reversed(view.rounds.values()) if round_.ended), height - 1)
         rows = [_round_cells(round_, scores.of_round(round_)) for round_ in newest]
-        if len(rows) < height - 1:
+        if shows_base and len(rows) < height - 1:
             rows.append(("base", *scores.of_model(0, base), "", "", ""))
         return _table(columns([headings, *reversed(rows)], ">" * len(headings)))
 
-    # The two further lines are the headings and the base model.
-    return Listing(2 + ended, draw, least=2)
+    # The further lines are the headings and the base model.
+    return Listing(1 + shows_base + ended, draw, least=2)
 
 
 class _ScoreColumns:
@@ -70,15 +71,15 @@ class _ScoreColumns:
 
     def __init__(self, view: RunView) -> None:
         self._metric = view.has.metric
-        self._own_accuracy = view.own_accuracy
+        self._own_accuracy = view.shown_own_accuracy
         """The accuracy on the users' own examples, by round."""
         # The accuracy on the users' own examples needs figures from each update, which masked updates lack.
         self._first_columns = MetricColumns(task_type_of(view), view.has.user_figures)
         self._metric_decides = view.criterion == Criterion()
         self._last_column = Criterion("loss") if self._metric_decides else view.criterion
         marked = view.result if view.finished or view.visitors else view.best
-        # The base model gets no mark while it is the only one with a score.
-        is_compared = any(round_.evaluation for round_ in view.rounds.values())
+        # A model gets no mark while it is the only one with a score.
+        is_compared = sum(not view.has.only_guesses(number) for number in view.scored) > 1
         self._marks = marks_for(marked.round, view.merits) if marked and is_compared else {}
 
     @property

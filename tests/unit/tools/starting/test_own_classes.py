@@ -106,6 +106,17 @@ def test_described_classes_are_learned_in_one_round(shop: Path, server: LabelSer
 
 
 @pytest.mark.large
+@pytest.mark.usefixtures("server")
+def test_a_new_head_is_no_rival_with_gradient_steps_either(shop: Path) -> None:
+    sources: dict[str, Any] = {"data": shop / "photos", "model": shop / "vit", "classes": shop / "classes.csv"}
+    report = fedbus.simulate(**sources, labelling=OPENAI, strategy="fedavg", rounds=1, workers=1).report()
+    assert report.untrained_base
+    assert report.baseline is None
+    assert report.result is not None
+    assert report.result.base is None
+
+
+@pytest.mark.large
 @pytest.mark.parametrize("masked", [False, True])
 def test_a_few_true_labels_outweigh_a_labeller_that_swaps_the_classes(
     shop: Path, server: LabelServer, tmp_path: Path, masked: bool
