@@ -47,6 +47,7 @@ async def finished(
         file = resolve_choices({"users": 2, "rounds": 2, "sources": {"held_out": str(few_held_out())}})
         settings = file.config.model_dump()
         settings["training"]["augmentation"]["per_image"] = True
+        settings["labelling"]["error_rate"] = 0.2
         await start_run(system.bus, "shop", file.config.model_validate(settings), file.sources)
         await system.bus.publish(RoundStarted(run="shop", round=1))
         async with await chromium.new_page() as tab:

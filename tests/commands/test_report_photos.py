@@ -32,7 +32,7 @@ def opened(image: str) -> Image.Image:
 async def test_a_report_has_photos_only_on_request_and_within_limits(
     shell: Shell, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    await simulate(shell, "--users 4 --rounds 2 --augmentations 8 --include all")
+    await simulate(shell, "--users 6 --rounds 2 --augmentations 8 --include all")
     for options in ((), ("--photos",)):
         said = await shell.run("report", "run", "-o", "out", *options)
         page = (shell.folder / "out" / "report.html").read_text()
@@ -56,7 +56,7 @@ async def test_a_report_has_photos_only_on_request_and_within_limits(
             monkeypatch.setattr(photos, name, limit)
         limited = await photos.read_photos(bus, started)
         kept = [photo for group in limited.groups for photo in group.photos]
-        assert (shown.total, limited.total) == (80, 60)
+        assert (shown.total, limited.total) == (120, 60)
         assert len({photo.user for photo in kept}) == 1
         assert {opened(photo.image).size for photo in kept} == {(27, 27)}
 
