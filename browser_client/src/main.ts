@@ -2,6 +2,7 @@
 import { deleteUnboundedCache } from './objects/cache';
 import { CHUNK_MS, within } from './objects/stalls';
 import { readSettings } from './tab/settings';
+import { crashedEngines } from './training/crashes';
 
 const settings = readSettings({
   href: location.href,
@@ -16,6 +17,8 @@ if (settings.address !== location.hash) {
   history.replaceState(null, '', settings.address || location.pathname + location.search);
 }
 void deleteUnboundedCache();
+// Look for crashes now. If this tab is a copy, its original may be closed by the time that the training begins.
+void crashedEngines();
 
 if (settings.headless) {
   const note =

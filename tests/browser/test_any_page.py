@@ -73,10 +73,10 @@ async def test_a_visitor_takes_part_in_a_run(school: School, chromium: Browser, 
         await assert_threads(visitor, isolated=isolated)
         sizes = {Path(each.url).name: (await each.sizes())["responseBodySize"] for each in visitor.requests[:2]}
     assert before_consent == [{"client.js"}]
-    assert 0 < sizes["client.js"] <= 12_000
+    assert 0 < sizes["client.js"] <= 12_700
     later = {name for name in package_files(visitor) if not name.startswith("ort")} - {"client.js"}
     assert later == {"client-run.js", "client-worker.js"}
-    assert sum((school.system.page / f"{name}.gz").stat().st_size for name in later) <= 96_500
+    assert sum((school.system.page / f"{name}.gz").stat().st_size for name in later) <= 97_000
 
 
 @pytest.mark.parametrize("isolated", [False, pytest.param(True, marks=pytest.mark.large)])

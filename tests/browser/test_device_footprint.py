@@ -36,7 +36,7 @@ LIST_CACHES = """async () => {
 }"""
 LIST_REST = """async () => ({
     local: Object.keys(localStorage),
-    session: Object.keys(sessionStorage).sort(),
+    session: Object.keys(sessionStorage).map(key => key.split('.', 2).join('.')).sort(),
     cookies: document.cookie,
     databases: (await indexedDB.databases()).length,
     serviceWorkers: (await navigator.serviceWorker.getRegistrations()).length,
@@ -59,6 +59,19 @@ RECORD_WAKE_LOCKS = """
         return lock;
     };
 """
+LOCKS_LIKE_WEBKIT = """
+    const grant = WakeLock.prototype.request;
+    let isAllowed = false;
+    // Playwright's own calls count as taps for the browser, so only a click that is being handled counts here.
+    const isTap = () => window.event?.type === 'click';
+    Object.defineProperty(UserActivation.prototype, 'isActive', { get: isTap });
+    WakeLock.prototype.request = async function (type) {
+        isAllowed ||= isTap();
+        if (!isAllowed) throw new DOMException('Permission was denied', 'NotAllowedError');
+        return grant.call(this, type);
+    };
+"""
+"""Refuses wake locks until the page has asked for one during a tap."""
 IS_SCREEN_KEPT_ON = "wanted => window.wakeLocks.some(({ released }) => !released) === wanted"
 PHONE = {"viewport": {"width": 390, "height": 844}, "is_mobile": True, "has_touch": True}
 
@@ -104,6 +117,8 @@ async def test_the_browser_keeps_only_the_latest_model_and_no_data_of_earlier_ve
             stored = await stored_in(page)
             rest = await page.evaluate(LIST_REST)
     # docs/browsers/visitor_privacy.md lists these entries.
+    # The note of the busy engine is gone ten seconds after the last task.
+    rest["session"] = [key for key in rest["session"] if key != "fedbus.engines"]
     assert rest == {
         "local": ["fedbus.token"],
         "session": ["fedbus.client", "fedbus.token", "fedbus.training"],
@@ -144,12 +159,19 @@ async def test_two_tabs_continue_when_the_storage_quota_is_exceeded(system: Syst
     assert sum(item.size for item in stored) <= QUOTA
 
 
-async def test_the_screen_stays_on_while_a_phone_trains(system: System, chromium: Browser) -> None:
+async def test_the_screen_stays_on_while_a_phone_trains_and_a_reload_needs_a_tap(
+    system: System, chromium: Browser
+) -> None:
     context = await chromium.new_context(**PHONE, permissions=["screen-wake-lock"])  # type: ignore[arg-type]
-    await context.add_init_script(RECORD_WAKE_LOCKS)
+    await context.add_init_script(RECORD_WAKE_LOCKS + LOCKS_LIKE_WEBKIT)
     async with system.gateway() as url, tab(context, url, "client=phone") as page:
         assert await page.evaluate(IS_SCREEN_KEPT_ON, False)
         await page.click("#start")
+        await state(page, "waiting")
+        await page.wait_for_function(IS_SCREEN_KEPT_ON, arg=True)
+        await page.reload()
+        await expect(page.locator("#screen")).to_contain_text("Tap the page")
+        await page.get_by_role("heading", name="Take part in training").click()
         await page.wait_for_function(IS_SCREEN_KEPT_ON, arg=True)
         await expect(page.locator("#screen")).to_have_count(0)
         await page.click("#pause")

@@ -25,6 +25,7 @@ from fedbus.tools.lesson import rounds
 from fedbus.tools.lesson.messages import MAX_PHONES, MAX_PHOTO_BYTES
 from fedbus.tools.lesson.service import serve_lessons
 from tests.browser.conftest import LIGHT_CHROMIUM, WITHOUT_GPU, launched
+from tests.browser.crashed_tab import CrashedTab
 from tests.browser.test_dashboard import AXE, problems_of
 from tests.conftest import BuiltOnce, wait_for
 from tests.support.lesson_model import fedbus_only_for, lesson_model
@@ -43,6 +44,7 @@ HANG = """() => {
     WebSocket = class { constructor() { skipped += 10_000; } close() {} };
 }"""
 """Makes new WebSockets hang. Each one moves the page's clock to its timeout."""
+IS_ENGINE_BUSY = "Object.values(sessionStorage).includes('ort-wasm')"
 
 
 def drawn(shape: str, count: int, phone: int) -> list[bytes]:
@@ -113,6 +115,17 @@ async def check_hanging_socket(teacher: Page, phone: Page) -> None:
     await phone.evaluate(HIDE, False)
     for notice in notices:
         await expect(notice).to_be_hidden()
+
+
+async def check_crash(page: Page) -> None:
+    """Check that a phone stops after a crash, and starts its engine again only at the pupil's wish."""
+    await wait_for(lambda: page.evaluate(IS_ENGINE_BUSY))
+    tab = await CrashedTab.of(page)
+    await tab.shows("This page has crashed")
+    await tab.evaluate("window.isOld = true, document.querySelector('.alarm button').click()")
+    await wait_for(lambda: tab.evaluate(f"!window.isOld && {IS_ENGINE_BUSY}"))
+    assert "crashed" not in await tab.evaluate("document.body.textContent")
+    await page.context.close()
 
 
 async def check_deadline(teacher: httpx2.AsyncClient, phones: list[Page]) -> None:
@@ -193,6 +206,20 @@ async def test_phones_train_without_a_locked_one_and_the_end_deletes_everything(
             assert await page.evaluate("localStorage.length + sessionStorage.length") == 0
         await school.close()
     assert list(tmp_path.glob("fedbus-tmp-lesson-*")) == []
+
+
+async def test_a_phone_that_has_crashed_waits_for_a_tap(
+    browser: Browser, client_page: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(rounds, "ensure_lesson_artifacts", lambda *_: DEFAULT_ARTIFACTS)
+    monkeypatch.setenv("FEDBUS_GATEWAY_STATIC_DIR", str(client_page))
+    school = School(browser, SHAPES[:2], drawn)
+    async with lesson_here() as (link, _):
+        await school.arrive(link)
+        await school.press("Open the lesson")
+        await school.join(1)
+        await check_crash(school.phones.pop())
+        await school.close()
 
 
 async def changes(client: httpx2.AsyncClient) -> list[float]:

@@ -6,6 +6,7 @@ import { pageDemands } from '../tab/demands';
 import { PageVersion } from '../tab/page_version';
 import { type Settings, trainedBefore } from '../tab/settings';
 import type { Participation } from '../tab/participation';
+import { crashedEngines } from '../training/crashes';
 import { App } from './app';
 import { Model, type LazyTab, titleOf } from './model';
 
@@ -26,8 +27,8 @@ class Tab implements LazyTab {
   }
 
   load(): Promise<Participation> {
-    this.#loading ??= within(CHUNK_MS, import('../tab/participation')).then((module) => {
-      this.participation = new module.Participation(this.settings, this.demands, this.onChange);
+    this.#loading ??= within(CHUNK_MS, import('../tab/participation')).then(async (module) => {
+      this.participation = new module.Participation(this.settings, await crashedEngines(), this.demands, this.onChange);
       return this.participation;
     });
     this.#loading.catch(() => {

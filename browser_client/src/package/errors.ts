@@ -6,6 +6,7 @@ const RETRY_HINT = 'Check the connection, and try again.';
 const HINTS: Readonly<Record<string, string>> = {
   closed: 'Load the model again.',
   content_policy: 'Allow the sources in the README of fedbus-client.',
+  engine_crashed: 'Try again in a new tab, or with a smaller model.',
   files:
     "Try again. Or put the package's files beside client.js, or name their folder in `env.files`. Vite needs `optimizeDeps`.",
   local_network: "Allow the local network in the site's settings of the browser.",

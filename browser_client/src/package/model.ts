@@ -1,5 +1,6 @@
 /** The public class `Model`, which predicts and trains in this page. It only passes calls to worker/local_model.ts. */
 import type { SharedModel } from '../schemas/generated/gateway';
+import { crashedEngines } from '../training/crashes';
 import { reachableUrl } from './address';
 import type {
   About,
@@ -39,7 +40,7 @@ export class Model {
     return Model.#open(engineSettings(options.device), sourceOf(source), options);
   }
 
-  /** Load the newest model of the token's run. This only downloads, so it needs no consent. */
+  /** Load the model of the token's run, which is its result once it has ended. This only downloads, so it needs no consent. */
   static async shared(address: string | URL, { token, ...options }: SharedOptions = {}): Promise<Model> {
     const settings = engineSettings(options.device);
     const gateway = Gateway.at(address, token);
@@ -65,7 +66,12 @@ export class Model {
       // Copy the array, because it may be a framework's proxy, which cannot be posted to a worker. Any other value is
       // passed on, so that the worker reports the mistake.
       const copiedClasses = classes?.slice?.() ?? classes;
-      await calls.call('load', { source: sent, classes: copiedClasses, settings }, options);
+      const request = crashedEngines().then((crashed) => ({
+        source: sent,
+        classes: copiedClasses,
+        settings: { ...settings, crashed },
+      }));
+      await calls.call('load', request, options);
       return new Model(calls);
     } catch (error) {
       calls.close();

@@ -12,6 +12,8 @@
  */
 import { sleep } from '../objects/requests';
 import { NAME } from '../schemas/generated/constants';
+import { askToKeepScreenOn } from '../tab/screen_permission';
+import { crashedEngines } from '../training/crashes';
 import type { ClientOptions, Examples, Labels, Offer, Phase, StateWith } from './api';
 import { watchPolicy } from './content_policy';
 import { convertForRun } from './conversion';
@@ -199,7 +201,7 @@ export class Client {
       FedbusError,
       downloadedArtifacts,
       gateway: this.#gateway(),
-      settings: { ...engineSettings(this.#options.device), makeWorker },
+      settings: { ...engineSettings(this.#options.device), makeWorker, crashed: await crashedEngines() },
       options: this.#options,
       ask: this.#ask.bind(this),
       show: this.#show.bind(this),
@@ -214,7 +216,9 @@ export class Client {
   /** Call the page's `consent` option, and return whether the visitor agrees. */
   async #ask(offer: Offer): Promise<boolean> {
     try {
-      return (await this.#options.consent(offer)) === true;
+      const agrees = (await this.#options.consent(offer)) === true;
+      if (agrees && this.#options.keepScreenOn) askToKeepScreenOn();
+      return agrees;
     } catch (error) {
       throw new FedbusError('options', `\`consent\` failed: ${String(error)}`);
     }
@@ -280,13 +284,21 @@ export class Client {
       this.#set({ phase: 'connecting' });
       const script = imported('client-run.js', import('./visit'));
       const { Visit } = await inSession(script);
+      const crashed = await inSession(crashedEngines());
       // The visitor has not agreed to examples that were added in the meantime.
       if (own !== this.#own) continue;
       // The count of accepted `updates` continues from earlier sessions.
-      this.#visit = new Visit({ ...settings, makeWorker }, this.#options, gateway, survey, this.#state.updates, {
-        onState: (state) => this.#show(state),
-        onOver: () => this.#end('finished'),
-      });
+      this.#visit = new Visit(
+        { ...settings, makeWorker, crashed },
+        this.#options,
+        gateway,
+        survey,
+        this.#state.updates,
+        {
+          onState: (state) => this.#show(state),
+          onOver: () => this.#end('finished'),
+        },
+      );
       this.#visit.apply(this.#agreed, own);
       return this.#visit.start();
     }

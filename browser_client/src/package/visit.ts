@@ -35,7 +35,7 @@ const usedRounds = new Map<string, readonly number[]>();
 
 export type Settings = Pick<
   TabOptions,
-  'isVisitor' | 'engine' | 'wasmFolder' | 'renamed' | 'threads' | 'makeWorker' | 'skipsMeasuring'
+  'isVisitor' | 'engine' | 'crashed' | 'wasmFolder' | 'renamed' | 'threads' | 'makeWorker' | 'skipsMeasuring'
 >;
 
 export interface VisitListeners extends Pick<TabOptions, 'mayUpload'> {

@@ -3,6 +3,7 @@
  * `Demands`, continues after a reload, and reloads after an upgrade. The module is loaded only in a tab that trains.
  */
 import type { Ref } from '../schemas/generated/protocol';
+import { crashedEngines } from '../training/crashes';
 import type { Guess } from '../training/logits';
 import { startPageWorker } from '../training/page_worker';
 import { type Demands, pageDemands } from './demands';
@@ -16,9 +17,16 @@ export class Participation extends TabClient {
   readonly #guesses = new OwnGuesses();
   #wasStuck = false;
 
-  constructor(settings: Settings, demands: Demands, onChange: () => void) {
+  constructor(
+    settings: Settings,
+    /** The engines with which a page has crashed in this tab. */
+    readonly crashed: readonly string[],
+    demands: Demands,
+    onChange: () => void,
+  ) {
     super({
       ...settings,
+      crashed,
       wasmFolder: new URL('./', document.baseURI).href,
       keepsScreenOn: true,
       makeWorker: startPageWorker,
@@ -79,9 +87,9 @@ export class Participation extends TabClient {
 }
 
 /** Train without showing the dashboard, because drawing it would take a third of the CPU time. */
-export function trainHeadless(settings: Settings): void {
+export async function trainHeadless(settings: Settings): Promise<void> {
   let logged = '';
-  const tab: Participation = new Participation(settings, pageDemands(), () => {
+  const tab: Participation = new Participation(settings, await crashedEngines(), pageDemands(), () => {
     // Only the browser's log can show that a slower engine has taken over.
     const { engine, engineReason } = tab.view;
     if (engineReason === logged) return;

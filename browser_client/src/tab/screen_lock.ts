@@ -8,13 +8,22 @@ export interface ScreenHost {
   readonly wakeLock: Pick<WakeLock, 'request'> | undefined;
   readonly isSecure: boolean;
   readonly page: Pick<Document, 'visibilityState' | 'addEventListener'>;
+  /** Return whether the person has just tapped or clicked. */
+  readonly wasJustTapped: () => boolean;
 }
 
 const thisBrowser = (): ScreenHost => ({
   wakeLock: (navigator as Partial<Navigator>).wakeLock,
   isSecure: isSecureContext,
   page: document,
+  wasJustTapped: () => (navigator as Partial<Navigator>).userActivation?.isActive === true,
 });
+
+/** iOS fires `click` only for controls. */
+const TAPS = ['click', 'touchend'];
+/** WebKit refuses a page's first lock without a tap, as after a reload. Its error does not tell this cause. */
+const NEEDS_TAP = 'Tap the page, so that it may keep the screen on.';
+const REFUSED = 'The device does not let the page keep the screen on now.';
 
 export class ScreenLock {
   /** Why the page cannot keep the screen on, as a sentence for the person. Empty if it can. */
@@ -32,8 +41,14 @@ export class ScreenLock {
     if (wakeLock !== undefined) this.problem = '';
     else if (isSecure) this.problem = 'This browser does not let a page keep the screen on.';
     else this.problem = 'This browser lets a page keep the screen on over HTTPS only.';
+    const listening = { capture: true, passive: true, signal: this.#ended.signal };
     // The browser releases the lock when the page is hidden, and does not restore it.
-    page.addEventListener('visibilitychange', () => void this.#update(), { signal: this.#ended.signal });
+    page.addEventListener('visibilitychange', () => void this.#update(), listening);
+    const onTap = (): void => {
+      const isHeld = this.#lock?.released === false;
+      if (!isHeld) void this.#update();
+    };
+    for (const type of TAPS) page.addEventListener(type, onTap, listening);
   }
 
   /** Release the lock, and stop watching the page. */
@@ -57,6 +72,7 @@ export class ScreenLock {
     if (wakeLock === undefined) return;
     if (!this.#isWanted) return this.#replaceLock(null);
     if (page.visibilityState !== 'visible') return;
+    const wasTapped = this.host.wasJustTapped();
     try {
       const lock = await wakeLock.request('screen');
       // Training may have stopped while the request was pending.
@@ -64,7 +80,7 @@ export class ScreenLock {
       else await lock.release();
       this.problem = '';
     } catch {
-      this.problem = 'The device does not let the page keep the screen on now, perhaps to save its battery.';
+      this.problem = wasTapped ? REFUSED : NEEDS_TAP;
     }
     this.onChange();
   }

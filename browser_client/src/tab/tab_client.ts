@@ -89,6 +89,8 @@ export class TabClient {
   start(): void {
     this.#lastBusy = performance.now();
     this.#client.start();
+    // Do not wait for the next tick, because the person may have just tapped.
+    this.#steerScreen();
   }
 
   /** Open a model ahead of its first task, without connecting. */
@@ -149,9 +151,13 @@ export class TabClient {
 
   readonly #leave = (): void => this.#client.leave();
 
-  /** Check the client's timeouts, and keep the screen on during a task and for `SCREEN_ON_MS` after it. */
   #tick(): void {
     this.#client.tick();
+    this.#steerScreen();
+  }
+
+  /** Keep the screen on during a task, and for `SCREEN_ON_MS` after it. */
+  #steerScreen(): void {
     const { current, running, stuck } = this.view;
     if (current !== null) this.#lastBusy = performance.now();
     const isWaiting = running && performance.now() - this.#lastBusy < SCREEN_ON_MS;

@@ -3,9 +3,15 @@
  */
 import { EngineError, type EngineMaker, moduleName } from './engine';
 
-export type EngineErrorCode = 'engine_unknown' | 'engine_unavailable';
+export type EngineErrorCode = 'engine_unknown' | 'engine_unavailable' | 'engine_crashed';
 
-/** No engine can be used, or the requested one cannot. docs/reference/errors.md describes the codes. */
+/** The obstacle of an engine that crashes.ts blames for a crash. */
+export const CRASHED = 'the page has crashed with it in this tab';
+
+/**
+ * No engine can be used, or the requested one cannot. docs/browsers/engines.md describes the code `engine_crashed`, and
+ * docs/reference/errors.md the others.
+ */
 export class EngineChoiceError extends EngineError {
   constructor(
     readonly code: EngineErrorCode,
@@ -66,7 +72,19 @@ export async function choose(
     }
     skipped.set(obstacle, [...(skipped.get(obstacle) ?? []), name]);
   }
-  throw new EngineChoiceError('engine_unavailable', describeObstacles(skipped));
+  throw new EngineChoiceError(
+    skipped.has(CRASHED) ? 'engine_crashed' : 'engine_unavailable',
+    describeObstacles(skipped),
+  );
+}
+
+/** Return all engines. Each one for which `reasonFor` gives a reason reports it as its obstacle. */
+export function ruledOut(engines: Engines, reasonFor: (name: string) => string | undefined): Engines {
+  const withReason = (name: string, maker: EngineMaker): EngineMaker => {
+    const reason = reasonFor(name);
+    return reason === undefined ? maker : { ...maker, whyNot: () => Promise.resolve(reason) };
+  };
+  return new Map([...engines].map(([name, maker]) => [name, withReason(name, maker)]));
 }
 
 /** Return why an engine cannot be used, for lack of its files or of support by the browser. Return null if it can. */

@@ -6,8 +6,9 @@ import type { FeatureCache } from '../objects/feature_cache';
 import type { ObjectStore } from '../objects/store';
 import { CheckError } from '../schemas/checks';
 import type { Manifest } from '../schemas/generated/manifest';
-import { choose, type EngineChoice, type Engines } from './choice';
-import { type Engine, type EngineMaker, type EngineOptions, messageOf } from './engine';
+import type { whileBusy } from './busy_engine';
+import { choose, type EngineChoice, type Engines, ruledOut } from './choice';
+import { type Engine, type EngineOptions, messageOf } from './engine';
 import { FrozenLayers, nameLayers } from './frozen_layers';
 import { Interrupted } from './interruption';
 import { filesOf, offered } from './manifest';
@@ -27,6 +28,8 @@ export interface PoolOptions extends EngineOptions {
   /** The browser's `navigator.deviceMemory`, if it has one. */
   readonly deviceGigabytes: number | undefined;
   readonly skipsMeasuring?: boolean;
+  /** Wraps all the work of the engines. */
+  readonly whileBusy?: typeof whileBusy;
 }
 
 /** What an engine is needed for. `artifacts` identifies the model, and `batch` is the number of examples in a step. */
@@ -85,10 +88,12 @@ export class EnginePool {
       const choice = await choose(wanted, ANY_MODEL, this.#withFailures(engines)).catch(() => null);
       if (choice === null) break;
       // The result is a speed, or a text if the measurement has failed.
-      const result = await choice.maker.measure(this.options).catch((error: unknown) => {
-        if (isStalledFile(error)) throw error;
-        return `it failed: ${messageOf(error)}`;
-      });
+      const result = await this.#runAs(choice.name, () => choice.maker.measure(this.options)).catch(
+        (error: unknown) => {
+          if (isStalledFile(error)) throw error;
+          return `it failed: ${messageOf(error)}`;
+        },
+      );
       const obstacle = typeof result === 'string' ? result : whyCpuIsFaster(result);
       if (obstacle !== null && wanted === '') {
         this.#failed.set(choice.name, obstacle);
@@ -119,7 +124,8 @@ export class EnginePool {
       const opened = await this.open(job);
       const { engine, layers } = opened;
       try {
-        return await work(engine, layers === null ? null : new FrozenLayers(engine, layers, featureCache));
+        const frozen = layers === null ? null : new FrozenLayers(engine, layers, featureCache);
+        return await this.#runAs(opened.name, () => work(engine, frozen));
       } catch (error) {
         // A cancelled task or invalid data are not the engine's fault.
         if (error instanceof Interrupted || error instanceof CheckError) throw error;
@@ -147,7 +153,7 @@ export class EnginePool {
       );
       const bytes = await Promise.all(files.map(async ([role, ref]) => [role, await this.objects.get(ref)] as const));
       try {
-        const engine = await choice.maker.open(manifest, new Map(bytes), this.options);
+        const engine = await this.#runAs(choice.name, () => choice.maker.open(manifest, new Map(bytes), this.options));
         // Engines round differently, so the cache key includes the engine's label. The number of threads does not
         // change the results, so it is fixed to keep the key the same.
         const label = await choice.maker.label({ ...this.options, threads: 1 });
@@ -185,11 +191,11 @@ export class EnginePool {
 
   /** Return all engines. Those that failed report this as the reason why they cannot be used. */
   #withFailures(engines: Engines): Engines {
-    const withFailure = (name: string, maker: EngineMaker): EngineMaker => {
-      const failure = this.#failed.get(name);
-      return failure === undefined ? maker : { ...maker, whyNot: () => Promise.resolve(failure) };
-    };
-    return new Map([...engines].map(([name, maker]) => [name, withFailure(name, maker)]));
+    return ruledOut(engines, (name) => this.#failed.get(name));
+  }
+
+  #runAs<T>(engine: string, work: () => Promise<T>): Promise<T> {
+    return this.options.whileBusy?.(engine, work) ?? work();
   }
 
   async #reportEngine({ name, maker, reason }: EngineChoice): Promise<void> {

@@ -5,6 +5,7 @@ import type { Manifest } from '../schemas/generated/manifest';
 import { type Engine, EngineError, type EngineFiles, type EngineMaker, type EngineOptions, messageOf } from './engine';
 import { measureGflops, type Runtime, threadCount } from './speed';
 import { isWholeWasm } from './wasm_file';
+import { whySimdIsWrong } from './webkit';
 
 /** The settings of onnxruntime-web that are used. Each of its versions declares its own types. */
 interface OrtEnv {
@@ -110,7 +111,7 @@ export function onCpu<Ort extends Runtime & { readonly env: OrtEnv }>(
     return ort;
   };
   return {
-    whyNot: async () => ('WebAssembly' in globalThis ? null : 'this browser has no WebAssembly'),
+    whyNot: async () => ('WebAssembly' in globalThis ? whySimdIsWrong() : 'this browser has no WebAssembly'),
     async label(options) {
       const { env } = await runtime(options);
       return `onnxruntime-web ${env.versions.web ?? ''} wasm, ${threadCount(options.threads)}`;

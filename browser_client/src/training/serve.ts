@@ -4,7 +4,8 @@ import { deviceFeatures, MemoryFeatures } from '../objects/feature_cache';
 import { authorizedFetch } from '../objects/requests';
 import { ObjectStore } from '../objects/store';
 import type { Ref } from '../schemas/generated/protocol';
-import { EngineChoiceError, type Engines } from './choice';
+import { whileBusy } from './busy_engine';
+import { CRASHED, EngineChoiceError, type Engines, ruledOut } from './choice';
 import type { PoolOptions } from './engine_pool';
 import { isStalledFile } from './ort_binary';
 import { TaskRunner } from './runner';
@@ -34,10 +35,11 @@ export function serve(engines: Engines): void {
   };
 }
 
-export function poolOptions({ engine, ...settings }: EngineSettings, engines: Engines): PoolOptions {
+export function poolOptions({ engine, crashed, ...settings }: EngineSettings, engines: Engines): PoolOptions {
   // Not every browser has `deviceMemory`.
   const { deviceMemory } = navigator as { deviceMemory?: number };
-  return { ...settings, engines, wanted: engine, deviceGigabytes: deviceMemory };
+  const safeEngines = ruledOut(engines, (name) => (crashed?.includes(name) ? CRASHED : undefined));
+  return { ...settings, engines: safeEngines, wanted: engine, deviceGigabytes: deviceMemory, whileBusy };
 }
 
 const emit = (event: TrainerEvent, transfer: Transferable[] = []): void => self.postMessage(event, { transfer });

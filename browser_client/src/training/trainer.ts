@@ -14,6 +14,8 @@ import type { TaskProgress } from './task';
 export interface EngineSettings extends EngineOptions {
   /** The name of the requested engine, or empty. */
   readonly engine: string;
+  /** The engines with which a page has crashed in this tab, from crashes.ts. The worker starts none of them. */
+  readonly crashed?: readonly string[];
   /** Limit for the downloads that the device keeps. With 0, it keeps no results of frozen layers either. */
   readonly cacheBytes?: number;
   /** True if the command `measure` leaves the speed unknown, and so takes no time. */

@@ -5,20 +5,28 @@ import { type ScreenHost, ScreenLock } from '../../src/tab/screen_lock';
 class Browser extends EventTarget {
   visibilityState: DocumentVisibilityState = 'visible';
   refuses = false;
+  isTapped = false;
   readonly locks = new Set<object>();
 
   readonly host: ScreenHost = {
     isSecure: true,
+    wasJustTapped: () => this.isTapped,
     page: this as unknown as Document,
     wakeLock: {
       request: async () => {
         if (this.refuses) throw new DOMException('battery', 'NotAllowedError');
-        const lock = { release: async () => void this.locks.delete(lock) };
+        const lock = { released: false, release: async () => void this.locks.delete(lock) };
         this.locks.add(lock);
         return lock as unknown as WakeLockSentinel;
       },
     },
   };
+
+  tap(): void {
+    this.isTapped = true;
+    this.dispatchEvent(new Event('touchend'));
+    this.isTapped = false;
+  }
 
   show(visible: boolean): void {
     this.visibilityState = visible ? 'visible' : 'hidden';
@@ -71,10 +79,29 @@ describe('the screen lock', () => {
     browser.refuses = true;
     screen.keepOn(true);
     await settled();
-    expect([screen.problem.includes('battery'), changes]).toEqual([true, 1]);
+    expect([screen.problem.startsWith('Tap the page'), changes]).toEqual([true, 1]);
+    browser.tap();
+    await settled();
+    expect([screen.problem.startsWith('The device does not'), changes]).toEqual([true, 2]);
     browser.refuses = false;
     browser.show(true);
     await settled();
     expect([screen.problem, browser.locks.size]).toEqual(['', 1]);
+  });
+
+  test('is requested at a tap only if it is wanted and missing', async () => {
+    const browser = new Browser();
+    let requests = 0;
+    const screen = new ScreenLock(() => (requests += 1), browser.host);
+    browser.tap();
+    browser.refuses = true;
+    screen.keepOn(true);
+    browser.refuses = false;
+    for (let taps = 0; taps < 2; taps++) {
+      await settled();
+      browser.tap();
+    }
+    await settled();
+    expect([screen.problem, browser.locks.size, requests]).toEqual(['', 1, 2]);
   });
 });

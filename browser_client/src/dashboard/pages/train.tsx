@@ -9,6 +9,7 @@ import { useState } from 'preact/hooks';
 import { openRuns } from '../../gateway/api';
 import { listedContents } from '../../runs/contents';
 import type { Participation } from '../../tab/participation';
+import { askToKeepScreenOn } from '../../tab/screen_permission';
 import { rememberTraining } from '../../tab/settings';
 import { messageOf } from '../../training/engine';
 import { useModel } from '../context';
@@ -26,6 +27,7 @@ export function TrainPage(): JSX.Element {
   const [loading, setLoading] = useState(false);
   const [problem, setProblem] = useState('');
   const start = async (): Promise<void> => {
+    askToKeepScreenOn();
     setLoading(true);
     setProblem('');
     // If an upgrade has replaced the training code, the dashboard reloads and then starts training by itself.
@@ -80,6 +82,9 @@ export function TrainPage(): JSX.Element {
           <code>fedbus token create --role train</code>
         </Banner>
       )}
+      <Banner id="crashed" role="alert">
+        {crashNotice(participation?.crashed ?? [])}
+      </Banner>
       <Banner id="problem" role="alert">
         {problem || (participation?.view.problem ?? '')}
       </Banner>
@@ -118,6 +123,12 @@ export function TrainPage(): JSX.Element {
       </div>
     </>
   );
+}
+
+function crashNotice(engines: readonly string[]): string {
+  if (engines.length === 0) return '';
+  const avoided = engines.length === 1 ? 'that engine' : 'these engines';
+  return `This page has crashed while it computed with ${engines.join(' and ')}, so this tab avoids ${avoided}. A new tab tries again.`;
 }
 
 /** Load and return the card that explains what leaves the device. */

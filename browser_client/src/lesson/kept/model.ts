@@ -10,6 +10,7 @@ import { pixelTable, toPixelValues } from '../../training/kinds/image_classifica
 import { bestGuesses, type Guess } from '../../training/logits';
 import { parseManifest } from '../../training/manifest';
 import { openStepEngine } from '../../training/step_engine';
+import { whySimdIsWrong } from '../../training/webkit';
 
 export interface KeptModel {
   readonly things: readonly string[];
@@ -28,6 +29,8 @@ function embeddedFiles(): EngineFiles {
 
 /** Open the model. Throws if the file is damaged, or if the browser cannot run onnxruntime-web. */
 export async function openKeptModel(): Promise<KeptModel> {
+  const fault = whySimdIsWrong();
+  if (fault !== null) throw new EngineError(fault);
   const files = embeddedFiles();
   const manifest = parseManifest(fileOf(files, 'manifest'));
   const { model } = manifest;

@@ -34,13 +34,14 @@ export class LessonClient extends TabClient {
    * Name the client after the phone's ID, which follows the first underscore of its token. All tabs of a phone thus
    * have the same name, and the gateway keeps only the newest connection with that name.
    */
-  constructor(api: GatewayApi, onChange: () => void) {
+  constructor(api: GatewayApi, crashed: readonly string[], onChange: () => void) {
     super({
       gateway: api.base,
       token: api.token,
       client: `phone-${api.token.split('_')[1]}`,
       wasmFolder: api.base,
       engine: 'ort-wasm',
+      crashed,
       // Train with one thread, instead of first measuring which number of threads is fastest.
       threads: [1],
       skipsMeasuring: true,

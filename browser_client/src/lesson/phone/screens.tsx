@@ -6,6 +6,8 @@ import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { byteSize, capital, quantity } from '../../dashboard/format';
 import { MAX_PHOTOS, type PhoneView, STEPS, WANTED_PHOTOS } from '../../schemas/generated/lesson';
+import { CRASHED } from '../../training/choice';
+import { forgetCrashes } from '../../training/crashes';
 import { Bars, PhotoButton, Picture } from '../bars';
 import type { Phone } from './phone';
 
@@ -16,9 +18,16 @@ interface Props {
 
 /** Over plain HTTP, a page cannot keep the screen on. */
 const STAY_AWAKE = 'A locked phone cannot train. In its display settings, turn up “Auto-Lock” or “Screen timeout”.';
+const AFTER_CRASH = 'This page has crashed, so it has stopped training. Close other tabs and apps first.';
 /** The bar of the model's download starts a little filled, and leaves a rest for starting the model. */
 const BAR_AT_START = 0.1;
 const BAR_OF_DOWNLOAD = 0.85;
+
+/** Reload the page. A phone has only one engine, so the pupil's tap also lets it start again after a crash. */
+function tryAgain(): void {
+  forgetCrashes();
+  location.reload();
+}
 
 /** The whole page of a phone that has joined the lesson. */
 export function Seated({ phone }: { phone: Phone }): JSX.Element {
@@ -60,8 +69,8 @@ export function Seated({ phone }: { phone: Phone }): JSX.Element {
         )}
         {problem !== '' && (
           <section class="alarm" role="alert">
-            <p>Something went wrong on this phone.</p>
-            <button onClick={() => location.reload()}>Try again</button>
+            <p>{problem.includes(CRASHED) ? AFTER_CRASH : 'Something went wrong on this phone.'}</p>
+            <button onClick={tryAgain}>Try again</button>
             <small>{problem}</small>
           </section>
         )}

@@ -3,6 +3,8 @@ import { type JSX, render } from 'preact';
 import { asSentence } from '../../dashboard/format';
 import { GatewayApi, GatewayError } from '../../gateway/api';
 import { CODE_DIGITS, type Joining, PhoneView, Seat } from '../../schemas/generated/lesson';
+import { askToKeepScreenOn } from '../../tab/screen_permission';
+import { crashedEngines } from '../../training/crashes';
 import { follow } from '../follow';
 import { LessonClient } from './lesson_client';
 import { Phone } from './phone';
@@ -21,7 +23,7 @@ export function start(root: HTMLElement): void {
   root.className = 'pupil';
   const code = new URLSearchParams(location.hash.split('?')[1]).get('code') ?? '';
   const seat = keptSeat();
-  if (seat !== null && (code === '' || code === seat.code)) return attend(root, seat);
+  if (seat !== null && (code === '' || code === seat.code)) return void attend(root, seat);
   // Stored photos without a seat are left over. With a seat they stay, because the other code may just be mistyped.
   if (seat === null) forgetPhotos();
   if (code === '') ask(root, '', '');
@@ -47,16 +49,17 @@ async function join(root: HTMLElement, code: string): Promise<void> {
   try {
     const { token } = await new GatewayApi(BASE, '').post('lesson/join', { code } satisfies Joining, Seat);
     keepSeat({ code, token });
-    attend(root, { code, token });
+    void attend(root, { code, token });
   } catch (error) {
     if (!(error instanceof GatewayError)) throw error;
     ask(root, code, error.code === 'unreachable' ? NO_CONNECTION_TEXT : asSentence(error.message));
   }
 }
 
-function attend(root: HTMLElement, seat: KeptSeat): void {
+async function attend(root: HTMLElement, seat: KeptSeat): Promise<void> {
   // A reload after the end of the lesson must not try its code again.
   history.replaceState(null, '', '#/join');
+  const crashed = await crashedEngines();
   const api = new GatewayApi(BASE, seat.token);
   let following = new AbortController();
   let isDrawPending = false;
@@ -74,7 +77,7 @@ function attend(root: HTMLElement, seat: KeptSeat): void {
     if (!isDrawPending) setTimeout(draw, DRAW_AFTER_MS);
     isDrawPending = true;
   };
-  const makeClient = (onChange: () => void): LessonClient => new LessonClient(api, onChange);
+  const makeClient = (onChange: () => void): LessonClient => new LessonClient(api, crashed, onChange);
   const phone = new Phone(seat, new Reporter(api.fetchFrom), makeClient, drawSoon);
   // A request from before the phone was locked may never be answered, so the page does not wait for it.
   const followAfresh = (): void => {
@@ -107,6 +110,7 @@ function CodeForm({
 }): JSX.Element {
   const submit = (event: SubmitEvent): void => {
     event.preventDefault();
+    askToKeepScreenOn();
     onJoin(String(new FormData(event.target as HTMLFormElement).get('code')).replace(/\s/g, ''));
   };
   return (

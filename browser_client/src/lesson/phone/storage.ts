@@ -6,6 +6,7 @@
 import { fromBase64 } from '../../schemas/bytes';
 import { type Check, flag, integer, list, optional, parseJson, record, text } from '../../schemas/checks';
 import { MOST_THINGS } from '../../schemas/generated/lesson';
+import { forgetCrashes } from '../../training/crashes';
 
 const SEAT = 'fedbus.lesson.seat';
 const PHOTOS = 'fedbus.lesson.photos';
@@ -61,9 +62,10 @@ export function keepPhotos({ code, token }: KeptSeat, all: readonly Photo[]): vo
 
 export const forgetPhotos = (): void => attempt(() => sessionStorage.removeItem(PHOTOS));
 
-/** Delete the photos and the seat. Another tab may have a seat in the next lesson already, and that one stays. */
+/** Delete all that the lesson has stored. Another tab may have a seat in the next lesson already, and that one stays. */
 export function forget({ token }: KeptSeat): void {
   forgetPhotos();
+  forgetCrashes();
   if (keptSeat()?.token === token) localStorage.removeItem(SEAT);
 }
 

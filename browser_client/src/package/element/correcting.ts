@@ -280,7 +280,9 @@ class Correcting {
     this.#card.hidden = this.#question === null || this.#model === null;
     this.#showStatus();
     this.#showProblem(problem);
-    say(this.#retry, isStuck ? text('retry') : '');
+    // After a crash, only a new tab helps.
+    const mayRetry = isStuck && problem.code !== 'engine_crashed';
+    say(this.#retry, mayRetry ? text('retry') : '');
     this.#kept.show(state.visitor?.examples ?? [], state.visitor?.isStored ?? true);
     say(this.#learned, learnedAnswers ? text('learnedFrom', { count: learnedAnswers }) : '');
     say(this.#version, round ? text('version', { count: round }) : '');

@@ -8,6 +8,7 @@
 import { inStore, resultOf } from '../../objects/database';
 import { authorizedFetch } from '../../objects/requests';
 import { receive } from '../../objects/stalls';
+import { isWebKit } from '../../training/webkit';
 import type { About } from '../api';
 import { FedbusError } from '../errors';
 import { onlyOf } from '../only_run';
@@ -22,7 +23,7 @@ const STORE = 'kept';
 /** The response to `GET /runs/RUN/preview`. */
 interface RunPreview {
   readonly input: About['input'];
-  /** The size of the download for a device without a GPU, and for one with a GPU. */
+  /** The size of the download for a device without a GPU, and for one with a GPU that an engine can use. */
   readonly bytes: number;
   readonly gpu_bytes: number;
 }
@@ -71,7 +72,7 @@ export async function previewOf(gateway: string, token?: string, device?: string
   const [preview, hasAnswers, usesGpu] = await Promise.all([
     read<RunPreview>(`${gateway}runs/${line.run}/preview`, token).catch(() => null),
     keepsAnswers(gateway, line).catch(() => false),
-    device !== 'wasm' && hasGpu().catch(() => false),
+    device !== 'wasm' && !isWebKit() && hasGpu().catch(() => false),
   ]);
   return { gateway, input: preview?.input, bytes: usesGpu ? preview?.gpu_bytes : preview?.bytes, hasAnswers };
 }

@@ -14,6 +14,7 @@ const MEANINGS: readonly (readonly [RegExp, keyof typeof WORDS])[] = [
   [/^local_network$/, 'localNetwork'],
   [/^files$/, 'reload'],
   [/^(no_run|run_refused)$/, 'errorClosed'],
+  [/^engine_crashed$/, 'errorCrash'],
   [/^(engine_unavailable|model_too_large|platform)$/, 'errorDevice'],
   // The page or the server is set up wrongly, which only the page's developer can correct.
   [

@@ -161,6 +161,7 @@ export const ERRORS = {
   errorServer: 'The server does not answer. Check your connection, or try again later.',
   errorClosed: 'The model takes no answers at the moment.',
   errorDevice: 'This browser or device cannot run the model.',
+  errorCrash: 'This page has crashed while it ran the model. Open it in a new tab to try again.',
   errorSetup: 'This is not available on this page at the moment.',
   errorOther: 'Something went wrong.',
 };

@@ -5,11 +5,14 @@ import { EngineError, type EngineMaker, type EngineOptions } from '../engine';
 import { importFile, loadBinary } from '../ort_binary';
 import { measureGflops } from '../speed';
 import { openStepEngine } from '../step_engine';
+import { isWebKit } from '../webkit';
 
 export const ENGINE: EngineMaker = {
   opens: STEP,
   preference: 2,
   async whyNot() {
+    // WebKit takes gigabytes to optimise the Asyncify build: https://github.com/microsoft/onnxruntime/issues/26827.
+    if (isWebKit()) return 'the runtime for WebGPU crashes pages in Safari and on iOS';
     if (!('gpu' in (globalThis.navigator ?? {}))) return 'this browser has no WebGPU, or only on pages with TLS';
     return (await navigator.gpu.requestAdapter()) === null ? 'WebGPU finds no GPU' : null;
   },
