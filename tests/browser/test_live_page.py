@@ -242,7 +242,7 @@ async def test_a_users_own_images_are_trained_on_and_never_leave_the_browser(
         await page.get_by_label("Try a photo").set_input_files(files[1])  # type: ignore[arg-type]
         await expect(page.locator("#try .guess")).to_have_count(3)
         events = await system.events_until("private", RunFinished)
-        await expect(page.locator("#ended")).to_contain_text("You can still try its last model")
+        await expect(page.locator("#ended")).to_contain_text("You can still try its result")
         await page.get_by_label("Try a photo").set_input_files(files[1:])  # type: ignore[arg-type]
         await expect(page.locator("#try .guess")).to_have_count(6)
         await page.get_by_role("link", name="Runs", exact=True).click()

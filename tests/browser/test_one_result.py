@@ -6,22 +6,26 @@ import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path
 
+import httpx2
 import pytest
 import pytest_asyncio
-from playwright.async_api import Browser, expect
+from playwright.async_api import Browser, FilePayload, expect
 from typer.testing import CliRunner
 
 import fedbus
-from fedbus.agents.core.schemas.events import ModelEvaluated
+from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished
 from fedbus.agents.core.schemas.results import Halves, Score
+from fedbus.agents.core.schemas.shared_model import SharedModel
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.recording.files import load_recording
 from fedbus.bus.schemas.payload import Payload
 from fedbus.tools.cli.main import app
 from fedbus.tools.cli.shared.console import console
+from fedbus.tools.run_control.run_lookup import events_so_far
 from tests.browser.system import TOKEN, System
 from tests.browser.test_dashboard import go
+from tests.browser.test_live_page import a_picture
 from tests.replay.test_outputs import FOLDER
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
@@ -31,6 +35,15 @@ HALF = 30
 RIGHT_BY_ROUND = {0: (27, 27), 1: (28, 25), 2: (27, 28), 3: (27, 28)}
 """Right answers on each half. The first half chooses round 1, which has one fewer in all than the base model."""
 PHONE_HEIGHT = 844
+RECORD_GUESSES = """{
+    const { postMessage } = Worker.prototype;
+    window.guessedWith = [];
+    Worker.prototype.postMessage = function (command) {
+        if (command.type === 'guess') guessedWith.push(command.model.sha256);
+        postMessage.call(this, command);
+    };
+}"""
+"""Lists the digest of each model that the page asks its worker to predict with."""
 
 
 def scores_of(number: int) -> tuple[Score, Halves]:
@@ -101,3 +114,24 @@ async def test_list_headline_and_download_have_that_result(finished: System, chr
         await page.locator("#downloads summary").click()
         await expect(page.get_by_role("button", name="Model of round 1")).to_be_visible()
         assert await page.evaluate("document.documentElement.scrollHeight") < 3 * PHONE_HEIGHT
+        await expect(page.locator("#downloads code")).to_contain_text("--round 1 ")
+
+
+async def test_a_photo_is_tried_on_that_result_and_other_pages_get_it(finished: System, chromium: Browser) -> None:
+    published = {
+        each.event.data.round: each.event.data.model for each in await events_so_far(finished.bus, RUN, ModelPublished)
+    }
+    async with finished.gateway() as url, await chromium.new_context() as context:
+        async with httpx2.AsyncClient(headers={"Authorization": f"Bearer {TOKEN}"}, trust_env=False) as http:
+            shared = SharedModel.model_validate_json((await http.get(f"{url}/runs/{RUN}/model")).content)
+        assert (shared.round, shared.weights) == (1, published[1])
+
+        page = await context.new_page()
+        await page.add_init_script(RECORD_GUESSES)
+        await page.goto(f"{url}/?threads=1#/runs/{RUN}?token={TOKEN}")
+        await page.get_by_role("link", name="Try a photo").click()
+        photo = FilePayload(name="own.png", mimeType="image/png", buffer=a_picture(0))
+        await page.get_by_label("Try a photo").set_input_files(photo)
+        await expect(page.locator("#try")).to_contain_text("the model of round 1.")
+        await page.wait_for_function("() => guessedWith.length > 0")
+        assert await page.evaluate("guessedWith") == [published[1].sha256]

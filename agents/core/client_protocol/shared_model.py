@@ -1,14 +1,16 @@
 """Build the response to ``GET /runs/{run}/model``, which tells web pages the model that they should predict with.
 
 That need not be the newest model: ``ModelChoice`` can withhold one that scores worse, and the operator can go back to
-an earlier one.
+an earlier one. Once a run without visitors has ended, pages get its result.
 """
 
 from __future__ import annotations
 
 from fedbus.agents.core.rounds.model_choice import ModelChoice
-from fedbus.agents.core.schemas.events import RoundPlanned, RunStarted, UpdateSubmitted
+from fedbus.agents.core.schemas.events import ModelEvaluated, RoundPlanned, RunStarted, UpdateSubmitted
 from fedbus.agents.core.schemas.shared_model import Places, SharedModel
+from fedbus.agents.core.views.best import Contenders, contenders_with
+from fedbus.agents.core.views.result import result_model
 from fedbus.bus.schemas.payload import Payload
 
 
@@ -20,6 +22,8 @@ class ModelInUse:
         self._choice = ModelChoice(started)
         self._visitors: set[str] = set()
         """The clients with an update in the newest planned round, whose number is ``_choice.planned``."""
+        self._trained: Contenders = ()
+        """The trained models that can still turn out to be the result."""
 
     def fold(self, data: Payload) -> None:
         """Apply the run's next event."""
@@ -30,22 +34,32 @@ class ModelInUse:
             # A visitor's update fills a place, unless it is late and belongs to an earlier round.
             case UpdateSubmitted() if data.round == self._choice.planned:
                 self._visitors.add(data.client)
+            case ModelEvaluated() if data.round > 0:
+                self._trained = contenders_with(data, self._trained, with_base=False)
         self._choice.fold(data)
 
     def described(self, *, is_open: bool) -> SharedModel:
         """Return the response for a page. ``is_open`` is false once the run has ended."""
         config = self._started.config
         choice = self._choice
-        model = choice.models[choice.round]
+        number = choice.round if is_open else self._final_round()
+        model = choice.models[number]
         places = Places(
             round=choice.planned, count=config.users, taken=len(self._visitors), max_examples=config.images_per_user
         )
         return SharedModel(
             artifacts=self._started.artifacts,
-            weights=choice.weights,
-            round=choice.round,
+            weights=choice.weights if number == choice.round else model.weights,
+            round=number,
             is_open=is_open,
             places=places if is_open and config.population.takes_places else None,
             answers=model.answers if config.population.shares_model else None,
             trusted=model.head.trusted if model.head else 0,
         )
+
+    def _final_round(self) -> int:
+        """Return the round whose model pages get after the run's end."""
+        result = result_model(self._trained, has_ended=True, shared=None)
+        if self._started.config.population.shares_model or result is None:
+            return self._choice.round
+        return result.round if result.round in self._choice.models else self._choice.round

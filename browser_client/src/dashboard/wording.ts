@@ -50,8 +50,8 @@ const OF_USERS = {
   bestModel: roundName,
   /** Label the button that downloads a model. */
   modelFile: (round: number, isOnnx: boolean) => `Model of round ${round}${isOnnx ? ' (ONNX)' : ''}`,
-  /** Say what `fedbus model export` writes. `isChosen` is true if scores have chosen the round. */
-  exported: (isChosen: boolean) => `${isChosen ? 'chosen' : 'last'} trained model`,
+  /** Say what `fedbus model export` writes for the round of the run's result. */
+  exported: (round: number) => (round === 0 ? 'base model' : `run's result, the model of round ${round}`),
 };
 export type Wording = Readonly<typeof OF_USERS>;
 

@@ -21,6 +21,17 @@ export const shownModel = (view: RunView): ScoredRound | undefined =>
     .filter(({ round }) => !onlyGuesses(view.has, round))
     .at(-1);
 
+/** Return the round of the run's result, which people download and try. Without scores, that is the newest model. */
+export function resultRound(view: RunView): number {
+  if (view.visitors) return view.visitors.shared_round;
+  const scored = shownModel(view)?.round ?? 0;
+  return scored > 0 ? scored : newestRound(view);
+}
+
+/** Return the round of the newest model. It can exceed `roundsDone`, because a failed round has none. */
+export const newestRound = ({ rounds }: RunView): number =>
+  [...rounds.values()].reduce((newest, { round, model }) => (model === null ? newest : Math.max(newest, round)), 0);
+
 /** Count the held-out examples behind a round's score. A measure by class gets 0: events lack the classes' sizes. */
 export function heldOutCount(view: RunView, round: number, criterion = 'accuracy'): number {
   return needsClasses(criterion) ? 0 : (view.rounds.get(round)?.evaluation?.images ?? 0);

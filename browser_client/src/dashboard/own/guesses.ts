@@ -1,4 +1,4 @@
-/** The predictions of a run's newest model for examples from this device. Predicting changes no model. */
+/** The predictions of one of a run's models for examples from this device. Predicting changes no model. */
 import { useEffect } from 'preact/hooks';
 import { displayName } from '../../runs/details';
 import type { Guess } from '../../training/logits';
@@ -14,16 +14,19 @@ export interface Guesses {
 }
 
 /**
- * Let the tab's training worker predict the examples that `shard` encodes, and again with each new model of the run.
+ * Let the tab's training worker predict the examples that `shard` encodes, with the model of `round`.
  * The page is redrawn when the worker has finished, and the hook then returns its predictions.
  */
-export function useGuesses({ playback }: OpenRun, shard: Uint8Array<ArrayBuffer> | null): Guesses {
+export function useGuesses({ playback }: OpenRun, round: number, shard: Uint8Array<ArrayBuffer> | null): Guesses {
   const tab = useModel().tab!;
   const hasEnded = playback.view.finished_at !== null;
   // The worker finds the model's files through a round's spec. Wait until the run's past events are read (`isRead`), so
   // that it does not predict with outdated models. Any round's spec will do, so a new one does not repeat the effect.
   const spec = playback.isRead ? playback.latestData('fedbus.round.planned')?.spec : undefined;
-  const model = playback.latestData('fedbus.model.published')?.model;
+  const model =
+    round === 0
+      ? playback.latestData('fedbus.run.started')?.base_model
+      : playback.latestData('fedbus.model.published', round)?.model;
   useEffect(() => {
     if (shard === null || spec === undefined) return;
     void tab.load().then((loaded) => loaded.guess(playback.run, spec, shard, model));

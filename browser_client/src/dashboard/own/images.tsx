@@ -2,6 +2,7 @@
 import type { JSX } from 'preact';
 import { useMemo } from 'preact/hooks';
 import { displayName } from '../../runs/details';
+import { resultRound } from '../../runs/result';
 import type { ImageSpec, Manifest } from '../../schemas/generated/manifest';
 import { targetOf, toImages } from '../../training/image_files';
 import { type Images, readImages, writeImages } from '../../training/shards';
@@ -11,6 +12,7 @@ import type { OpenRun } from '../model';
 import { Bar, Card, ExternalText, FileButton, Problem } from '../parts/elements';
 import { ImageCanvas } from '../parts/image_canvas';
 import type { Encode, OwnExample, OwnList } from './examples';
+import { modelName } from '../run_texts';
 import { useGuesses } from './guesses';
 import { MAX_LISTED_CLASSES, OwnTraining } from './training';
 
@@ -80,13 +82,14 @@ export function OwnImages(props: { run: OpenRun; manifest: Manifest; images: Ima
   );
 }
 
-/** Show how the run's newest model classifies photos. They have their own list, so they do not disturb the training. */
+/** Show how the run's result classifies photos. They have their own list, so they do not disturb the training. */
 function TryPhoto(props: { run: OpenRun; classes: readonly string[]; children?: JSX.Element | false }): JSX.Element {
   const { run, classes, children } = props;
   const { own, tab } = useModel();
   const { tried } = own;
   const images = useImages(tried);
-  const { guesses, status } = useGuesses(run, tried.shard);
+  const round = resultRound(run.playback.view);
+  const { guesses, status } = useGuesses(run, round, tried.shard);
   const choose = (files: readonly File[]): void =>
     void readExamples(files, null).then(({ examples, problem }) => tried.replace(examples, problem));
   return (
@@ -112,7 +115,7 @@ function TryPhoto(props: { run: OpenRun; classes: readonly string[]; children?: 
           {guesses === null && <p class="lead">{tab!.participation?.view.problem || status}</p>}
         </>
       )}
-      <small>The photo stays here and trains nothing.</small>
+      <small>The answers come from {modelName(round)}. The photo stays here and trains nothing.</small>
       {children && <div class="tools">{children}</div>}
     </Card>
   );

@@ -13,6 +13,8 @@ import { useContext } from 'preact/hooks';
 import { ownRisk } from '../../privacy/wording';
 import { displayName } from '../../runs/details';
 import { trainsOnAll } from '../../runs/processed_examples';
+import { newestRound, resultRound } from '../../runs/result';
+import { askToKeepScreenOn } from '../../tab/screen_permission';
 import { nearest } from '../../training/levels';
 import { useDroppedFiles, useModel } from '../context';
 import { quantity } from '../format';
@@ -20,6 +22,7 @@ import type { OpenRun } from '../model';
 import { Card, ExternalText, FileButton, Problem } from '../parts/elements';
 import { obstacleOf, RunOffer } from '../parts/offer';
 import { runStartOf } from '../run_objects';
+import { modelName } from '../run_texts';
 import type { OwnList } from './examples';
 import { type Guesses, guessText, useGuesses } from './guesses';
 
@@ -53,8 +56,11 @@ export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
   const dashboard = useModel();
   const name = run.playback.run;
   const participation = dashboard.tab?.participation ?? null;
-  const { guesses, status } = useGuesses(run, list.shard);
-  const hasEnded = run.playback.view.finished_at !== null;
+  const { view } = run.playback;
+  const hasEnded = view.finished_at !== null;
+  // The person corrects the model that the training continues from, which may not be evaluated yet.
+  const round = hasEnded ? resultRound(view) : newestRound(view);
+  const { guesses, status } = useGuesses(run, round, list.shard);
   const isTraining = !hasEnded && dashboard.own.isTraining(name, list);
   // The page shows the offer's terms, and a click on "Train" agrees to exactly those.
   const offer = useContext(RunOffer);
@@ -74,6 +80,7 @@ export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
   // Some runs train only on misclassified examples.
   const hasNothingToLearn = wrong === 0 && !trainsOnAll(runStartOf(run));
   const train = async (): Promise<void> => {
+    askToKeepScreenOn();
     const client = await dashboard.tab!.load();
     // Store the predicted labels as chosen ones, so that a later model cannot change them.
     list.accept(classes, predictions);
@@ -139,6 +146,7 @@ export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
       <Problem>{guesses === null ? (participation?.view.problem ?? '') : ''}</Problem>
       <Problem>{whyUnused && `The tab does not use your ${noun} any more, because ${whyUnused}.`}</Problem>
       {gallery(null)}
+      {guesses !== null && <p class="lead">The predictions come from {modelName(round)}.</p>}
       {list.shard !== null && !hasEnded && (
         <div class="tools reach">
           <p class="lead">{hint()}</p>

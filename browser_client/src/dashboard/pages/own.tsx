@@ -52,7 +52,7 @@ export function OwnPage(): JSX.Element {
       </Heading>
       {ended.includes(name) && (
         <p class="lead" id="ended">
-          Run {name} has ended. You can still try its last model.{' '}
+          Run {name} has ended. You can still try its result.{' '}
           {newestOpen === undefined ? (
             !dashboard.own.isEmpty && 'The tab keeps your examples for the next run until you close it.'
           ) : (

@@ -1,8 +1,7 @@
 /** The buttons that download the files of a run: its model, its table of rounds and its report. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import { chosenModel } from '../../runs/result';
-import { roundsDone } from '../../runs/run_view';
+import { newestRound, resultRound } from '../../runs/result';
 import { messageOf } from '../../training/engine';
 import { useModel } from '../context';
 import { asSentence } from '../format';
@@ -22,8 +21,7 @@ function useDownloads(run: OpenRun) {
   const { view } = run.playback;
   const [busy, setBusy] = useState('');
   const [problem, setProblem] = useState('');
-  const best = chosenModel(view);
-  const round = view.visitors?.shared_round ?? best?.round ?? roundsDone(view);
+  const round = resultRound(view);
   // The gateway serves no files for a run that was opened from a file (it has no `feed`), nor to a token that is
   // limited to one run (`me.run`). Models and photos also need a token that may train.
   const isServed = run.feed !== null && dashboard.me?.run === null;
@@ -41,14 +39,14 @@ function useDownloads(run: OpenRun) {
     }
     setBusy('');
   };
-  return { best, round, isServed, mayTrain, busy, problem, save };
+  return { round, isServed, mayTrain, busy, problem, save };
 }
 
 /** The button for the run's model, if the token may load it. */
 export function ModelDownload({ run }: { run: OpenRun }): JSX.Element | null {
   const { round, mayTrain, busy, problem, save } = useDownloads(run);
   if (!mayTrain) return null;
-  const label = round === roundsDone(run.playback.view) ? 'Download model' : `Download ${roundName(round)}`;
+  const label = round === newestRound(run.playback.view) ? 'Download model' : `Download ${roundName(round)}`;
   return (
     <>
       <button type="button" disabled={busy !== ''} onClick={() => void save(`rounds/${round}/model.zip`)}>
@@ -61,7 +59,7 @@ export function ModelDownload({ run }: { run: OpenRun }): JSX.Element | null {
 
 export function Downloads({ run }: { run: OpenRun }): JSX.Element {
   const { view } = run.playback;
-  const { best, round, isServed, mayTrain, busy, problem, save } = useDownloads(run);
+  const { round, isServed, mayTrain, busy, problem, save } = useDownloads(run);
   const button = (label: string, path: string): JSX.Element => (
     <button type="button" class="quiet" disabled={busy !== ''} onClick={() => void save(path)}>
       {label}
@@ -84,8 +82,7 @@ export function Downloads({ run }: { run: OpenRun }): JSX.Element {
       <div role="status">{busy !== '' && 'Preparing the file …'}</div>
       <Problem>{problem}</Problem>
       <p class="lead">
-        <code>{`fedbus model export ${view.run} --round ${round} -o model`}</code> writes the{' '}
-        {wording.exported(best !== null && roundsDone(view) > 1)}.{' '}
+        <code>{`fedbus model export ${view.run} --round ${round} -o model`}</code> writes the {wording.exported(round)}.{' '}
         {!isServed && !run.table && (
           <>
             <code>fedbus report {view.run}</code> writes a report, which offers the table.{' '}
