@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any, Protocol, TypeVar
 
-from onnx import GraphProto, NodeProto, helper
+from onnx import GraphProto, ModelProto, NodeProto, helper
 
 IR_VERSION = 10
 """The newest ONNX IR version that onnxruntime 1.19 reads."""
@@ -33,6 +33,19 @@ def needed_nodes(nodes: Iterable[N], values: Iterable[str]) -> list[N]:
             kept.append(node)
             needed.update(node.input)
     return kept[::-1]
+
+
+def inputs_of(nodes: Iterable[NodeProto]) -> set[str]:
+    """Return the names of the values that nodes read, also in the bodies of their loops."""
+    names: set[str] = set()
+    for node in nodes:
+        names.update(node.input, *(inputs_of(attribute.g.node) for attribute in node.attribute))
+    return names
+
+
+def opset_of(model: ModelProto) -> int:
+    """Return the version of the standard operators in a model."""
+    return max(int(opset.version) for opset in model.opset_import if not opset.domain)
 
 
 def replace_all(field: Any, items: Iterable[Any]) -> None:

@@ -23,7 +23,7 @@ from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.class_names import check_name_lengths, make_unique
 from fedbus.data.encodings import read_text
 from fedbus.data.errors import PreparationError
-from fedbus.data.image_format import ImageFormat, Resizing, as_size
+from fedbus.data.image_format import GreyRange, ImageFormat, Resizing, as_size
 from fedbus.data.image_processors import EXAMPLE_FILE, FILE_NAME, TIMM_PROCESSOR, ImageSteps, steps_of
 
 RESIZING_KEY = "resizing"
@@ -31,6 +31,8 @@ RESIZING_KEY = "resizing"
 
 For a Hugging Face model, `base` also has the content of its two files, under "config" and "processor".
 """
+GREY_RANGE_KEY = "grey_range"
+"""Key of the training's `GreyRange` in `ArtifactManifest.base`. Only ``as_trained`` adds it, for an export."""
 SIZE_HINT = f"write the size into {FILE_NAME} in the model's folder, such as {EXAMPLE_FILE}"
 _HINT = "name a folder of training artifacts, or one that save_pretrained wrote"
 _RESIZING_ADAPTER = TypeAdapter(Resizing)
@@ -43,6 +45,7 @@ class ModelInput:
     image: ImageFormat
     resizing: Resizing
     classes: tuple[str, ...]
+    grey_range: GreyRange | None = None
 
 
 def read_model_input(directory: Path) -> ModelInput:
@@ -115,7 +118,19 @@ def input_of(manifest: ArtifactManifest) -> ModelInput:
         PreparationError: the images do not have 1 or 3 channels.
     """
     image = ImageFormat(size=manifest.images.image_size, channels=_channels(manifest.images.channels))
-    return ModelInput(image=image, resizing=_resizing(manifest, image), classes=manifest.model.classes)
+    recorded = manifest.base.get(GREY_RANGE_KEY)
+    grey_range = GreyRange.model_validate(recorded) if recorded else None
+    return ModelInput(image, _resizing(manifest, image), manifest.model.classes, grey_range)
+
+
+def as_trained(manifest: ArtifactManifest, resizing: Resizing | None, grey_range: GreyRange | None) -> ArtifactManifest:
+    """Return the manifest with the ways in which a run's images were prepared, where these are known."""
+    base = dict(manifest.base)
+    if resizing:
+        base[RESIZING_KEY] = describe_resizing(resizing)
+    if grey_range:
+        base[GREY_RANGE_KEY] = grey_range.model_dump(mode="json")
+    return manifest.model_copy(update={"base": base})
 
 
 def describe_resizing(resizing: Resizing) -> dict[str, Any]:

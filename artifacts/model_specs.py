@@ -131,6 +131,11 @@ class TextClassifierSpec(ManifestPart):
     licence: str
 
     @property
+    def may_take_bytes(self) -> bool:
+        """Whether the vocabulary has the size of all bytes, perhaps with a further token for the padding."""
+        return self.vocabulary in (256, 257)
+
+    @property
     def input_shape(self) -> tuple[int, ...]:
         """Shape of one example, as the model takes it."""
         return (self.tokens,)

@@ -16,11 +16,13 @@ from numpy.typing import NDArray
 from onnx import TensorProto, numpy_helper
 from onnx.helper import make_node
 
-from fedbus.artifacts.graphs import attributes_of, replace_all
+from fedbus.artifacts.graphs import attributes_of, inputs_of, replace_all
 from fedbus.artifacts.manifest import ReducedAs
 
 _Arrays = dict[str, NDArray[Any]]
 
+OPSET = 18
+"""The oldest version of ONNX's operators in which the new nodes are valid."""
 _MAX_BYTE = 255
 _ZERO_POINT = 128
 """The largest byte, and the byte that represents zero between positive and negative activations."""
@@ -79,10 +81,10 @@ def quantized(
     replace_all(graph.input, [value for value in graph.input if value.name not in weights])
     nodes = list(graph.node)
     if stored == "int8":
-        nodes = _convert_tables(_convert_to_int8(nodes, constants), constants)
-    used = _inputs(nodes)
+        nodes = _convert_tables(convert_to_int8(nodes, constants), constants)
+    used = inputs_of(nodes)
     constants = {name: value for name, value in constants.items() if name in used}
-    replace_all(graph.node, [*_convert_to_float16(constants), *nodes])
+    replace_all(graph.node, [*convert_to_float16(constants), *nodes])
     replace_all(graph.initializer, (numpy_helper.from_array(value, name) for name, value in constants.items()))
     return model
 
@@ -93,18 +95,11 @@ def _values_of(tensor: TensorProto, folder: Path) -> NDArray[Any]:
     return numpy_helper.to_array(deepcopy(tensor), str(folder))
 
 
-def _inputs(nodes: list[Any]) -> set[str]:
-    """Return the names of the values that nodes read, also in the bodies of their loops."""
-    bodies = [attribute.g for node in nodes for attribute in node.attribute]
-    inner = [node for body in bodies for node in body.node]
-    return {name for node in (*nodes, *inner) for name in node.input}
-
-
 def _floats(constants: _Arrays) -> _Arrays:
     return {name: value for name, value in constants.items() if value.dtype == np.float32}
 
 
-def _convert_to_float16(constants: _Arrays) -> list[Any]:
+def convert_to_float16(constants: _Arrays) -> list[Any]:
     """Convert constants with several axes to float16. Return nodes that convert them back under their old names."""
     large = [name for name, value in _floats(constants).items() if value.ndim > 1]
     for name in large:
@@ -114,7 +109,7 @@ def _convert_to_float16(constants: _Arrays) -> list[Any]:
     return [make_node("Cast", [f"{name}.float16"], [name], to=TensorProto.FLOAT) for name in large]
 
 
-def _convert_to_int8(nodes: list[Any], constants: _Arrays) -> list[Any]:
+def convert_to_int8(nodes: list[Any], constants: _Arrays) -> list[Any]:
     """Return the nodes with products by weight matrices in int8. Add the quantized weights to `constants`."""
     matrices = {name: value for name, value in _floats(constants).items() if value.ndim == 2}
     # The transpose of a weight matrix is a weight matrix too. Its node is dropped below if nothing else reads it.
@@ -141,7 +136,7 @@ def _convert_to_int8(nodes: list[Any], constants: _Arrays) -> list[Any]:
         constants[f"{result}.weights"], constants[f"{result}.scales"] = quantize_columns(weights)
         optional_bias = node.input[2:]
         new_nodes += _int8_matmul(source, result, *optional_bias)
-    used = _inputs(new_nodes)
+    used = inputs_of(new_nodes)
     unused = {node.output[0] for node in transposes} - used
     return [node for node in new_nodes if node.output[0] not in unused]
 
@@ -156,11 +151,17 @@ def _convert_tables(nodes: list[Any], constants: _Arrays) -> list[Any]:
             new_nodes.append(node)
             continue
         name, ids = node.input
-        scales = np.maximum(np.abs(table).max(1), _SMALLEST_SCALE) / np.iinfo(np.int8).max
-        constants[f"{name}.bytes"] = np.rint(table / scales[:, None]).astype(np.int8)
-        constants[f"{name}.scales"] = scales
+        constants[f"{name}.bytes"], scales = quantize_first_axis(table)
+        constants[f"{name}.scales"] = scales.ravel()
         new_nodes += _int8_lookup(name, ids, node.output[0])
     return new_nodes
+
+
+def quantize_first_axis(weights: NDArray[np.float32]) -> tuple[NDArray[np.int8], NDArray[np.float32]]:
+    """Return weights as int8, and a scale for each index of their first axis, with as many axes as the weights."""
+    largest = np.abs(weights).max(tuple(range(1, weights.ndim)), keepdims=True)
+    scales = np.maximum(largest, _SMALLEST_SCALE) / np.iinfo(np.int8).max
+    return np.rint(weights / scales).astype(np.int8), scales
 
 
 def _int8_lookup(table: str, ids: str, result: str) -> list[Any]:

@@ -18,7 +18,7 @@ from safetensors import SafetensorError
 from safetensors.numpy import load_file
 
 from fedbus.artifacts.errors import ModelExportError
-from fedbus.artifacts.manifest import TOKENIZER, ArtifactManifest
+from fedbus.artifacts.manifest import TOKENIZER, TRAINABLE, ArtifactManifest
 from fedbus.artifacts.ort_training.checkpoint import EXPORT_ROLES, read_checkpoint
 
 Weights = dict[str, NDArray[np.float32]]
@@ -29,6 +29,17 @@ _FROZEN_ROLES = ("weights", "exact_weights")
 
 `exact_weights` contains the float32 weights of a backbone that is also stored as float16 or int8.
 """
+_SMALL_SHARE = 0.3
+"""Most bytes of a model with an 8-bit backbone, as a share of those in float32."""
+
+
+def has_small_backbone(manifest: ArtifactManifest) -> bool:
+    """Return whether the clients' ``prefix`` already stores nearly the whole model in 8 bits."""
+    sizes = {role: file.size for role, file in manifest.files.items()}
+    if "exact_weights" not in sizes or "eval_model" in sizes:
+        return False
+    other_layers = sizes.get("weights", 0) + sizes[TRAINABLE]
+    return sizes["prefix"] + other_layers <= _SMALL_SHARE * (sizes["exact_weights"] + other_layers)
 
 
 def whole_model_roles(manifest: ArtifactManifest) -> tuple[str, ...]:

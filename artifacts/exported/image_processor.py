@@ -19,20 +19,31 @@ from fedbus.data.image_processors import PLAIN_PROCESSOR, steps_of
 def processor_settings(manifest: ArtifactManifest) -> dict[str, Any]:
     """Return the settings of an image processor that prepares images as in the training.
 
-    The pretrained model's own settings are preferred, if necessary with the size of the training. They may not match
-    the training, because early versions of fedbus ignored some of them. The settings are then written from scratch,
-    for a processor without special rules.
+    These are the ``plain_settings``, unless the training has followed a special rule of the pretrained model's own
+    processor. Early versions of fedbus ignored some of these rules.
     """
+    resizing = input_of(manifest).resizing
+    plain = plain_settings(manifest)
+    size = {"height": manifest.images.height, "width": manifest.images.width}
+    original = manifest.base.get("processor")
+    if not original or not isinstance(original, dict):
+        return plain
+    for settings in (original, {**original, "size": size, "crop_size": size}):
+        if faithful := _if_faithful(settings, manifest, resizing):
+            swaps_channels = steps_of(faithful, channels=manifest.images.channels).swaps_channels
+            has_special_rule = swaps_channels or not _if_faithful(plain, manifest, resizing)
+            return faithful if has_special_rule else plain
+    return plain
+
+
+def plain_settings(manifest: ArtifactManifest) -> dict[str, Any]:
+    """Return settings for a processor without special rules. They rely on no default, as these differ by library."""
     resizing = input_of(manifest).resizing
     facts = manifest.images
     size = {"height": facts.height, "width": facts.width}
-    original = manifest.base.get("processor")
-    if original and isinstance(original, dict):
-        for settings in (original, {**original, "size": size, "crop_size": size}):
-            if faithful := _if_faithful(settings, manifest, resizing):
-                return faithful
     return {
         "image_processor_type": PLAIN_PROCESSOR,
+        "do_convert_rgb": facts.channels == 3,
         "do_resize": True,
         **_size_settings(resizing, size),
         "do_rescale": True,

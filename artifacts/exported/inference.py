@@ -11,8 +11,8 @@ from pathlib import Path
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.graph_names import INPUTS, PIXELS
 from fedbus.artifacts.manifest import ArtifactManifest
-from fedbus.artifacts.model_specs import ImageSpec
-from fedbus.artifacts.weights import Weights
+from fedbus.artifacts.model_specs import ImageSpec, TextClassifierSpec
+from fedbus.artifacts.weights import Weights, has_small_backbone
 from fedbus.data.tables.schema import Scaling
 
 TASK_TYPE_KEY = "fedbus.kind"
@@ -28,10 +28,12 @@ def inference_model(
     weights: Weights,
     *,
     scaling: Scaling | None = None,
+    eight_bits: bool = False,
     **properties: str,
 ) -> bytes:
     """Return the result of `inference_pieces` in one piece."""
-    return b"".join(inference_pieces(manifest, files, weights, scaling=scaling, **properties))
+    pieces = inference_pieces(manifest, files, weights, scaling=scaling, eight_bits=eight_bits, properties=properties)
+    return b"".join(pieces)
 
 
 def inference_pieces(
@@ -40,7 +42,9 @@ def inference_pieces(
     weights: Weights,
     *,
     scaling: Scaling | None = None,
-    **properties: str,
+    eight_bits: bool = False,
+    for_web: bool = False,
+    properties: Mapping[str, str],
 ) -> list[bytes | memoryview]:
     """Return a serialised ONNX model that contains all its weights, in pieces that share their memory.
 
@@ -54,7 +58,9 @@ def inference_pieces(
         weights: all parameters by name.
         scaling: the standardisation of the training data, if any. The exported model then takes raw values and
             standardises them itself.
-        **properties: additional metadata of the ONNX file.
+        eight_bits: whether to store the weights in 8 bits instead of float32.
+        for_web: whether a text classifier takes the input that transformers.js passes, instead of INPUTS.
+        properties: additional metadata of the ONNX file.
 
     Raises:
         ModelExportError: the artifacts' graph cannot be read, or a weight is missing.
@@ -63,21 +69,36 @@ def inference_pieces(
     import onnx
 
     from fedbus.artifacts.exported import whole_graph
+    from fedbus.artifacts.exported.constants import folded, take_constants
+    from fedbus.artifacts.exported.eight_bits import in_eight_bits, with_needed_opset
     from fedbus.artifacts.exported.serialising import serialise
 
     source = PIXELS if isinstance(manifest.model, ImageSpec) else INPUTS
     # Only artifacts for the package onnxruntime-training have an `eval_model`. Others have a `predict` graph.
     build = whole_graph.whole_eval_model if "eval_model" in files else whole_graph.whole_predict_model
+    # A head was trained on the features of the clients' backbone, so that one gives exactly the run's answers.
+    reuses_backbone = eight_bits and "prefix" in files and has_small_backbone(manifest)
+    if reuses_backbone:
+        files = {role: path for role, path in files.items() if role != "exact_prefix"}
+    quantises = eight_bits and not reuses_backbone
     try:
         model = build(manifest, files, weights, source)
     except (OSError, ValueError, KeyError, onnx.checker.ValidationError) as error:
         raise ModelExportError(f"the graph of the artifacts cannot be used: {error}", hint="build them again") from None
+    if quantises:
+        model = with_needed_opset(model)
     if scaling is not None:
         whole_graph.add_standardisation(model, source, scaling)
-        properties[SCALING_KEY] = scaling.model_dump_json()
+        properties = {**properties, SCALING_KEY: scaling.model_dump_json()}
+    if for_web and isinstance(manifest.model, TextClassifierSpec):
+        whole_graph.take_token_ids(model, manifest.model)
     whole_graph.return_quantity(model, manifest.model)
+    constants = folded(model, take_constants(model.graph, weights))
+    if quantises:
+        constants = in_eight_bits(model, constants)
+    whole_graph.drop_notes(model)
     model.producer_name = "fedbus"
     onnx.helper.set_model_props(
         model, {TASK_TYPE_KEY: manifest.kind, MODEL_SPEC_KEY: manifest.model.model_dump_json(), **properties}
     )
-    return serialise(model, weights)
+    return serialise(model, constants)

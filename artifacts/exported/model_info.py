@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 from fedbus.artifacts.manifest import LAYERS_KEY, ArtifactManifest
-from fedbus.artifacts.model_input import RESIZING_KEY, describe_resizing, input_of
+from fedbus.artifacts.model_input import GREY_RANGE_KEY, RESIZING_KEY, describe_resizing, input_of
 from fedbus.artifacts.model_specs import ImageSpec, quantity_in
 from fedbus.data.tables.schema import Scaling
 
@@ -19,6 +19,8 @@ def model_info(manifest: ArtifactManifest, scaling: Scaling | None) -> bytes:
     info = {"task_type": manifest.kind, **manifest.model.model_dump(mode="json")}
     if isinstance(manifest.model, ImageSpec):
         info[RESIZING_KEY] = describe_resizing(input_of(manifest).resizing)
+    if GREY_RANGE_KEY in manifest.base:
+        info[GREY_RANGE_KEY] = manifest.base[GREY_RANGE_KEY]
     if scaling is not None:
         info["scaling"] = scaling.model_dump(mode="json")
     if LAYERS_KEY in manifest.base:
@@ -35,6 +37,8 @@ def describe_info(manifest: ArtifactManifest, scaling: Scaling | None) -> str:
         lines = ["The weights give (quantity - mean) / deviation, with the numbers in `quantity`."]
     if isinstance(manifest.model, ImageSpec):
         lines.append("The model takes (pixel / 255 - `mean`) / `std`, with the channels first.")
+    if GREY_RANGE_KEY in manifest.base:
+        lines.append(f"In images with more than 8 bits, `{GREY_RANGE_KEY}` has the values that become 0 and 255.")
     if scaling is not None:
         lines.append("The weights take (value - mean) / deviation, with the numbers in `scaling`.")
     if LAYERS_KEY in manifest.base:

@@ -96,13 +96,13 @@ def write_pretrained(
     full_config = {**config, "architectures": [manifest.model.architecture], **class_settings(manifest.model.classes)}
     tensors = whole_tensors(manifest, weights)
     written = [
-        _write(folder / CONFIG, _as_json(full_config)),
+        write_json(folder / CONFIG, full_config),
         _write(folder / WEIGHTS, save(tensors, {"format": "pt"})),
     ]
     if isinstance(manifest.model, TextClassifierSpec) or "pretrained_cfg" in config:
         # Texts need no image processor. That of a timm model, which has `pretrained_cfg`, reads `config.json`.
         return written
-    return [*written, _write(folder / PROCESSOR, _as_json(processor_settings(manifest)))]
+    return [*written, write_json(folder / PROCESSOR, processor_settings(manifest))]
 
 
 def write_tokenizer(folder: Path, files: Mapping[str, Path]) -> list[Path]:
@@ -193,7 +193,7 @@ def write_adapter(folder: Path, manifest: ArtifactManifest, weights: Weights) ->
     prefix = "model." if isinstance(manifest.model, TextClassifierSpec) and not is_own(manifest) else ""
     tensors = {f"{_PEFT_PREFIX}{name.removeprefix(prefix)}": weights[name] for name in names}
     return [
-        _write(folder / ADAPTER_CONFIG, _as_json(config)),
+        write_json(folder / ADAPTER_CONFIG, config),
         _write(folder / ADAPTER_WEIGHTS, save(tensors, {"format": "pt"})),
     ]
 
@@ -264,8 +264,9 @@ def _fits(config: Mapping[str, Any], manifest: ArtifactManifest, weights: Weight
     return all(config.get(name) == value for name, value in expected.items())
 
 
-def _as_json(content: Mapping[str, Any]) -> bytes:
-    return (json.dumps(content, indent=2, ensure_ascii=False) + "\n").encode()
+def write_json(path: Path, content: Mapping[str, Any]) -> Path:
+    """Write a file of settings, and return its path."""
+    return _write(path, (json.dumps(content, indent=2, ensure_ascii=False) + "\n").encode())
 
 
 def _write(path: Path, content: bytes) -> Path:

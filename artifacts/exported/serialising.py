@@ -1,7 +1,7 @@
 """Serialise an ONNX model without copying its large weights into it.
 
 onnx copies a whole model whenever it merges, checks or serialises one, which takes seconds for a large model. So the
-model only names these weights, and their memory goes straight into the file. In protobuf's wire format, a message is a
+weights stay beside the model, and their memory goes straight into the file. In protobuf's wire format, a message is a
 sequence of fields in any order, and a nested message or a string of bytes is its tag, its length and its content.
 """
 
@@ -10,37 +10,29 @@ from __future__ import annotations
 from typing import Any
 
 import numpy as np
+from numpy.typing import NDArray
 from onnx import GraphProto, ModelProto, TensorProto, helper
 from onnx.checker import MAXIMUM_PROTOBUF
 
 from fedbus.artifacts.errors import ModelExportError
-from fedbus.artifacts.weights import Weights
+from fedbus.artifacts.exported.constants import Constants
 from fedbus.data.wording import size_text
 
 Pieces = list[bytes | memoryview]
 """Consecutive parts of a file."""
-_IN_MEMORY = "#"
-"""Start of the location of external data that are in memory. onnx's checker then looks for no file."""
 _WITH_LENGTH = 2
 """Protobuf's wire type of a field that begins with its length."""
 
 
-def refer_to_weight(tensor: TensorProto) -> None:
-    """Let a tensor with external data stand for the weight of its present name, even if it is renamed later."""
-    del tensor.external_data[:]
-    tensor.external_data.add(key="location", value=_IN_MEMORY + tensor.name)
-
-
-def serialise(model: Any, weights: Weights) -> Pieces:
-    """Return the file of a model, with the weights that its tensors refer to. This takes the model apart.
+def serialise(model: Any, constants: Constants) -> Pieces:
+    """Return the file of a model, with the constants as its initializers. This takes the model apart.
 
     Raises:
         ModelExportError: the file would be larger than protobuf allows.
     """
     tensors: Pieces = []
-    for tensor in model.graph.initializer:
-        tensors += _field(GraphProto.INITIALIZER_FIELD_NUMBER, _serialise_tensor(tensor, weights))
-    model.graph.ClearField("initializer")
+    for name, values in constants.items():
+        tensors += _field(GraphProto.INITIALIZER_FIELD_NUMBER, _serialise_tensor(name, values))
     graph = _field(ModelProto.GRAPH_FIELD_NUMBER, [model.graph.SerializeToString(), *tensors])
     model.ClearField("graph")
     pieces = [model.SerializeToString(), *graph]
@@ -52,12 +44,9 @@ def serialise(model: Any, weights: Weights) -> Pieces:
     return pieces
 
 
-def _serialise_tensor(tensor: TensorProto, weights: Weights) -> Pieces:
-    if tensor.data_location != TensorProto.EXTERNAL:
-        return [tensor.SerializeToString()]
-    values = weights[tensor.external_data[0].value.removeprefix(_IN_MEMORY)]
-    header = TensorProto(name=tensor.name, dims=values.shape, data_type=helper.np_dtype_to_tensor_dtype(values.dtype))
-    content = np.ascontiguousarray(values).data.cast("B")
+def _serialise_tensor(name: str, values: NDArray[Any]) -> Pieces:
+    header = TensorProto(name=name, dims=values.shape, data_type=helper.np_dtype_to_tensor_dtype(values.dtype))
+    content = values.ravel().view(np.uint8).data
     return [header.SerializeToString(), *_field(TensorProto.RAW_DATA_FIELD_NUMBER, [content])]
 
 

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from fedbus.artifacts.exported import table_program
+from fedbus.artifacts.exported.image_program import image_usage
 from fedbus.artifacts.exported.inference import MODEL_SPEC_KEY
 from fedbus.artifacts.graph_names import INPUTS, LOGITS, PIXELS, QUANTITY
 from fedbus.artifacts.manifest import POOLING_KEY, TOKENIZER, ArtifactManifest
 from fedbus.artifacts.model_input import input_of
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TextClassifierSpec, TextSpec, quantity_in
 from fedbus.bus.process.usage_reports import HUGGING_FACE, ONNXRUNTIME, code_without_reports
-from fedbus.data.image_format import ImageFormat, Resizing, resampling_filters
 from fedbus.data.tables.schema import (
     Scaling,
     TableSchema,
@@ -17,7 +17,6 @@ from fedbus.data.tables.schema import (
 from fedbus.data.tokens import TOKENIZER_NAME
 from fedbus.data.wording import markdown_text, some_of
 
-PICTURE = "picture.jpg"
 _EXAMPLE_TEXTS = '["You have won a prize! Reply now to claim it.", "Shall we meet at noon?"]'
 
 
@@ -49,7 +48,7 @@ def usage_section(
     programs = [_image_with_transformers(manifest)] if pretrained else []
     if onnx:
         programs.append(_image_with_onnxruntime(manifest, onnx))
-    return "\n\n".join([_preprocessing_code(manifest), *programs])
+    return "\n\n".join(["## Use it", image_usage(input_of(manifest)), *programs])
 
 
 def _with_examples(model: ModelFacts, file: str, table: TableSchema | None) -> str:
@@ -110,59 +109,6 @@ def _columns_table(model: ModelFacts, scaling: Scaling, onnx: str) -> str:
     return "\n".join(lines)
 
 
-def _preprocessing_code(manifest: ArtifactManifest) -> str:
-    """Return the program that prepares an image as `fedbus data prepare` does (``data/images/decoding.py``)."""
-    expected = input_of(manifest)
-    grey = expected.image.channels == 1
-    width = expected.image.width
-    height = expected.image.height
-    # The pipeline of transformers converts every image to RGB, even for a model with one channel.
-    pipeline_note = (
-        ' `pipeline("image-classification")` of transformers converts images to RGB, which this model does not accept.'
-        if grey
-        else ""
-    )
-    return f"""## Use it
-
-The model takes images as `fedbus data prepare` converts them: upright, with a white background instead of transparency,
-{"greyscale" if grey else "RGB"}, {width} x {height} pixels.{pipeline_note} In this folder:
-
-```python
-from PIL import Image, ImageOps
-
-photo = ImageOps.exif_transpose(Image.open("{PICTURE}")).convert("RGBA")
-photo = Image.alpha_composite(Image.new("RGBA", photo.size, "white"), photo).convert("{"L" if grey else "RGB"}")
-{_resizing_program(expected.resizing, expected.image)}
-```"""
-
-
-def _resizing_program(resizing: Resizing, target: ImageFormat) -> str:
-    """Return the lines that resize `photo` and crop its centre as `picture`, exactly as ``decoding.read_image`` does.
-
-    The photo is scaled so that its shorter side is `resizing.shortest_edge`, or to the height and width
-    `resizing.whole`. With neither, it is scaled straight to the target, and nothing is cropped.
-
-    Libraries differ in which length they round to the nearest pixel instead of down. `resizing.rounded` names it: the
-    margin of the "crop", or the longer "edge".
-    """
-    resample = f"Image.Resampling.{resampling_filters()[resizing.resample]}"
-    size = (target.width, target.height)
-    half = "round(({}) / 2)" if resizing.rounded == "crop" else "({}) // 2"
-    if resizing.shortest_edge is not None:
-        scaled = f"{resizing.shortest_edge} * side / min(photo.size)"
-        sides = f"({'round' if resizing.rounded == 'edge' else 'int'}({scaled}) for side in photo.size)"
-    elif resizing.whole is not None:
-        height, width = resizing.whole
-        sides = f"{width}, {height}"
-    else:
-        return f"picture = photo.resize({size}, {resample})"
-    left = half.format(f"width - {size[0]}")
-    top = half.format(f"height - {size[1]}")
-    return f"""width, height = {sides}
-left, top = {left}, {top}
-picture = photo.resize((width, height), {resample}).crop((left, top, left + {size[0]}, top + {size[1]}))"""
-
-
 def _image_with_transformers(manifest: ArtifactManifest) -> str:
     config = manifest.base.get("config")
     # transformers only wraps the models of timm, so their weights load only if timm is installed.
@@ -174,7 +120,8 @@ def _image_with_transformers(manifest: ArtifactManifest) -> str:
 {code_without_reports(HUGGING_FACE)}
 from transformers import AutoImageProcessor, AutoModelForImageClassification
 
-model, processor = AutoModelForImageClassification.from_pretrained("."), AutoImageProcessor.from_pretrained(".")
+model = AutoModelForImageClassification.from_pretrained(".", trust_remote_code=False)
+processor = AutoImageProcessor.from_pretrained(".", trust_remote_code=False)
 logits = model(**processor(photo, return_tensors="pt")).logits
 print(model.config.id2label[logits.argmax().item()])
 ```"""
@@ -198,7 +145,11 @@ print(json.loads(session.get_modelmeta().custom_metadata_map["{MODEL_SPEC_KEY}"]
 
 def _text_usage(manifest: ArtifactManifest, *, pretrained: bool, onnx: str) -> str:
     """Return the programs for a text classifier. The arguments are those of ``usage_section``."""
-    programs = [_texts_with_onnxruntime(onnx, has_tokenizer=TOKENIZER in manifest.files)] if onnx else []
+    assert isinstance(manifest.model, TextClassifierSpec)
+    lacks_tokenizer = TOKENIZER not in manifest.files and not manifest.model.may_take_bytes
+    programs = [f"First copy the `{TOKENIZER_NAME}` of the training data into this folder."] if lacks_tokenizer else []
+    if onnx:
+        programs.append(_texts_with_onnxruntime(onnx, has_tokenizer=lacks_tokenizer or TOKENIZER in manifest.files))
     if pretrained:
         programs.append(_texts_with_transformers(manifest))
     return "\n\n".join(["## Use it", *programs]) if programs else ""
@@ -243,8 +194,9 @@ def _texts_with_transformers(manifest: ArtifactManifest) -> str:
 {code_without_reports(HUGGING_FACE)}
 from transformers import pipeline
 
-classify = pipeline("text-classification", model=".", truncation=True, max_length={manifest.model.input_shape[0]})
-print(classify({_EXAMPLE_TEXTS}))
+classify = pipeline("text-classification", model=".", trust_remote_code=False)
+texts = {_EXAMPLE_TEXTS}
+print(classify(texts, truncation=True, max_length={manifest.model.input_shape[0]}))
 ```"""
     # The head takes the mean token of each of the `layers`, centred and then scaled to the norm `length`.
     return f"""With transformers, which has no class for this model, because its head takes the mean of all tokens:
@@ -256,7 +208,8 @@ from safetensors.torch import load_file
 from transformers import AutoModel, AutoTokenizer
 
 texts = {_EXAMPLE_TEXTS}
-encoder, tokenizer = AutoModel.from_pretrained("."), AutoTokenizer.from_pretrained(".")
+encoder = AutoModel.from_pretrained(".", trust_remote_code=False)
+tokenizer = AutoTokenizer.from_pretrained(".", trust_remote_code=False)
 tensors = load_file("model.safetensors")
 batch = tokenizer(texts, truncation=True, max_length={manifest.model.input_shape[0]}, padding=True, return_tensors="pt")
 mask = batch["attention_mask"][:, :, None]

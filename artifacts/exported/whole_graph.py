@@ -17,15 +17,17 @@ from onnx import TensorProto, compose, helper, numpy_helper
 
 from fedbus.artifacts import graph_names as names
 from fedbus.artifacts.errors import ModelExportError
-from fedbus.artifacts.exported.serialising import refer_to_weight
+from fedbus.artifacts.exported.constants import refer_to_weight
 from fedbus.artifacts.graph_names import LOGITS, QUANTITY
 from fedbus.artifacts.graphs import rename_values, replace_all
 from fedbus.artifacts.manifest import ArtifactManifest
-from fedbus.artifacts.model_specs import ModelFacts, quantity_in
+from fedbus.artifacts.model_specs import ModelFacts, TextClassifierSpec, quantity_in
 from fedbus.artifacts.quantities import standardised_levels
 from fedbus.artifacts.weights import Weights
 from fedbus.data.tables.schema import Scaling
 from fedbus.data.wording import some_of
+
+_TOKEN_IDS = "input_ids"
 
 
 def whole_eval_model(manifest: ArtifactManifest, files: Mapping[str, Path], weights: Weights, source: str) -> Any:
@@ -66,6 +68,21 @@ def whole_predict_model(manifest: ArtifactManifest, files: Mapping[str, Path], w
     return model
 
 
+def drop_notes(model: Any) -> None:
+    """Remove what the build and the merging of graphs have left behind, and what other tools stumble over.
+
+    Quantisers refuse a domain that is listed twice, and recorded shapes of the weights that they transpose. torch's
+    notes name folders of the machine that built the model.
+    """
+    versions = {opset.domain: opset.version for opset in model.opset_import}
+    replace_all(model.opset_import, (helper.make_opsetid(*opset) for opset in versions.items()))
+    graph = model.graph
+    graph.ClearField("value_info")
+    for part in (graph, *graph.node, *graph.input, *graph.output):
+        part.ClearField("metadata_props")
+        part.ClearField("doc_string")
+
+
 def add_standardisation(model: Any, source: str, scaling: Scaling) -> None:
     """Insert (source - mean) / deviation before the model, computed in float64 as for the training data."""
     graph = model.graph
@@ -86,10 +103,33 @@ def add_standardisation(model: Any, source: str, scaling: Scaling) -> None:
     )
 
 
+def take_token_ids(model: Any, spec: TextClassifierSpec) -> None:
+    """Let a text classifier take the `input_ids` of Hugging Face's tokenizers: int64, and of any length."""
+    graph = model.graph
+    source = graph.input[0].name
+    nodes = [
+        helper.make_node("Pad", [_TOKEN_IDS, "tokens.margins", "tokens.padding"], ["tokens.padded"]),
+        helper.make_node("Slice", ["tokens.padded", "tokens.start", "tokens.end", "tokens.axis"], ["tokens.cut"]),
+        helper.make_node("Cast", ["tokens.cut"], [source], to=TensorProto.FLOAT),
+    ]
+    replace_all(graph.node, [*nodes, *graph.node])
+    constants = {
+        "margins": [0, 0, 0, spec.tokens],
+        "padding": spec.padding,
+        "start": [0],
+        "end": [spec.tokens],
+        "axis": [1],
+    }
+    graph.initializer.extend(
+        numpy_helper.from_array(np.array(value, np.int64), f"tokens.{name}") for name, value in constants.items()
+    )
+    replace_all(graph.input, [helper.make_tensor_value_info(_TOKEN_IDS, TensorProto.INT64, ["texts", "length"])])
+
+
 def _with_weights(path: Path, weights: Weights) -> Any:
     """Load a model and replace its initializers by the weights of the same names.
 
-    The large ones, which the artifacts store in another file, only refer to their weights. `serialise` adds them.
+    The large ones, which the artifacts store in another file, only refer to their weights. `take_constants` finds them.
     """
     model = onnx.load(path, load_external_data=False)
     for tensor in model.graph.initializer:

@@ -27,9 +27,13 @@ MAX_PIXELS = 90_000_000
 MAX_JPEG_PIXELS = 500_000_000
 """Maximum pixels of a JPEG file, which can be reduced while it is decoded. Phones take photos of up to 200 megapixels.
 500 megapixels take about two seconds, although such a file can have less than 10 MB."""
-_WHOLE_PIXELS = 50_000_000
+WHOLE_PIXELS = 50_000_000
 """Images with more pixels are reduced by a whole number as early as possible, because later steps need copies."""
+REDUCTIONS = (1, 2, 4, 8)
+"""The factors by which a JPEG image can be reduced while it is decoded."""
 _SIZE_HINT = f"make the image smaller, or save it as JPEG, which may have {MAX_JPEG_PIXELS:,}"
+_MODES = {1: "L", 3: "RGB"}
+"""Pillow's modes of prepared images, by their channels."""
 _ALPHA_MODES = {"RGBA", "LA", "PA", "RGBa", "La"}
 """Pillow's modes with an alpha channel."""
 _DEEP_MODES = {"I", "I;16", "I;16L", "I;16B", "I;16N", "F"}
@@ -43,7 +47,7 @@ _EXTERNAL_FORMATS = {"EPS"}
 """Formats for which Pillow starts an external program."""
 _BLOCK_ROWS = 256
 """Rows that are scaled at once, which bounds the memory for floating-point copies."""
-_NO_MEASUREMENT = 1e30
+NO_MEASUREMENT = 1e30
 """Larger values mark pixels without a measurement, such as -3.4e38 in images of the earth."""
 
 
@@ -79,13 +83,13 @@ def read_image(
     target: ImageFormat,
     resizing: Resizing,
     *,
-    grey_range: Callable[[], GreyRange] | None = None,
+    grey_range: Callable[[], GreyRange | None] = lambda: None,
 ) -> NDArray[np.uint8]:
     """Decode an image and return it as uint8 [height, width, channels].
 
     The image is rotated according to its EXIF orientation. Transparent pixels become white. Of an animation, the first
     frame is used. If the image has more than 8 bits per pixel, `grey_range` is called for the values of black and
-    white. By default, they follow from this image alone.
+    white. If it returns None, they follow from this image alone.
 
     Raises ImageFileError with a short reason if the source is not an image, is damaged or too large, or has a format
     for which Pillow starts an external program.
@@ -107,14 +111,14 @@ def open_upright(source: Path | IO[bytes]) -> tuple[Image.Image, tuple[int, int]
         # If the EXIF rotation has turned landscape into portrait or the reverse, the original's sides swap too.
         if (upright.width < upright.height) != (width < height):
             width, height = height, width
-        return _with_channels(_eight_bits(upright, grey_range=None), channels=3), (width, height)
+        return _with_channels(_eight_bits(upright), channels=3), (width, height)
 
 
 def open_reduced(source: Path | IO[bytes], side: int) -> Image.Image:
     """Decode an image as `open_upright` does. A JPEG image may shrink to `side` pixels a side, which saves time."""
     with _opened(source) as image:
         image.draft(None, (side, side))
-        return _with_channels(_eight_bits(_decode_upright(image), grey_range=None), channels=3)
+        return _with_channels(_eight_bits(_decode_upright(image)), channels=3)
 
 
 def read_levels(source: Path | IO[bytes]) -> GreyLevels | None:
@@ -216,11 +220,11 @@ def _decode_upright(image: Image.Image) -> Image.Image:
     return image
 
 
-def _eight_bits(image: Image.Image, grey_range: Callable[[], GreyRange] | None) -> Image.Image:
+def _eight_bits(image: Image.Image, grey_range: Callable[[], GreyRange | None] = lambda: None) -> Image.Image:
     """Convert an image to 8 bits per channel, and reduce it if it is very large."""
     if image.mode in _DEEP_MODES:
         # Pillow's own conversion would clip at 255.
-        image = _scaled_to_eight_bits(image, _levels_of(image).range() if grey_range is None else grey_range())
+        image = _scaled_to_eight_bits(image, grey_range() or _levels_of(image).range())
     if (factor := _reduction(image)) > 1:
         # Reducing averages adjacent pixels, which makes no sense for the indices of a palette. So convert them first.
         mode = "L" if image.mode in ("1", "L") else "RGB"
@@ -233,13 +237,15 @@ def _eight_bits(image: Image.Image, grey_range: Callable[[], GreyRange] | None) 
 
 
 def _reduction(image: Image.Image) -> int:
-    """Return the factor by which a very large image is reduced: 1, 2, 4 or 8."""
-    return next(factor for factor in (1, 2, 4, 8) if image.width * image.height <= _WHOLE_PIXELS * factor**2)
+    """Return the factor by which a very large image is reduced."""
+    return next(factor for factor in REDUCTIONS if image.width * image.height <= WHOLE_PIXELS * factor**2)
 
 
 def _resized(image: Image.Image, target: ImageFormat, resizing: Resizing) -> NDArray[np.uint8]:
     """Convert, resize and crop an image to the target's format."""
-    image = _with_channels(image, target.channels)
+    # Converting would copy a photo that needs no change.
+    if image.mode != _MODES[target.channels] or _has_transparency(image):
+        image = _with_channels(image, target.channels)
     (width, height), (left, top) = placement(image.size, target, resizing)
     if width * height > MAX_PIXELS:
         raise ImageFileError(f"{image.width}x{image.height} pixels are too far from a square; crop the image")
@@ -276,7 +282,10 @@ def _with_channels(image: Image.Image, channels: int) -> Image.Image:
         layer = image.convert("RGBA")
         background = Image.new("RGBA", layer.size, "white")
         image = Image.alpha_composite(background, layer)
-    return image.convert("L" if channels == 1 else "RGB")
+    if image.mode in ("LAB", "YCbCr"):
+        # Pillow has no direct way to grey for the first, and rounds differently on that of the second.
+        image = image.convert("RGB")
+    return image.convert(_MODES[channels])
 
 
 def _has_transparency(image: Image.Image) -> bool:
@@ -288,7 +297,7 @@ def _levels_of(image: Image.Image) -> GreyLevels:
     pixels = np.asarray(image)
     if pixels.dtype.kind != "f":
         return GreyLevels(int(pixels.min()), int(pixels.max()), whole=True)
-    measured = pixels[np.abs(pixels) < _NO_MEASUREMENT]
+    measured = pixels[np.abs(pixels) < NO_MEASUREMENT]
     if not measured.size:
         return GreyLevels(0, 0, whole=False)
     return GreyLevels(float(measured.min()), float(measured.max()), whole=False)
@@ -301,6 +310,6 @@ def _scaled_to_eight_bits(image: Image.Image, grey_range: GreyRange) -> Image.Im
     factor = 255 / (grey_range.white - grey_range.black)
     for first in range(0, len(pixels), _BLOCK_ROWS):
         values = pixels[first : first + _BLOCK_ROWS].astype(np.float64)
-        values[~(np.abs(values) < _NO_MEASUREMENT)] = grey_range.black
+        values[~(np.abs(values) < NO_MEASUREMENT)] = grey_range.black
         scaled[first : first + _BLOCK_ROWS] = np.clip(np.rint((values - grey_range.black) * factor), 0, 255)
     return Image.fromarray(scaled)

@@ -25,7 +25,7 @@ def text_and_label(table: Table, classes: Sequence[str]) -> tuple[str, str]:
     (`table.label`), or the only one that contains any of the model's `classes`, or else the other of two columns.
     """
     label = usual_label(table.columns) or table.label or _column_of_classes(table, classes)
-    text = _column_of_texts(table, [name for name in table.columns if name != label])
+    text = column_of_texts(table, [name for name in table.columns if name != label])
     if label is None and text is not None and len(table.columns) == 2:
         (label,) = table.columns.keys() - {text}
     if text is None or label is None:
@@ -42,7 +42,7 @@ def _column_of_classes(table: Table, classes: Sequence[str]) -> str | None:
     return _only([name for name in table.columns if class_names & _distinct(table, name)])
 
 
-def _column_of_texts(table: Table, names: Sequence[str]) -> str | None:
+def column_of_texts(table: Table, names: Sequence[str]) -> str | None:
     """Return the column called "text", or else the first with sentences, or else the only one with varied words."""
     for name in names:
         if name.casefold() == TEXT_COLUMN:

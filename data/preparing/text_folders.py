@@ -146,7 +146,7 @@ def _read_files(
         if label is None or is_outside_parts:
             skipped.append(name)
             continue
-        decoded = _read_text(path, encoding)
+        decoded = read_text_file(path, encoding)
         if decoded is None:
             skipped.append(name)
             continue
@@ -161,7 +161,7 @@ def _read_files(
     return {part: LabelledTexts(*zip(*rows, strict=True)) for part, rows in rows_by_part.items()}
 
 
-def _read_text(path: Path, encoding: str | None) -> Decoded | None:
+def read_text_file(path: Path, encoding: str | None) -> Decoded | None:
     """Return the text of a file, or `None` if it is binary."""
     with reading(path, TextError, OSError, UnicodeError, LookupError, hint=ENCODING_HINT):
         content = path.read_bytes()

@@ -12,6 +12,7 @@ from fedbus.bus.schemas.payload import BULK
 from fedbus.bus.schemas.values import MAX_USERS, ClassName, Frozen, Name, Ref, RefWithin, optional
 from fedbus.data.example_schema import ExampleSchema
 from fedbus.data.findings import MAX_FINDINGS
+from fedbus.data.image_format import GreyRange, Resizing
 from fedbus.data.labeller_score import LabellerScore
 from fedbus.data.tables.schema import Scaling, TableSchema
 
@@ -92,6 +93,8 @@ class RunDataset(Frozen):
     table: TableSchema | None = optional(
         None, "schema of the table from which the vectors were made; needed to use the model on new rows"
     )
+    resizing: Resizing | None = optional(None, "only if the images were not resized as the model's artifacts say: how")
+    grey_range: GreyRange | None = optional(None, "the black and white of images that had more than 8 bits")
     examples: ExampleSchema | None = optional(None, "only for real users with photos or texts: how they encode them")
     trusted: Annotated[Ref | None, BULK] = optional(
         None, "only with class sums: the operator's examples from which the head starts, stored like the held-out ones"

@@ -7,6 +7,7 @@ first, which leads from the events to a report.
 - Results: ``report/``, ``tables.py``, ``users.py`` and ``fit_tables.py``. ``paper/`` presents a study.
 - Formats of tables: ``result_table.py``, ``text_tables.py`` and ``terminal_tables.py``.
 - Models: ``run_model.py`` fetches one, ``model_export.py`` writes it, and ``model_comparison.py`` compares two.
+  ``file_score.py`` scores an exported file, and ``prediction/`` applies it to new examples.
 - Recordings: ``summary_recording.py``. Here, a *summary* is a recording without the updates.
 
 An evaluation scores two models: the base model, and the *updated* one of its round. It refers to an object with its

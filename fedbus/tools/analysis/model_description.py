@@ -10,9 +10,10 @@ from fedbus.agents.core.views.best import REPORT_HALF, ScoredRound
 from fedbus.agents.core.views.metric import criterion_text, means_text, measures_text, metric_of
 from fedbus.artifacts.class_texts import class_descriptions
 from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TextClassifierSpec
 from fedbus.bus.manual import with_package_pages
 from fedbus.data.catch_all import catch_all_of
-from fedbus.data.wording import first_of, markdown_text
+from fedbus.data.wording import first_of, markdown_text, size_text
 from fedbus.tools.analysis.run_model import RunModel
 
 EXPORT_MARK = "Trained by federated learning:"
@@ -31,6 +32,15 @@ def describe_best(model: RunModel) -> str:
     if model.labeller and model.best.criterion == Criterion():
         quality = _metric(model).named(model.best.score.value)
     return f"{name}, {quality} on held-out {noun_for_examples(model.manifest.kind)}"
+
+
+def describe_result(model: RunModel) -> str:
+    """Return a phrase on ``model``, which is the result of its run, or an empty text if no model was evaluated."""
+    if model.best is None:
+        return ""
+    if model.best.round == model.round:
+        return describe_best(model)
+    return f"the model of round {model.round}, although {model.best.name} is better"
 
 
 def introduction(model: RunModel) -> str:
@@ -53,6 +63,37 @@ def introduction(model: RunModel) -> str:
     return text
 
 
+def describe_precision(manifest: ArtifactManifest) -> str:
+    """Return a sentence for a float32 export if the run has computed with fewer bits, else an empty text."""
+    if "exact_prefix" not in manifest.files:
+        return ""
+    return (
+        "The run computed the frozen layers with fewer bits than the float32 weights here, so a few answers can differ "
+        "from those in its report."
+    )
+
+
+def describe_eight_bits(model: RunModel, size: int, score: Score | None) -> str:
+    """Return the size of an 8-bit ONNX file and its ``score`` on the held-out examples, as a phrase."""
+    text = f"{size_text(size)} with 8-bit weights"
+    if score is None:
+        return f"{text}; not measured on held-out examples"
+    metric = _metric(model)
+    text += f"; {metric.named(score.value)} on held-out {noun_for_examples(model.manifest.kind)}"
+    # Sites use other examples, and so may an own evaluator.
+    if model.score and not model.scored_by and not model.own_agents:
+        text += f", where the run measured {metric.text(model.score.value)}"
+    return text
+
+
+def describe_predicting(spec: ModelFacts, *, has_table: bool) -> str:
+    """Return the README's sentence on `fedbus model predict`, if that takes the model."""
+    inputs = {ImageSpec: "PHOTOS", TextClassifierSpec: "TEXTS"}.get(type(spec))
+    if has_table:
+        inputs = "TABLE"
+    return f"In this folder, `fedbus model predict . {inputs} -o predictions.csv` applies it." if inputs else ""
+
+
 def score_in_words(model: RunModel) -> str:
     """Return the README's sentences on the score of the model and of the run's best one, if it was evaluated."""
     if model.score is None:
@@ -72,7 +113,7 @@ def score_in_words(model: RunModel) -> str:
         text += " Unless a person has labelled them, the training examples are model-labelled."
         text += f" So this model can repeat mistakes of {model.labeller}."
         text += f" {_about_unknown_things(model)}"
-    return f"{text} {_comparison_with_best(model, model.score, model.best)}"
+    return f"{text} {_comparison_with_best(model, model.score, model.best)}".rstrip()
 
 
 def _about_unknown_things(model: RunModel) -> str:
@@ -128,6 +169,9 @@ def _comparison_with_best(model: RunModel, score: Score, best: ScoredRound) -> s
         if seems_better:
             sentences.append("It was selected on one half of these examples.")
         return " ".join(sentences)
+    # With a stop rule, all views show the report half, even after one round.
+    if not model.has_choice and model.result is None:
+        return ""
     if best.halves:
         return (
             "This is the best model of its run. It was selected on one half of these examples, and has "

@@ -5,7 +5,7 @@ The type of its manifest decides which formats are possible.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from pathlib import Path
 
 from fedbus.agents.core.fits.model import read_model
@@ -26,20 +26,24 @@ from fedbus.artifacts.exported.pretrained import (
     write_tokenizer,
 )
 from fedbus.artifacts.exported.usage import usage_section
+from fedbus.artifacts.exported.web_files import remove_web_graphs, suits_web, web_graph, web_usage, write_web_settings
 from fedbus.artifacts.fit_manifest import FitManifest
+from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.files import replacing, write_atomically
+from fedbus.bus.process.files import link_or_copy, replacing, write_atomically
 from fedbus.bus.process.outputs import check_output
 from fedbus.data.dataset import SCHEMA_NAME
 from fedbus.data.tables.schema import schema_file
 from fedbus.data.wording import markdown_text
 from fedbus.tools.analysis.fit_tables import write_coefficients
-from fedbus.tools.analysis.model_description import EXPORT_MARK, introduction
+from fedbus.tools.analysis.model_description import EXPORT_MARK, describe_precision, describe_predicting, introduction
 from fedbus.tools.analysis.run_model import ExportFormat, RunModel
 
 INFERENCE = "inference.onnx"
 PARAMETERS = "parameters.f32"
-
+Measuring = Callable[[Path], str]
+"""Scores an ONNX file, and returns sentences on it for the README.md."""
 
 DEFAULT_FORMS = (ExportFormat.ONNX, ExportFormat.SAFETENSORS, ExportFormat.RAW)
 CODE_FORMS = (ExportFormat.SAFETENSORS, ExportFormat.RAW)
@@ -107,7 +111,12 @@ def possible_formats(model: RunModel) -> tuple[tuple[ExportFormat, ...], str]:
 
 
 def write_model(
-    model: RunModel, out: Path, forms: Collection[ExportFormat] = DEFAULT_FORMS, *, bases: tuple[Path, ...] = ()
+    model: RunModel,
+    out: Path,
+    forms: Collection[ExportFormat] = DEFAULT_FORMS,
+    *,
+    bases: tuple[Path, ...] = (),
+    measure: Measuring = lambda file: "",
 ) -> list[Path]:
     """Write the model into ``out``, and return the paths.
 
@@ -118,52 +127,96 @@ def write_model(
         out: folder for the files.
         forms: formats to write.
         bases: folders in which to look for the base model's Hugging Face configuration if the artifacts lack it.
+        measure: called with the ONNX file of the format ``int8``.
 
     Raises:
         ModelExportError: the model cannot be written in one of the formats. No file of that format is left behind.
     """
-    about = introduction(model)
     if isinstance(model.manifest, CodeManifest):
-        return _write_code_model(model, model.manifest, out, forms, about)
+        return _write_code_model(model, model.manifest, out, forms, introduction(model))
     if isinstance(model.manifest, FitManifest):
-        return _write_fit(model, model.manifest, out, forms, about)
-    onnx_file = INFERENCE if ExportFormat.ONNX in forms else ""
+        return _write_fit(model, model.manifest, out, forms, introduction(model))
+    return _write_graph_model(model, model.manifest, out, forms, bases, measure)
+
+
+def _write_graph_model(
+    model: RunModel,
+    manifest: ArtifactManifest,
+    out: Path,
+    forms: Collection[ExportFormat],
+    bases: tuple[Path, ...],
+    measure: Measuring,
+) -> list[Path]:
+    eight_bits = ExportFormat.INT8 in forms
+    has_onnx = eight_bits or ExportFormat.ONNX in forms
     # The weights of a ``fedbus.Model`` are for ``load_state_dict``, not for Hugging Face's ``from_pretrained``.
-    is_torch_module = is_own(model.manifest)
-    is_for_hugging_face = ExportFormat.SAFETENSORS in forms and not is_torch_module
-    usage = usage_section(
-        model.manifest, pretrained=is_for_hugging_face, onnx=onnx_file, scaling=model.scaling, table=model.table
-    )
-    about = f"{about}\n\n{usage}".rstrip()
-    about = f"{about}\n\n{describe_info(model.manifest, model.scaling)}"
-    config = find_config(model.manifest, model.weights, bases) if is_for_hugging_face else {}
+    is_pretrained = ExportFormat.SAFETENSORS in forms and not is_own(manifest)
+    config = find_config(manifest, model.weights, bases) if is_pretrained else None
+    is_for_web = has_onnx and (eight_bits or is_pretrained) and suits_web(manifest, config)
     paths = []
     # Write this format first, because it is not possible for every model. An error then leaves no other files behind.
-    if ExportFormat.SAFETENSORS in forms:
-        if is_torch_module:
-            paths += write_state(out, model.manifest, model.weights)
-        else:
-            paths += write_pretrained(out, model.manifest, model.weights, config)
+    if config is not None:
+        paths += write_pretrained(out, manifest, model.weights, config)
+    elif ExportFormat.SAFETENSORS in forms:
+        paths += write_state(out, manifest, model.weights)
     out.mkdir(parents=True, exist_ok=True)
-    if ExportFormat.ONNX in forms:
+    if has_onnx:
+        paths += _write_graphs(model, manifest, out, eight_bits=eight_bits, is_for_web=is_for_web)
+    paths += write_tokenizer(out, model.files)
+    if ExportFormat.ADAPTER in forms:
+        paths += write_adapter(out, manifest, model.weights)
+    paths += _write_raw_and_schema(model, out, forms)
+    write_atomically(out / MODEL_INFO, model_info(manifest, model.scaling))
+    if is_for_web:
+        paths += write_web_settings(out, manifest, eight_bits=eight_bits)
+
+    onnx_file = INFERENCE if has_onnx else ""
+    sections = [
+        introduction(model),
+        measure(out / INFERENCE) if eight_bits else describe_precision(manifest),
+        describe_predicting(manifest.model, has_table=model.table is not None) if has_onnx else "",
+        usage_section(manifest, pretrained=is_pretrained, onnx=onnx_file, scaling=model.scaling, table=model.table),
+        web_usage(manifest) if is_for_web else "",
+        describe_info(manifest, model.scaling),
+    ]
+    card = write_card(out, manifest, "\n\n".join(filter(None, sections)))
+    return [*dict.fromkeys(paths), out / MODEL_INFO, card]
+
+
+def _write_graphs(
+    model: RunModel, manifest: ArtifactManifest, out: Path, *, eight_bits: bool, is_for_web: bool
+) -> list[Path]:
+    """Write the ONNX file, and perhaps the one for transformers.js."""
+
+    def write(path: Path, *, for_web: bool) -> None:
         pieces = inference_pieces(
-            model.manifest,
+            manifest,
             model.files,
             model.weights,
             scaling=model.scaling,
-            run=model.run,
-            round=str(model.round),
-            sha256=model.sha256,
+            eight_bits=eight_bits,
+            for_web=for_web,
+            properties=_origin(model),
         )
-        with replacing(out / INFERENCE) as file:
+        with replacing(path) as file:
             file.writelines(pieces)
-        paths.append(out / INFERENCE)
-    paths += write_tokenizer(out, model.files)
-    if ExportFormat.ADAPTER in forms:
-        paths += write_adapter(out, model.manifest, model.weights)
-    paths += _write_raw_and_schema(model, out, forms)
-    write_atomically(out / MODEL_INFO, model_info(model.manifest, model.scaling))
-    return [*paths, out / MODEL_INFO, write_card(out, model.manifest, about)]
+
+    write(out / INFERENCE, for_web=False)
+    remove_web_graphs(out)
+    if not is_for_web:
+        return [out / INFERENCE]
+    for_web = web_graph(out, eight_bits=eight_bits)
+    for_web.parent.mkdir(exist_ok=True)
+    if isinstance(manifest.model, ImageSpec):
+        link_or_copy(out / INFERENCE, for_web)
+    else:
+        write(for_web, for_web=True)
+    return [out / INFERENCE, for_web]
+
+
+def _origin(model: RunModel) -> dict[str, str]:
+    """Return the metadata that say which model an ONNX file has."""
+    return {"run": model.run, "round": str(model.round), "sha256": model.sha256}
 
 
 def _write_code_model(
@@ -202,8 +255,7 @@ def _write_fit(
         raise ModelExportError(f"a model from sums has no format {others[0]}", hint="use --format onnx")
     out.mkdir(parents=True, exist_ok=True)
     coefficients = write_coefficients(model.fitted, out)
-    properties = {"run": model.run, "round": str(model.round), "sha256": model.sha256}
-    write_graph(read_model(model.content), manifest, out / INFERENCE, properties)
+    write_graph(read_model(model.content), manifest, out / INFERENCE, _origin(model))
     write_atomically(out / CARD, readme_of(model.fitted, model.table, about, INFERENCE).encode())
     return [out / INFERENCE, *coefficients, *_write_raw_and_schema(model, out, forms), out / CARD]
 

@@ -28,8 +28,10 @@ from fedbus.agents.core.views.wording import wording_of
 from fedbus.artifacts.code_manifest import CodeManifest, parse_manifest
 from fedbus.artifacts.errors import ManifestError
 from fedbus.artifacts.fit_manifest import FitManifest, StudyManifest
-from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
-from fedbus.artifacts.weights import Weights, read_weights, whole_model_roles
+from fedbus.artifacts.manifest import ArtifactFile, ArtifactManifest, load_manifest
+from fedbus.artifacts.model_input import as_trained
+from fedbus.artifacts.weights import Weights, has_small_backbone, read_weights, whole_model_roles
+from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.process.digests import sha256_of
 from fedbus.bus.process.temporary_folders import temporary_folder
@@ -45,11 +47,13 @@ from fedbus.tools.run_control.stored_doubts import find_doubts
 class ExportFormat(StrEnum):
     """File formats of an exported model.
 
-    ``onnx`` is for inference, ``safetensors`` a complete Hugging Face model or the weights of a user-defined PyTorch
-    module, ``adapter`` only the LoRA adapter, and ``raw`` the trained parameters as float32.
+    ``onnx`` is for inference, ``int8`` the same with 8-bit weights, ``safetensors`` a complete Hugging Face model or
+    the weights of a user-defined PyTorch module, ``adapter`` only the LoRA adapter, and ``raw`` the trained parameters
+    as float32.
     """
 
     ONNX = "onnx"
+    INT8 = "int8"
     SAFETENSORS = "safetensors"
     ADAPTER = "adapter"
     RAW = "raw"
@@ -71,6 +75,8 @@ class RunModel:
         table: schema of the table with the run's data, if they came from one.
         score: score of this model, if it was evaluated.
         best: the run's best round, if any was evaluated.
+        result_round: the round of the run's result, if that is evaluated.
+        has_choice: whether the run has evaluated several trained models, among which it has selected the best.
         warning: a sentence for the operator if this model is clearly worse than the best one.
         privacy: sentences on the run's secure aggregation and noise, if it had any.
         result: the score on the report half, if the run has a stop rule.
@@ -96,6 +102,8 @@ class RunModel:
     table: TableSchema | None = None
     score: Score | None = None
     best: ScoredRound | None = None
+    result_round: int | None = None
+    has_choice: bool = True
     warning: str = ""
     privacy: str = ""
     result: Score | None = None
@@ -122,13 +130,19 @@ class RunModel:
 
 @contextlib.asynccontextmanager
 async def fetched_model(
-    bus: EventBus, started: RunStarted, choice: RoundChoice, *, artifacts: Iterable[Path] = ()
+    bus: EventBus,
+    started: RunStarted,
+    choice: RoundChoice,
+    *,
+    artifacts: Iterable[Path] = (),
+    for_eight_bits: bool = False,
 ) -> AsyncIterator[RunModel]:
     """Yield the chosen model of a run, with its files in a temporary folder.
 
     Args:
         choice: the model's round: its number, ``best``, or None for the default, which is usually the newest.
         artifacts: folders of artifacts on this machine. Recordings lack the frozen weights, which one of them may have.
+        for_eight_bits: whether to fetch the clients' 8-bit backbone too, if it is available.
 
     Raises:
         ModelUnknownError: the run has no model of this round.
@@ -150,6 +164,8 @@ async def fetched_model(
     assert not isinstance(manifest, StudyManifest)
     # Only a model with an ONNX graph has further files to fetch. Fits and own code have just their parameters.
     graph = manifest if isinstance(manifest, ArtifactManifest) else None
+    if graph:
+        manifest = graph = as_trained(graph, dataset.resizing, dataset.grey_range)
     roles = whole_model_roles(graph) if graph else ()
     labelling = started.config.labelling
     has = contents_of(started)
@@ -160,15 +176,11 @@ async def fetched_model(
     if has.coefficients and number == candidates.pick(None):
         fitted = await read_result(bus.objects, await events_so_far(bus, started.run, ModelPublished))
     with temporary_folder("export") as folder:
-        files = {role: folder / role for role in roles}
         local_files = _files_in(artifacts)
-        for role in roles:
-            file = manifest.files[role]
-            local = local_files.get(file.sha256)
-            if local and await asyncio.to_thread(sha256_of, local) == file.sha256:
-                files[role] = local
-            else:
-                await bus.objects.fetch_to(file.ref, files[role])
+        files = {role: await _fetch(bus, manifest.files[role], local_files, folder / role) for role in roles}
+        if for_eight_bits and graph and has_small_backbone(graph):
+            with contextlib.suppress(ObjectMissingError):
+                files["prefix"] = await _fetch(bus, graph.files["prefix"], local_files, folder / "prefix")
         weights = read_weights(graph, files, np.frombuffer(content, "<f4")) if graph else {}
         yield RunModel(
             run=started.run,
@@ -183,6 +195,8 @@ async def fetched_model(
             score=scored.score if scored else None,
             result=scored.reported if scored and scored.halves and started.config.has_stop_rule else None,
             best=candidates.best,
+            result_round=candidates.result_round,
+            has_choice=len(candidates.scores.keys() - {0}) > 1,
             warning=candidates.warning(number),
             privacy=model_privacy_in_words(started),
             labeller=PurePath(labelling.model).name if labelling.provider in ("model", "openai") else "",
@@ -195,6 +209,15 @@ async def fetched_model(
             fitted=fitted,
             uses_all_rows=started.config.uses_all_rows,
         )
+
+
+async def _fetch(bus: EventBus, file: ArtifactFile, local_files: Mapping[str, Path], target: Path) -> Path:
+    """Return an intact local copy of a file, or else download it to ``target``."""
+    local = local_files.get(file.sha256)
+    if local and await asyncio.to_thread(sha256_of, local) == file.sha256:
+        return local
+    await bus.objects.fetch_to(file.ref, target)
+    return target
 
 
 async def _describe_own_agents(bus: EventBus, run: str, number: int) -> tuple[str, ...]:

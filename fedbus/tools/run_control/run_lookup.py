@@ -24,6 +24,8 @@ from fedbus.bus.schemas.subjects import events_of, events_of_type, valid_token
 
 RECORDING = "recording.jsonl.gz"
 """Name of the recording in the folders that ``fedbus simulate --out`` and ``fedbus demo`` write."""
+DATA_FOLDER = "data"
+"""Folder beside the recording of a demo, with the data that it has prepared."""
 CONNECT_S = 5.0
 """Seconds that a command waits for the broker before it fails."""
 

@@ -62,6 +62,11 @@ class RunModels:
         model = result_model(self.scores.values(), has_ended=True, shared=self.shared)
         return model.round if model else None
 
+    @property
+    def result_choice(self) -> int | None:
+        """The choice for ``pick`` that selects the run's result: the newest model, unless one was evaluated."""
+        return self.result_round if self.result_round in self.models else None
+
     def pick(self, choice: RoundChoice) -> int:
         """Return the number of the chosen round.
 

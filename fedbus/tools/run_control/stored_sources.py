@@ -20,6 +20,8 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.artifacts.code_manifest import AnyManifest
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest
+from fedbus.artifacts.model_input import input_of
+from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.artifacts.task_type_names import OWN_CODE
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import JSON_TYPE, EventBus, Objects, put_document
@@ -30,13 +32,14 @@ from fedbus.bus.schemas.invitations import holder_of
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.dataset import Dataset, load_dataset
+from fedbus.data.image_format import Resizing
 from fedbus.data.user_dataset import MEDIA_TYPE, encode_examples
 from fedbus.tools.own_code.simulated import OwnCode
 from fedbus.tools.run_control.attack_start import without_backdoor
 from fedbus.tools.run_control.data_checks import DataMismatchError, check_schema
 from fedbus.tools.run_control.fit_start import write_fit
 from fedbus.tools.run_control.parallel_writes import in_parallel
-from fedbus.tools.run_control.run_data import ReadData, read_data, read_sources, user_name
+from fedbus.tools.run_control.run_data import ReadData, ReadSources, read_data, read_sources, user_name
 from fedbus.tools.run_control.run_sources import (
     AnySources,
     DataForModel,
@@ -274,9 +277,19 @@ async def _put_dataset(bus: EventBus, read: ReadData, partition: str) -> Ref:
         partition=partition,
         scaling=shared_data.manifest.scaling,
         table=shared_data.manifest.table,
+        resizing=_other_resizing(read),
+        grey_range=shared_data.manifest.grey_range,
         findings=read.findings,
     )
     return await put_document(bus.objects, dataset)
+
+
+def _other_resizing(read: ReadData) -> Resizing | None:
+    """Return how the images were resized, unless the model says the same."""
+    if not isinstance(read, ReadSources) or not isinstance(read.manifest.model, ImageSpec):
+        return None
+    resizing = read.users.manifest.resizing
+    return None if resizing == input_of(read.manifest).resizing else resizing
 
 
 async def _put_photos(bus: EventBus, read: ReadData) -> Sequence[Ref | None]:

@@ -160,7 +160,7 @@ def test_older_artifacts_read_the_config_from_their_base_model_folder(
 def test_damaged_files_and_other_models_are_rejected_with_a_reason(adapted: Trained, tmp_path: Path) -> None:
     for name, content, reason in (
         ("a.onnx", b"nothing", "is not an ONNX model"),
-        ("a.onnx", (adapted.folder / "eval_model.onnx").read_bytes(), "no metadata about its input images"),
+        ("a.onnx", (adapted.folder / "eval_model.onnx").read_bytes(), "no metadata about its input"),
     ):
         (tmp_path / name).write_bytes(content)
         with pytest.raises(ModelExportError, match=reason):

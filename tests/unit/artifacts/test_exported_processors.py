@@ -17,9 +17,10 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.exported.image_prediction import InferenceModel
 from fedbus.artifacts.exported.image_processor import _size_settings
+from fedbus.artifacts.exported.image_program import PICTURE
 from fedbus.artifacts.exported.inference import inference_model
 from fedbus.artifacts.exported.pretrained import find_config, write_pretrained
-from fedbus.artifacts.exported.usage import PICTURE, usage_section
+from fedbus.artifacts.exported.usage import usage_section
 from fedbus.artifacts.manifest import STEP, ArtifactManifest, artifact_paths, load_manifest
 from fedbus.artifacts.model_input import RESIZING_KEY, describe_resizing, input_of
 from fedbus.artifacts.options import BuildOptions

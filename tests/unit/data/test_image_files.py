@@ -129,7 +129,7 @@ def test_other_large_images_are_reduced_before_they_are_converted(
     image = Image.fromarray(np.asarray(grey).astype(np.uint16) * 257) if mode == "I;16" else grey.convert(mode)
     path = save(image, tmp_path / "a.png")
     expected = read_image(path, RGB, PLAIN)
-    monkeypatch.setattr(image_files, "_WHOLE_PIXELS", 400 * 300 // 16)
+    monkeypatch.setattr(image_files, "WHOLE_PIXELS", 400 * 300 // 16)
     assert np.abs(read_image(path, RGB, PLAIN).astype(int) - expected).max() <= 20
     reduced, size = open_upright(path)
     assert (reduced.size, size) == ((100, 75), (400, 300))

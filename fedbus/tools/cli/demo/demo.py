@@ -38,7 +38,7 @@ from fedbus.tools.analysis.model_export import (
 )
 from fedbus.tools.analysis.report import check_report_outputs
 from fedbus.tools.analysis.saved_report import save_report
-from fedbus.tools.cli.demo.demo_folder import DATA_FOLDER, LOG_FOLDER, STATE_FOLDER, demo_folder, remove_earlier_logs
+from fedbus.tools.cli.demo.demo_folder import LOG_FOLDER, STATE_FOLDER, demo_folder, remove_earlier_logs
 from fedbus.tools.cli.demo.demo_outputs import export_round, record_demo, written_models
 from fedbus.tools.cli.demo.demo_summary import closing_lines
 from fedbus.tools.cli.demo.expected_time import expected_time
@@ -56,7 +56,7 @@ from fedbus.tools.cli.watching.watch import follow_to_the_end, run_display
 from fedbus.tools.run_control.pretrained_artifacts import has_backbone
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_data import read_sources
-from fedbus.tools.run_control.run_lookup import CONNECT_S, RECORDING
+from fedbus.tools.run_control.run_lookup import CONNECT_S, DATA_FOLDER, RECORDING
 from fedbus.tools.run_control.run_setup import start_run
 from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.run_control.start_notices import start_notices

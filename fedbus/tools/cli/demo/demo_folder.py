@@ -21,14 +21,12 @@ from fedbus.agents.core.schemas.setting_tables import Settings, flat
 from fedbus.bus.process.files import write_atomically
 from fedbus.tools.cli.shared.console import print_notice
 from fedbus.tools.run_control.run_commands import new_run_name
-from fedbus.tools.run_control.run_lookup import RECORDING
+from fedbus.tools.run_control.run_lookup import DATA_FOLDER, RECORDING
 from fedbus.tools.starting.given_classes import given_classes
 from fedbus.tools.system import AGENTS
 
 STATE_FOLDER = "state"
 """Folder below that of a demo, with the broker's data. It exists until the demo has ended."""
-DATA_FOLDER = "data"
-"""Folder below that of a demo, with the data that it has prepared."""
 LOG_FOLDER = "logs"
 """Folder below that of a demo, with the logs of its processes."""
 _PROCESSES = "|".join([*AGENTS, "traces", r"browser-\d+", r"native-\d+", r"helper-\w+"])

@@ -9,6 +9,7 @@ from fedbus.agents.core.views.comparison import shortfall_of
 from fedbus.agents.core.views.doubts import advice_on_rounds
 from fedbus.agents.core.views.metric import further_criterion
 from fedbus.artifacts.exported.pretrained import CARD
+from fedbus.bus.process.systems import shell_line
 from fedbus.data.wording import number_of
 from fedbus.tools.analysis.model_export import INFERENCE
 from fedbus.tools.analysis.report import RunReport, baseline_in_words, privacy_in_words
@@ -65,6 +66,9 @@ def _next_steps(saved: SavedReport, out: Path, models: Mapping[Path, int]) -> li
     for folder, number in models.items():
         remark = f"{CARD} beside it shows its use" if folder == Path() else "the newest"
         lines.append(f"{out / folder / INFERENCE}: round {number}, {remark}")
+    if models and saved.view.has.images:
+        command = shell_line(["fedbus", "model", "predict", str(out), "FOLDER", "-o", "predictions.csv"])
+        lines.append(f"{command}: its classes for new images")
     if not models:
         lines.append(f"no round produced a model, so {INFERENCE} was not written")
     return [*lines, f"{out / RECORDING}: the run's events, for fedbus report and fedbus replay"]

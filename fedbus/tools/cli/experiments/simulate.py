@@ -30,7 +30,7 @@ from fedbus.bus.recording.files import check_recording_name, check_recording_out
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import valid_token
 from fedbus.tools.analysis.fit_tables import COEFFICIENTS
-from fedbus.tools.analysis.model_description import describe_best
+from fedbus.tools.analysis.model_description import describe_result
 from fedbus.tools.analysis.model_export import check_model_outputs, write_model
 from fedbus.tools.analysis.report import check_report_outputs
 from fedbus.tools.analysis.run_model import fetched_model
@@ -48,7 +48,7 @@ from fedbus.tools.run_control.from_run import check_on_server
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_commands import new_run_name
 from fedbus.tools.run_control.run_lookup import RECORDING
-from fedbus.tools.run_control.run_models import BEST, RoundChoice
+from fedbus.tools.run_control.run_models import RoundChoice, find_models
 from fedbus.tools.run_control.run_sources import RunSources, SiteSources
 from fedbus.tools.run_control.start_notices import start_notices
 from fedbus.tools.simulation.copied_sources import CopiedSources, copy_sources
@@ -235,12 +235,13 @@ async def _write(simulated: SimulatedBus, outputs: Outputs, workers: int) -> Non
     for path in paths:
         await record_run(bus, run, path, include=outputs.include)
     exported = ""
-    # A failed training still exports its best model. A fit has a usable model only if it has completed.
+    # A failed training still exports its result. A fit has a usable model only if it has completed.
     has_models = simulated.finished.rounds and not simulated.started.config.learning.converges
     if out is not None and (has_models or simulated.finished.status == "completed"):
-        async with fetched_model(bus, simulated.started, BEST) as model:
+        choice = (await find_models(bus, simulated.started)).result_choice
+        async with fetched_model(bus, simulated.started, choice) as model:
             paths += await asyncio.to_thread(write_model, model, out, (model.main_format,))
-            exported = describe_best(model) if model.best else ""
+            exported = describe_result(model)
     await make_report(bus, run, out, users=await _held_back_results(simulated, workers))
     if norms := _norms_to_clip(simulated):
         console.print(f"median L2 norm of the updates: {median(norms):.3g}, a good start for --max-update-norm")

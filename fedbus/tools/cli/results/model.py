@@ -9,19 +9,28 @@ from typing import Annotated
 import typer
 
 from fedbus.agents.core.views.best import name_of
-from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.tools.analysis.model_description import describe_best
-from fedbus.tools.analysis.model_export import check_folder, possible_formats, write_model
-from fedbus.tools.analysis.run_model import ExportFormat, fetched_model
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA
+from fedbus.data.wording import markdown_text
+from fedbus.tools.analysis.file_score import find_held_out, score_file
+from fedbus.tools.analysis.model_description import describe_best, describe_eight_bits
+from fedbus.tools.analysis.model_export import INFERENCE, check_folder, possible_formats, write_model
+from fedbus.tools.analysis.run_model import ExportFormat, RunModel, fetched_model
+from fedbus.tools.cli.results.predict import predict
 from fedbus.tools.cli.shared.async_commands import asynchronous
-from fedbus.tools.cli.shared.console import console, errors
+from fedbus.tools.cli.shared.console import console, errors, print_notice
+from fedbus.tools.cli.shared.progress_bar import progress_bar
 from fedbus.tools.cli.shared.round_option import ModelRound, round_choice
-from fedbus.tools.cli.shared.run_source import RunOrRecording, opened_run
+from fedbus.tools.cli.shared.run_source import RunOrRecording, opened_run, prepared_beside
 from fedbus.tools.cli.shared.token_options import for_researchers
 from fedbus.tools.run_control.pretrained_artifacts import all_pretrained
-from fedbus.tools.run_control.run_models import BEST
+from fedbus.tools.run_control.run_models import BEST, RoundChoice
 
-app = typer.Typer(no_args_is_help=True, help="Export trained models.")
+app = typer.Typer(no_args_is_help=True, help="Export trained models, and predict with them.")
+_NOT_RECORDED = (
+    "The held-out examples are not in this recording. To measure the file, export it from the broker, or from a "
+    "recording with --include all. For images, fedbus evaluate also compares two ONNX files on a prepared dataset."
+)
+_NOT_ON_SERVER = "The server has no held-out examples of this run, so check the file on your own with model predict."
 
 
 @app.command()
@@ -33,7 +42,11 @@ async def export(
     number: ModelRound = None,
     forms: Annotated[
         list[ExportFormat] | None,
-        typer.Option("--format", help="Format to write. Repeat it for several. Default: onnx, safetensors and raw."),
+        typer.Option(
+            "--format",
+            help="Format to write. Repeat it for several. int8 is onnx with 8-bit weights, and is scored on the "
+            "held-out examples. Default: onnx, safetensors and raw.",
+        ),
     ] = None,
     base: Annotated[
         Path | None,
@@ -49,33 +62,67 @@ async def export(
         raise typer.BadParameter(
             "write the formats safetensors and adapter to separate folders: from_pretrained loads only one of them"
         )
+    if {ExportFormat.ONNX, ExportFormat.INT8} <= set(forms or ()):
+        raise typer.BadParameter(f"write the formats onnx and int8 to separate folders: both are called {INFERENCE}")
     choice = round_choice(number)
     check_folder(out)
-    existing_files = set(out.glob("*"))
+    existing_files = set(out.rglob("*"))
     # These folders can supply files of the base model that the run or its recording lacks.
     bases = (base or DEFAULT_ARTIFACTS,)
+    prepared = prepared_beside(run)
+    artifacts = (*bases, *prepared, *all_pretrained())
+    datasets = (*prepared, DEFAULT_HELD_OUT_DATA)
+    eight_bits = ExportFormat.INT8 in (forms or ())
     async with (
         opened_run(run, command="model") as source,
-        fetched_model(source.bus, source.started, choice, artifacts=(*bases, *all_pretrained())) as model,
+        fetched_model(source.bus, source.started, choice, artifacts=artifacts, for_eight_bits=eight_bits) as model,
     ):
-        # Without --round, the newest model is exported. But if the run serves a model to web pages while it trains,
-        # the served model is exported, which can be an older one.
-        if choice is None and model.run_shares_model:
-            errors.print(f"{run}: exporting {name_of(model.round)}, which pages get", soft_wrap=True)
-        if choice is None and model.round == 0 and not model.run_shares_model:
-            errors.print(f"{run} has not produced a model yet; exporting its base model", soft_wrap=True)
-        elif choice is None and model.warning:
-            errors.print(model.warning, soft_wrap=True)
-        elif choice is None and model.best and model.best.round != model.round and not model.run_shares_model:
-            other = f"--round best selects {model.best.name}"
-            errors.print(f"{run}: exporting round {model.round}, the newest; {other}", soft_wrap=True)
-        elif choice == BEST:
-            errors.print(f"{run}: {describe_best(model)}", soft_wrap=True)
+        if note := _note_on_round(run, model, choice):
+            errors.print(note, soft_wrap=True)
         chosen = tuple(forms or ())
         if not chosen:
             chosen, note_on_omitted = await asyncio.to_thread(possible_formats, model)
             if note_on_omitted:
                 errors.print(note_on_omitted, soft_wrap=True)
-        paths = await asyncio.to_thread(write_model, model, out, chosen, bases=bases)
+        held_out = await find_held_out(source.bus, source.started, datasets) if eight_bits else None
+        measured: dict[Path, str] = {}
+        with progress_bar("scoring the 8-bit file" if held_out else "exporting") as progress:
+
+            def measure(file: Path) -> str:
+                score = score_file(file, held_out, model.scaling, progress) if held_out else None
+                measured[file] = describe_eight_bits(model, file.stat().st_size, score)
+                return f"`{file.name}` has {markdown_text(measured[file])}."
+
+            paths = await asyncio.to_thread(write_model, model, out, chosen, bases=bases, measure=measure)
     for path in paths:
-        console.print(f"{path}{' (replaced)' if path in existing_files else ''}", soft_wrap=True)
+        line = f"{path}{' (replaced)' if path in existing_files else ''}"
+        console.print(f"{line}: {measured[path]}" if path in measured else line, soft_wrap=True)
+    if measured and held_out is None:
+        print_notice(_NOT_RECORDED if source.started.config.has_held_out else _NOT_ON_SERVER)
+
+
+def _note_on_round(run: str, model: RunModel, choice: RoundChoice) -> str:
+    """Return a sentence on the exported round, unless it is the expected one."""
+    if choice == BEST:
+        return f"{run}: {describe_best(model)}"
+    if choice is not None:
+        return ""
+    # A run that serves a model to web pages while it trains exports that one, which need not be the newest.
+    if model.run_shares_model:
+        return f"{run}: exporting {name_of(model.round)}, which pages get"
+    if model.round == 0:
+        return f"{run} has not produced a model yet; exporting its base model"
+    sentences = []
+    if model.result_round and model.result_round != model.round:
+        sentences.append(
+            f"{run}: exporting round {model.round}, the newest. The run's result is round {model.result_round}, "
+            f"which --round {model.result_round} selects"
+        )
+    if model.warning:
+        sentences.append(model.warning)
+    elif model.best and model.best.round not in (model.round, model.result_round):
+        sentences.append(f"{run}: --round best selects {model.best.name}, which is better than round {model.round}")
+    return "\n".join(sentences)
+
+
+app.command()(predict)

@@ -12,7 +12,7 @@ import typer
 from fedbus.bus.errors import MalformedRecordingError
 from fedbus.bus.recording.files import bus_of, is_recording_name, load_recording
 from fedbus.tools.cli.shared.bus_commands import reached
-from fedbus.tools.run_control.run_lookup import RECORDING, RunSource, find_run
+from fedbus.tools.run_control.run_lookup import DATA_FOLDER, RECORDING, RunSource, find_run
 
 RunOrRecording = Annotated[
     str, typer.Argument(metavar="RUN", help="Name of the run, path of a recording, or folder with one.")
@@ -44,6 +44,12 @@ def recording_path(run: str) -> Path | None:
         return None
     problem = f"has {len(found) or 'no'} recordings" if path.is_dir() else "is neither a recording nor a folder"
     raise MalformedRecordingError(f"{run} {problem}", hint="give the path of a file that ends in .jsonl or .jsonl.gz")
+
+
+def prepared_beside(run: str) -> list[Path]:
+    """Return the datasets and artifacts that a demo has prepared. Its recording lacks their large files."""
+    recording = recording_path(run)
+    return sorted((recording.parent / DATA_FOLDER).glob("*/")) if recording else []
 
 
 @contextlib.asynccontextmanager

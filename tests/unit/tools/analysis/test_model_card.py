@@ -18,8 +18,9 @@ from fedbus.agents.core.views.best import ScoredRound
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.exported.image_prediction import InferenceModel
+from fedbus.artifacts.exported.image_program import PICTURE
 from fedbus.artifacts.exported.pretrained import write_card
-from fedbus.artifacts.exported.usage import PICTURE, usage_section
+from fedbus.artifacts.exported.usage import usage_section
 from fedbus.artifacts.manifest import ArtifactManifest, artifact_paths, load_manifest
 from fedbus.artifacts.model_input import input_of
 from fedbus.artifacts.model_specs import VectorSpec
@@ -68,7 +69,7 @@ def test_the_programs_for_transformers_and_onnxruntime_predict_the_same_class_as
     preprocessing, *inference = programs((tmp_path / "README.md").read_text())
     assert len(inference) == 2
     for program in inference:
-        assert len(program.splitlines()) <= 8
+        assert len(program.splitlines()) <= 9
         done = subprocess.run(
             [sys.executable, "-c", preprocessing + program], cwd=tmp_path, capture_output=True, text=True, timeout=120
         )

@@ -1,0 +1,126 @@
+"""Write the files that transformers.js loads from an exported folder, and an example page for the README.md."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from fedbus.artifacts.class_settings import class_settings
+from fedbus.artifacts.exported.image_processor import plain_settings, processor_settings
+from fedbus.artifacts.exported.pretrained import CONFIG, PROCESSOR, WEIGHTS, write_json
+from fedbus.artifacts.manifest import TOKENIZER, ArtifactManifest
+from fedbus.artifacts.model_input import ModelInput, input_of
+from fedbus.artifacts.model_specs import ImageSpec, TextClassifierSpec
+from fedbus.data.tokens import TOKENIZER_NAME, open_tokenizer
+
+LIBRARY = "https://cdn.jsdelivr.net/npm/@huggingface/transformers@4.3.2"
+TOKENIZER_CONFIG = "tokenizer_config.json"
+_GRAPHS = {"fp32": Path("onnx/model.onnx"), "q8": Path("onnx/model_quantized.onnx")}
+"""Where transformers.js looks for the graph, by its name for the type of the weights."""
+
+
+def suits_web(manifest: ArtifactManifest, config: Mapping[str, Any] | None) -> bool:
+    """Return whether transformers.js can prepare the model's inputs.
+
+    ``config`` is that of the folder's weights for ``from_pretrained``, if it has some. Both libraries then share the
+    settings, so these must mean the same to both.
+    """
+    if isinstance(manifest.model, TextClassifierSpec):
+        return TOKENIZER in manifest.files
+    if not isinstance(manifest.model, ImageSpec):
+        return False
+    if config is None:
+        return True
+    return "pretrained_cfg" not in config and processor_settings(manifest) == plain_settings(manifest)
+
+
+def remove_web_graphs(folder: Path) -> None:
+    """Delete the graphs of an earlier export, so that no page loads a model of another round."""
+    for path in _GRAPHS.values():
+        (folder / path).unlink(missing_ok=True)
+
+
+def web_graph(folder: Path, *, eight_bits: bool) -> Path:
+    """Return the path for the graph."""
+    return folder / _GRAPHS[_weight_type(eight_bits=eight_bits)]
+
+
+def _weight_type(*, eight_bits: bool) -> str:
+    return "q8" if eight_bits else "fp32"
+
+
+def write_web_settings(folder: Path, manifest: ArtifactManifest, *, eight_bits: bool) -> list[Path]:
+    """Write or extend the configuration and the settings for the inputs, after all other files. Return the paths."""
+    spec = manifest.model
+    if (folder / WEIGHTS).exists() and (folder / CONFIG).exists():
+        config = json.loads((folder / CONFIG).read_bytes())
+    else:
+        # The library only runs the graph. The type tells it no more than the names of the graph's inputs.
+        model_type = "bert" if isinstance(spec, TextClassifierSpec) else "vit"
+        config = {"model_type": model_type, **class_settings(spec.classes)}
+    config["transformers.js_config"] = {"dtype": _weight_type(eight_bits=eight_bits)}
+    if isinstance(spec, TextClassifierSpec):
+        padding = open_tokenizer(folder / TOKENIZER_NAME).classes[spec.padding]
+        inputs = write_json(folder / TOKENIZER_CONFIG, {"model_max_length": spec.tokens, "pad_token": padding})
+    else:
+        inputs = write_json(folder / PROCESSOR, plain_settings(manifest))
+    return [write_json(folder / CONFIG, config), inputs]
+
+
+def web_usage(manifest: ArtifactManifest) -> str:
+    """Return the README's section with a page that predicts."""
+    if isinstance(manifest.model, TextClassifierSpec):
+        task = "text-classification"
+        field = '<input placeholder="Type a text, and press Enter" disabled>'
+        example_code = "    const example = input.value;"
+    else:
+        task = "image-classification"
+        field = '<input type="file" accept="image/*" disabled>'
+        example_code = _photo_code(input_of(manifest))
+    return f"""## In a web page
+
+Save this page as `index.html` in this folder, run `python -m http.server --bind 127.0.0.1` there, and open the address
+that it prints. The page loads transformers.js from a CDN, and predicts in the browser.
+
+```html
+<!doctype html>
+<meta charset="utf-8">
+{field} <output>Loading the model…</output>
+<script type="module">
+  import * as transformers from "{LIBRARY}";
+
+  transformers.env.allowLocalModels = true;
+  transformers.env.useBrowserCache = false;
+  const classify = await transformers.pipeline("{task}", "./");
+  const [input, output] = document.querySelectorAll("input, output");
+  input.onchange = async () => {{
+{example_code}
+    const [best] = await classify(example);
+    output.textContent = `${{best.label}} (${{Math.round(100 * best.score)}} %)`;
+  }};
+  input.disabled = false;
+  output.textContent = "Ready.";
+</script>
+```"""
+
+
+def _photo_code(expected: ModelInput) -> str:
+    """Return the lines that resize the chosen photo. The library would skip most pixels of a large one."""
+    resizing = expected.resizing
+    if resizing.shortest_edge is None:
+        height, width = resizing.whole or (expected.image.height, expected.image.width)
+        canvas = f"const canvas = new OffscreenCanvas({width}, {height});"
+    else:
+        canvas = f"""const scale = {resizing.shortest_edge} / Math.min(photo.width, photo.height);
+    const canvas = new OffscreenCanvas(Math.round(scale * photo.width), Math.round(scale * photo.height));"""
+    to_grey = ".grayscale()" if expected.image.channels == 1 else ""
+    return f"""    const photo = await createImageBitmap(input.files[0]);
+    {canvas}
+    const context = canvas.getContext("2d");
+    context.fillStyle = "white";
+    context.fillRect(0, 0, canvas.width, canvas.height);
+    context.imageSmoothingQuality = "high";
+    context.drawImage(photo, 0, 0, canvas.width, canvas.height);
+    const example = transformers.RawImage.fromCanvas(canvas){to_grey};"""

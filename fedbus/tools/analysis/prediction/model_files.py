@@ -1,0 +1,39 @@
+"""Find the files of an exported model, which describe together how to prepare its inputs."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from fedbus.artifacts.exported.model_info import MODEL_INFO
+from fedbus.data.dataset import SCHEMA_NAME
+from fedbus.tools.analysis.model_export import INFERENCE
+from fedbus.tools.analysis.prediction.examples import PredictionError
+
+EXPORT_AGAIN = "keep the files of an export together, or export the model again with fedbus model export"
+
+
+def exported_graph(model: Path) -> Path | None:
+    """Return the ONNX file that a path is or contains, or None if the path must be opened as a run.
+
+    Raises:
+        PredictionError: it is a missing ONNX file, or an export without one.
+    """
+    if model.suffix == ".onnx":
+        if not model.is_file():
+            raise PredictionError(f"there is no file {model}", hint="name a run's folder, or that of an export")
+        return model
+    # The folders of early demos do not say how to prepare inputs, but their recordings do.
+    is_described = (model / MODEL_INFO).is_file() or (model / SCHEMA_NAME).is_file()
+    if not is_described:
+        return None
+    if not (model / INFERENCE).is_file():
+        raise PredictionError(f"{model} has no {INFERENCE}", hint="export the model with --format onnx or int8")
+    return model / INFERENCE
+
+
+def beside(graph: Path, name: str) -> Path:
+    """Return another file of the export. Raise PredictionError if it is missing."""
+    path = graph.with_name(name)
+    if not path.is_file():
+        raise PredictionError(f"{path} is missing, which says how to prepare the model's inputs", hint=EXPORT_AGAIN)
+    return path

@@ -1,0 +1,86 @@
+"""Run an exported model on new examples, and turn its outputs into the rows of a CSV file."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import islice
+from pathlib import Path
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.agents.core.schemas.fits import FITS
+from fedbus.artifacts.exported.session import ExportedSession
+from fedbus.artifacts.graph_names import LOGITS, QUANTITY
+from fedbus.artifacts.model_specs import ImageSpec, TextClassifierSpec, VectorSpec
+from fedbus.data.wording import Note
+from fedbus.tools.analysis.prediction.examples import Example, NewExamples, PredictionError
+from fedbus.tools.analysis.prediction.files import files_of
+
+HEADER_START = r"(file|row|line),(class,probability|estimate|log_hazard)\r?\n"
+"""Regular expression by which a file of predictions is recognised."""
+_NO_OUTPUT = "the model has no answer: a value is missing or extreme, or a category is unknown"
+
+
+class Prediction(NamedTuple):
+    """The cells for a file or a row. They are empty if a ``problem`` has prevented the prediction."""
+
+    name: str
+    cells: tuple[str, ...]
+    problem: str = ""
+
+
+def read_new(source: Path, graph: Path, session: ExportedSession, note: Note, *, out: Path | None) -> NewExamples:
+    """Open the input with the reader that the model needs. ``out`` is the file for the predictions.
+
+    Raises:
+        FedbusError: the input is missing or of another kind, or the export is incomplete.
+    """
+    if not source.exists():
+        raise PredictionError(f"there is no file or folder {source}", hint="check the path")
+    # Each reader is imported here, because it needs packages that the others do not.
+    match session.facts:
+        case ImageSpec() as model:
+            from fedbus.tools.analysis.prediction.photos import new_photos
+
+            return new_photos(files_of(source, leave_out=out), graph, model, note)
+        case TextClassifierSpec() as model:
+            from fedbus.tools.analysis.prediction.texts import new_texts
+
+            return new_texts(source, files_of(source, leave_out=out), graph, model, note)
+        case VectorSpec() as model:
+            from fedbus.tools.analysis.prediction.rows import new_rows
+
+            return new_rows(source, graph, note, keeps_gaps=model.architecture in FITS)
+    raise PredictionError(
+        "this model continues texts, and gives them no class",
+        hint="fedbus model export writes a README.md with a program for it",
+    )
+
+
+def columns_of(session: ExportedSession) -> tuple[str, ...]:
+    """Return the names of a prediction's cells."""
+    return {LOGITS: ("class", "probability"), QUANTITY: ("estimate",)}.get(session.output, (session.output,))
+
+
+def predict(session: ExportedSession, examples: Iterator[Example]) -> Iterator[Prediction]:
+    """Yield a prediction for each example, in their order. Only one batch is in memory at a time."""
+    no_cells = ("",) * len(columns_of(session))
+    while batch := list(islice(examples, session.batch_size)):
+        inputs = [example.inputs for example in batch if example.inputs is not None]
+        outputs = iter(session.run(np.stack(inputs)) if inputs else ())
+        for example in batch:
+            output = None if example.inputs is None else next(outputs)
+            if output is None or not np.isfinite(output).all():
+                yield Prediction(example.name, no_cells, example.problem or _NO_OUTPUT)
+            elif session.output == LOGITS:
+                yield Prediction(example.name, _best_class(output, session.facts.classes))
+            else:
+                yield Prediction(example.name, (f"{output:.7g}",))
+
+
+def _best_class(logits: NDArray[np.float32], classes: Sequence[str]) -> tuple[str, str]:
+    best = int(logits.argmax())
+    probability = 1 / np.exp(logits.astype(np.float64) - logits[best]).sum()
+    return classes[best], f"{probability:.4f}"

@@ -1,0 +1,84 @@
+"""Read the rows of a new table with the schema of the training. The table needs no label."""
+
+from __future__ import annotations
+
+from collections.abc import Generator
+from pathlib import Path
+
+import numpy as np
+from numpy.typing import NDArray
+from pydantic import ValidationError
+
+from fedbus.bus.schemas.problems import describe_error
+from fedbus.data.dataset import SCHEMA_NAME
+from fedbus.data.errors import PreparationError, TableError
+from fedbus.data.formats.table_files import read_table
+from fedbus.data.tables.content import Contents
+from fedbus.data.tables.encode import encode, positions_of
+from fedbus.data.tables.notation import Notation, find_notation
+from fedbus.data.tables.recoding import without_codes
+from fedbus.data.tables.schema import CategoryColumn, SchemaFile, TableSchema
+from fedbus.data.tables.table import Table
+from fedbus.data.wording import Note
+from fedbus.tools.analysis.prediction.examples import Example, NewExamples, PredictionError
+from fedbus.tools.analysis.prediction.model_files import EXPORT_AGAIN, beside
+
+_LIKE_TRAINING = "give the table the columns of the training data, with the same notation, and save it as UTF-8"
+
+
+def new_rows(source: Path, graph: Path, note: Note, *, keeps_gaps: bool) -> NewExamples:
+    """Return the rows for the exported model ``graph``. With ``keeps_gaps``, missing numbers reach it as NaN."""
+    schema = _schema_in(beside(graph, SCHEMA_NAME))
+    if source.is_dir():
+        raise PredictionError(f"the model takes the rows of a table, but {source} is a folder", hint="name the table")
+    try:
+        table = read_table(source).naming(column.name for column in schema.columns)
+        values = _values_of(table, schema, note)
+    except (PreparationError, TableError) as error:
+        # The readers advise options of `fedbus data prepare`.
+        if "--" in error.hint:
+            error.hint = _LIKE_TRAINING
+        raise
+    gaps = {} if keeps_gaps else _fill_gaps(values, schema)
+
+    def examples() -> Generator[Example, None, None]:
+        for index, number in enumerate(table.row_numbers):
+            if index in gaps:
+                yield Example(str(number), problem=f"no value in the column {gaps[index]}")
+            else:
+                yield Example(str(number), values[index])
+
+    return NewExamples("row", len(table), examples())
+
+
+def _schema_in(path: Path) -> TableSchema:
+    try:
+        return SchemaFile.model_validate_json(path.read_bytes()).table
+    except ValidationError as error:
+        raise PredictionError(f"{path} is damaged: {describe_error(error)}", hint=EXPORT_AGAIN) from None
+
+
+def _values_of(table: Table, schema: TableSchema, note: Note) -> NDArray[np.float32]:
+    """Return the rows as float32 [n, values], with NaN for missing numbers."""
+    names = [column.name for column in schema.columns if column.name in table.columns]
+    notation = find_notation(table, names, usual=Notation(schema.decimal, schema.day_first))
+    codes = {column.name: column.gap_codes for column in schema.columns if column.type == "number"}
+    table = without_codes(Contents(table, notation), codes)
+    values, notes = encode(table, schema.columns, Contents(table, notation), known=False)
+    for sentence in (*table.notes, *notes):
+        note(sentence)
+    return values
+
+
+def _fill_gaps(values: NDArray[np.float32], schema: TableSchema) -> dict[int, str]:
+    """Fill the gaps for which the schema has a number. Return a column with another gap, by the row's index."""
+    unfilled: dict[int, str] = {}
+    for column, span in positions_of(schema.columns):
+        if isinstance(column, CategoryColumn):
+            continue
+        is_gap = np.isnan(values[:, span])
+        if column.gap is None:
+            unfilled = dict.fromkeys(np.flatnonzero(is_gap.any(axis=1)).tolist(), column.name) | unfilled
+        else:
+            values[:, span][is_gap] = column.gap
+    return unfilled

@@ -1,0 +1,157 @@
+"""``fedbus model predict``: apply a trained model to new photos, rows or texts, and write a CSV file."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager
+from pathlib import Path
+from typing import IO, Annotated
+
+import typer
+
+from fedbus.agents.core.views.best import name_of
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
+from fedbus.agents.runtime.machine import available_cores
+from fedbus.artifacts.exported.session import ExportedSession
+from fedbus.bus.errors import BrokerUnavailableError
+from fedbus.bus.process.files import replacing
+from fedbus.bus.process.outputs import check_output
+from fedbus.bus.process.temporary_folders import temporary_folder
+from fedbus.bus.recording.files import is_recording_name
+from fedbus.data.csv_text import csv_text
+from fedbus.data.wording import first_of, number_of
+from fedbus.tools.analysis.model_export import INFERENCE, write_model
+from fedbus.tools.analysis.prediction import predictions
+from fedbus.tools.analysis.prediction.examples import NewExamples, PredictionError
+from fedbus.tools.analysis.prediction.model_files import exported_graph
+from fedbus.tools.analysis.run_model import ExportFormat, fetched_model
+from fedbus.tools.cli.shared.console import errors, print_notice, print_progress
+from fedbus.tools.cli.shared.progress_bar import busy_with, progress_bar
+from fedbus.tools.cli.shared.run_source import opened_run, prepared_beside
+from fedbus.tools.cli.shared.token_options import for_researchers
+from fedbus.tools.run_control.pretrained_artifacts import all_pretrained
+from fedbus.tools.run_control.run_models import find_models
+
+MOST_NAMED_ROWS = 20
+"""Most rows without a prediction that are named. The CSV file shows all of them, by their empty cells."""
+_SHOWN_CLASSES = 8
+_MODEL_HINT = "first name the model: the folder of a demo or an export, a recording, or a run on a running broker"
+
+
+@for_researchers
+def predict(
+    model: Annotated[
+        str,
+        typer.Argument(metavar="RUN", help="Folder of a run or of an export, ONNX file, recording, or name of a run."),
+    ],
+    source: Annotated[
+        Path,
+        typer.Argument(
+            metavar="INPUT",
+            help="A photo or a folder of photos; a table; or texts in a table, in a folder, or on the lines of a file.",
+        ),
+    ],
+    out: Annotated[
+        Path | None, typer.Option("--out", "-o", help="CSV file to write. Default: standard output.")
+    ] = None,
+) -> None:
+    """Predict new photos, rows or texts with a run's result, and write the class and the probability of each as CSV.
+
+    The inputs are read as in the training. Files that cannot be read are named and left out. A row without a
+    prediction gets empty cells.
+    """
+    if out is not None:
+        if out.is_dir():
+            raise typer.BadParameter(f"{out} is a folder; name a file, such as {out / 'predictions.csv'}")
+        check_output(out, predictions.HEADER_START)
+    with ExitStack() as stack:
+        graph = exported_graph(Path(model)) or _graph_of_run(model, stack.enter_context(temporary_folder("model")))
+        session = ExportedSession(graph, threads=available_cores())
+        new = predictions.read_new(source, graph, session, print_notice, out=out)
+        print_progress(f"predicting {number_of(new.total, f'{new.unit}s')} with {_describe(session)}")
+        with _output(out) as file, closing(new.examples):
+            answers = _write(session, new, file)
+            if not answers:
+                raise PredictionError(
+                    f"{source} has nothing that this model can predict",
+                    hint=f"name inputs like those of its training, which was for {session.kind}",
+                )
+    errors.print(f"{out or source}: {_summary(new, answers)}", soft_wrap=True)
+
+
+def _graph_of_run(run: str, folder: Path) -> Path:
+    """Export the result of a run that has no exported model, and return the ONNX file."""
+    path = Path(run)
+    problem = f"{run} has no exported model" if path.exists() else f"there is no file or folder {run}"
+    is_name_of_run = path.name == run
+    has_recording = any(map(is_recording_name, (path, *path.glob("*"))))
+    if not is_name_of_run and not has_recording:
+        raise PredictionError(problem, hint=_MODEL_HINT)
+    try:
+        asyncio.run(_export_result(run, folder))
+    except BrokerUnavailableError as error:
+        raise PredictionError(f"{problem}, and {error.message}", hint=_MODEL_HINT) from None
+    return folder / INFERENCE
+
+
+async def _export_result(run: str, folder: Path) -> None:
+    async with opened_run(run, command="model") as source:
+        choice = (await find_models(source.bus, source.started)).result_choice
+        artifacts = (DEFAULT_ARTIFACTS, *prepared_beside(run), *all_pretrained())
+        with busy_with(f"loading the model of {run}"):
+            async with fetched_model(source.bus, source.started, choice, artifacts=artifacts) as model:
+                if model.main_format != ExportFormat.ONNX:
+                    raise PredictionError(
+                        f"only the code that has trained {model.run} can run its model",
+                        hint=f"fedbus model export {run} -o model writes the weights for it",
+                    )
+                await asyncio.to_thread(write_model, model, folder, (ExportFormat.ONNX,))
+
+
+def _describe(session: ExportedSession) -> str:
+    number = session.properties.get("round", "")
+    return f"{name_of(int(number))} of {session.properties.get('run')}" if number.isdecimal() else session.name
+
+
+@contextmanager
+def _output(out: Path | None) -> Iterator[IO[bytes]]:
+    if out is None:
+        yield sys.stdout.buffer
+        sys.stdout.buffer.flush()
+        return
+    out.parent.mkdir(parents=True, exist_ok=True)
+    # A device or a pipe, such as /dev/stdout, cannot be replaced.
+    is_special = out.exists() and not out.is_file()
+    with out.open("wb") if is_special else replacing(out) as file:
+        yield file
+
+
+def _write(session: ExportedSession, new: NewExamples, file: IO[bytes]) -> Counter[str]:
+    """Write the predictions, and name the examples without one. Return the number of predictions by class."""
+    file.write(csv_text([(new.unit, *predictions.columns_of(session))]).encode())
+    answers = Counter[str]()
+    has_files = new.unit == "file"
+    with progress_bar("predicting", new.total) as progress:
+        for done, (name, cells, problem) in enumerate(predictions.predict(session, new.examples), 1):
+            if not problem:
+                answers[cells[0] if len(cells) > 1 else ""] += 1
+            elif has_files:
+                print_notice(f"skipped {name}: {problem}")
+            elif done - answers.total() <= MOST_NAMED_ROWS:
+                print_notice(f"{new.unit} {name} has no prediction: {problem}")
+            # Every row stays, so that the predictions can be pasted beside the table.
+            if not problem or not has_files:
+                file.write(csv_text([(name, *cells)]).encode())
+            progress(done)
+    return answers
+
+
+def _summary(new: NewExamples, answers: Counter[str]) -> str:
+    text = number_of(answers.total(), "predictions")
+    if lacking := new.total - answers.total():
+        text += f", and {number_of(lacking, f'{new.unit}s')} without one"
+    counts = [f"{name} {count:,}" for name, count in answers.most_common() if name]
+    return f"{text}: {first_of(counts, _SHOWN_CLASSES)}" if counts else text
