@@ -1,0 +1,1 @@
+"""Measure the exported models of runs with own classes."""
