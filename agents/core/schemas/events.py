@@ -148,7 +148,7 @@ class RunStarted(Payload):
     findings: Findings = optional((), "sentences on what makes the run's figures doubtful; a copy from the dataset")
     true_classes: bool = optional(False, "only with a labeller: the held-out photos have the classes of their folders")
     labeller_score: LabellerScore | None = optional(None, "how the run's labeller does against these true classes")
-    new_head: bool = optional(False, "only with a labeller: the base model's head has random weights")
+    new_head: bool = optional(False, "only with a labeller, and without class sums: the base model's head is random")
     fit: FitProgress | None = optional(None, "only in fits and with class sums: what round 1 needs")
     head: FirstHead | None = optional(None, "only with class sums: what the base model rests on")
     server_state: Ref | None = optional(None, "only with class sums: those of the class names and trusted examples")

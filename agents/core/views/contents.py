@@ -112,7 +112,7 @@ def contents_of(started: RunStarted) -> RunContents:
     protection = config.protection
     population = config.population
     has_labeller = config.labelling.provider != "truth" and not population.keeps_examples
-    # Earlier versions did not record a new head. Class sums start from one, unless they continue another run.
+    # Class sums start from a new head, unless they continue another run.
     has_new_head = started.new_head or (config.has_class_sums and started.forked_from is None)
     skips_predictions = started.simulated is not None and not started.simulated.has_predictions
     return RunContents(

@@ -98,6 +98,8 @@ async def publish_start(
         # because clients will refuse the run's tasks and report the reason.
         manifest = None
     has_labeller = config.labelling.provider != "truth"
+    # Class sums imply a new head, and earlier versions reject the field that says so.
+    may_have_new_head = has_labeller and not config.has_class_sums
     started = RunStarted(
         run=run,
         config=config,
@@ -112,7 +114,7 @@ async def publish_start(
         forked_from=sources.forked_from,
         # The aggregator needs the sizes of the batch norms, to tell their running statistics from the other parameters.
         batch_norms=batch_norms_of(manifest) if manifest else (),
-        new_head=has_labeller and manifest is not None and _has_random_head(manifest, sources.base_model),
+        new_head=may_have_new_head and manifest is not None and _has_random_head(manifest, sources.base_model),
         findings=sources.findings,
         fit=await _first_sums(bus, config, sources) if config.fit else None,
         # This supplies the field `dataset` in every run, and the hostile users if the run simulates an attack.
