@@ -8,8 +8,8 @@ from transformers import AutoModelForCausalLM, AutoTokenizer
 
 NAME = "HuggingFaceTB/SmolLM2-135M-Instruct"
 DEVICE = "cuda" if torch.cuda.is_available() else "cpu"
-tokenizer = AutoTokenizer.from_pretrained(NAME)
-base = AutoModelForCausalLM.from_pretrained(NAME, dtype=torch.float32)
+tokenizer = AutoTokenizer.from_pretrained(NAME, trust_remote_code=False)
+base = AutoModelForCausalLM.from_pretrained(NAME, dtype=torch.float32, trust_remote_code=False)
 model = get_peft_model(base, LoraConfig(task_type="CAUSAL_LM", r=8, lora_alpha=16)).to(DEVICE)
 
 
