@@ -18,6 +18,7 @@ import numpy as np
 from fedbus.artifacts.example_form import form_of
 from fedbus.artifacts.manifest import TOKENIZER, ArtifactManifest
 from fedbus.artifacts.model_input import input_of
+from fedbus.bus.process.files import write_atomically
 from fedbus.data.class_names import as_classes
 from fedbus.data.dataset import Dataset
 from fedbus.data.errors import PreparationError
@@ -163,6 +164,8 @@ class Encoder:
         with TemporaryDirectory(dir=self._run.folder, ignore_cleanup_errors=True) as folder:
             written = prepare(images, Path(folder), self._target or target, progress=lambda *_: self._run.check())
             self._target = replace(target, grey_range=written.grey_range)
+            if written.grey_range:
+                write_atomically(self._run.own_grey_range, written.grey_range.model_dump_json().encode())
             if written.skipped:
                 first = written.skipped[0]
                 self._note(

@@ -17,12 +17,14 @@ from pathlib import Path
 
 from fedbus.agents.core.studies.results import StudyResult
 from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.artifacts.model_input import as_trained
 from fedbus.artifacts.weights import whole_model_roles
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.process.files import replacing
 from fedbus.bus.schemas.values import Ref
+from fedbus.data.image_format import GreyRange
 from fedbus.data.tables.schema import SchemaFile
 from fedbus.tools.analysis.fit_result import result_in
 from fedbus.tools.analysis.model_export import check_folder, possible_formats, write_model
@@ -94,6 +96,9 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
             local = replace(model, doubts=(*model.doubts, *doubts))
             if own_schema:
                 local = replace(local, table=own_schema.table, scaling=own_schema.scaling)
+            if run.own_grey_range.exists() and isinstance(model.manifest, ArtifactManifest):
+                grey_range = GreyRange.model_validate_json(run.own_grey_range.read_bytes())
+                local = replace(local, manifest=as_trained(model.manifest, None, grey_range))
             # The second result would explain why a default format is missing.
             formats, _ = possible_formats(model)
             write_model(local, out, formats)

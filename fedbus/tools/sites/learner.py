@@ -127,6 +127,11 @@ class SiteRun:
         return self.folder / "own-schema.json"
 
     @property
+    def own_grey_range(self) -> Path:
+        """The file with the `GreyRange` of the site's images. It exists only if they have more than 8 bits."""
+        return self.folder / "own-grey-range.json"
+
+    @property
     def own_values(self) -> Path:
         """The file with a sentence for the exported model on the values that ``--map`` has replaced, if any."""
         return self.folder / "own-values.txt"

@@ -268,6 +268,17 @@ def test_a_site_that_lacks_a_class_of_the_others_is_named() -> None:
     assert conflict.startswith("bern has few or no examples of the class '1'")
 
 
+def test_a_site_keeps_the_grey_range_of_its_deep_images_for_its_export() -> None:
+    for name, value in (("dark", 900), ("light", 4000)):
+        Path("lyon", name).mkdir(parents=True)
+        for number in range(20):
+            Image.fromarray(np.full((12, 12), value + number, np.uint16)).save(f"lyon/{name}/{number}.png")
+    setup = SiteSetup(Path("lyon"))
+    agree(setup, label=None)
+    read_examples(setup, code_run())
+    assert json.loads(code_run().own_grey_range.read_bytes()) == {"black": 0, "white": 4095}
+
+
 def test_photos_without_labels_are_refused_before_the_site_joins(tmp_path: Path) -> None:
     for index in range(6):
         Image.new("RGB", (32, 32), (index, 0, 0)).save(tmp_path / f"{index}.png")
