@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
+from itertools import accumulate
 from typing import Any
 
 import numpy as np
@@ -24,7 +25,7 @@ def with_needed_opset(model: ModelProto) -> ModelProto:
 
 def in_eight_bits(model: ModelProto, constants: Constants) -> Constants:
     """Change the nodes of a folded model, and return its new constants."""
-    most_minor_values = _MINOR_SHARE * _count(constants, constants.keys())
+    most_minor_values = _MINOR_SHARE * sum(values.size for values in constants.values())
     head = _head(model.graph.node, constants)
     exact = {head: constants[head]} if head and constants[head].size <= most_minor_values else {}
     reduced = {name: values for name, values in constants.items() if name not in exact}
@@ -32,18 +33,19 @@ def in_eight_bits(model: ModelProto, constants: Constants) -> Constants:
     nodes = convert_to_int8(list(model.graph.node), reduced)
     used = inputs_of(nodes)
     reduced = {name: values for name, values in reduced.items() if name in used}
-    restoring = []
-    others = _kernels_and_tables(nodes, reduced)
-    if _count(reduced, others) > most_minor_values:
-        restoring += [node for name in others for node in _store_as_bytes(name, reduced)]
+    large = _without_smallest(_kernels_and_tables(nodes, reduced), reduced, most_minor_values)
+    restoring = [node for name in large for node in _store_as_bytes(name, reduced)]
     exact |= {name: reduced.pop(name) for name in _unfit_for_float16(reduced)}
     restoring += convert_to_float16(reduced)
     replace_all(model.graph.node, [*restoring, *nodes])
     return reduced | exact
 
 
-def _count(constants: Constants, names: Collection[str]) -> int:
-    return sum(constants[name].size for name in names)
+def _without_smallest(names: Sequence[str], constants: Constants, most_values: float) -> list[str]:
+    """Leave out the smallest weights, up to so many values in all. Rounding harms small kernels most."""
+    by_size = sorted(names, key=lambda name: constants[name].size)
+    totals = accumulate(constants[name].size for name in by_size)
+    return [name for name, total in zip(by_size, totals, strict=True) if total > most_values]
 
 
 def _head(nodes: Sequence[NodeProto], constants: Constants) -> str | None:
