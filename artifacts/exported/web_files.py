@@ -17,7 +17,7 @@ from fedbus.data.tokens import TOKENIZER_NAME, open_tokenizer
 
 LIBRARY = "https://cdn.jsdelivr.net/npm/@huggingface/transformers@4.3.2"
 TOKENIZER_CONFIG = "tokenizer_config.json"
-_GRAPHS = {"fp32": Path("onnx/model.onnx"), "q8": Path("onnx/model_quantized.onnx")}
+WEB_GRAPHS = {"fp32": Path("onnx/model.onnx"), "q8": Path("onnx/model_quantized.onnx")}
 """Where transformers.js looks for the graph, by its name for the type of the weights."""
 
 
@@ -37,14 +37,14 @@ def suits_web(manifest: ArtifactManifest, config: Mapping[str, Any] | None) -> b
 
 
 def remove_web_graphs(folder: Path) -> None:
-    """Delete the graphs of an earlier export, so that no page loads a model of another round."""
-    for path in _GRAPHS.values():
+    """Delete the graphs of an earlier export, which the new configuration would not name."""
+    for path in WEB_GRAPHS.values():
         (folder / path).unlink(missing_ok=True)
 
 
 def web_graph(folder: Path, *, eight_bits: bool) -> Path:
     """Return the path for the graph."""
-    return folder / _GRAPHS[_weight_type(eight_bits=eight_bits)]
+    return folder / WEB_GRAPHS[_weight_type(eight_bits=eight_bits)]
 
 
 def _weight_type(*, eight_bits: bool) -> str:
@@ -95,10 +95,14 @@ that it prints. The page loads transformers.js from a CDN, and predicts in the b
   transformers.env.useBrowserCache = false;
   const classify = await transformers.pipeline("{task}", "./");
   const [input, output] = document.querySelectorAll("input, output");
-  input.onchange = async () => {{
+  async function answer() {{
 {example_code}
     const [best] = await classify(example);
-    output.textContent = `${{best.label}} (${{Math.round(100 * best.score)}} %)`;
+    return `${{best.label}} (${{Math.round(100 * best.score)}} %)`;
+  }}
+  input.onchange = async () => {{
+    output.textContent = "…";
+    output.textContent = await answer().catch((error) => `No answer: ${{error.message}}`);
   }};
   input.disabled = false;
   output.textContent = "Ready.";

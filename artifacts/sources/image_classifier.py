@@ -141,7 +141,10 @@ def load_base(
     with loading(source, stage):
         config = AutoConfig.from_pretrained(source, trust_remote_code=False)
         if type(config) not in MODEL_FOR_IMAGE_CLASSIFICATION_MAPPING:
-            raise ExportError(f"{source!r} has the type {config.model_type!r}, which is not an image classifier")
+            raise ExportError(
+                f"{source!r} has the type {config.model_type!r}, which is not an image classifier",
+                hint="name an image model; to classify texts, call the table's columns text and label",
+            )
         model, loaded = _classifier_for(config).from_pretrained(
             source, attn_implementation="eager", dtype=torch.float32, output_loading_info=True, trust_remote_code=False
         )

@@ -55,7 +55,7 @@ def measure_photo(clones: Path, students: Sequence[str]) -> None:
     for name in students:
         student = trained(name, TIMED_SET, clones)
         files |= {f"{name}-float32": student.run / INFERENCE, f"{name}-int8": student.small / INFERENCE}
-    commands = {name: [stock, one_photo.__file__, file] for name, file in files.items()}
+    commands: dict[str, list[str | Path]] = {name: [stock, one_photo.__file__, file] for name, file in files.items()}
     commands[SIGLIP] = [sys.executable, "-m", one_photo.__name__, SIGLIP]
     times = defaultdict(list)
     for _ in range(_TURNS):

@@ -16,7 +16,7 @@ from fedbus.data.errors import TableError
 from fedbus.data.tables.columns import width_of
 from fedbus.data.tables.content import READABLE_SHARE, CellKind, Content, Contents, read_as
 from fedbus.data.tables.labelled_cells import declared_cells
-from fedbus.data.tables.schema import CategoryColumn, Column, DateColumn, NumberColumn, names_of
+from fedbus.data.tables.schema import CategoryColumn, Column, DateColumn, NumberColumn, TableSchema, names_of
 from fedbus.data.tables.spellings import category_key
 from fedbus.data.tables.table import Table, as_text
 from fedbus.data.wording import number_of, quoted, some_of, summarised
@@ -88,6 +88,15 @@ def positions_of(columns: Sequence[Column]) -> Iterator[tuple[Column, slice]]:
         width = len(names_of(column))
         yield column, slice(first, first + width)
         first += width
+
+
+def fillings_of(schema: TableSchema) -> NDArray[np.float32]:
+    """Return the number that replaces each missing value of an example, or NaN if the schema has none."""
+    fillings = np.full(width_of(schema.columns), np.nan, np.float32)
+    for column, positions in positions_of(schema.columns):
+        if not isinstance(column, CategoryColumn) and column.gap is not None:
+            fillings[positions] = column.gap
+    return fillings
 
 
 def _encode_words(column: CategoryColumn, content: Content, target: NDArray[np.float32], known: bool) -> list[str]:

@@ -78,7 +78,7 @@ async def assert_shows(page: Page, expected: dict[str, str]) -> None:
     label, percent = re.fullmatch(r"(.*) \((\d+) %\)", await page.locator("output").inner_text()).groups()
     assert label == expected["class"]
     # A browser resizes photos with another filter.
-    assert int(percent) == pytest.approx(100 * float(expected["probability"]), abs=5)
+    assert int(percent) == pytest.approx(100 * float(expected["probability"]), abs=3)
     await page.locator("output").evaluate("output => output.replaceChildren()")
 
 
@@ -94,12 +94,16 @@ async def assert_shows(page: Page, expected: dict[str, str]) -> None:
 async def test_photos(name: str, forms, chromium: Browser, packages: Path, built_once, tmp_path: Path) -> None:
     artifacts = DEFAULT_ARTIFACTS if name == "grey" else small_encoder(built_once, name)[1]
     write_model(model_of(artifacts), tmp_path / "model", forms, bases=(DEFAULT_ARTIFACTS,))
-    for seed, size in enumerate([(400, 300), (300, 500), (90, 90)]):
+    # The grey model has so few pixels that the filter changes its probabilities by several points.
+    sizes = [(28, 28)] * 3 if name == "grey" else [(400, 300), (300, 500), (90, 90)]
+    for seed, size in enumerate(sizes):
         save(picture(seed, size), tmp_path / "photos" / f"{seed}.png")
     async with readme_page(chromium, tmp_path / "model", packages) as page:
         for row in predicted(tmp_path / "model", tmp_path / "photos"):
             await page.locator("input").set_input_files(tmp_path / "photos" / row["file"])
             await assert_shows(page, row)
+        await page.locator("input").set_input_files(tmp_path / "model" / "README.md")
+        await expect(page.locator("output")).to_contain_text("No answer")
 
 
 @pytest.mark.parametrize("forms", [DEFAULT_FORMS, pytest.param(INT8, marks=pytest.mark.full)])

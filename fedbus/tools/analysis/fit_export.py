@@ -17,15 +17,21 @@ from fedbus.artifacts.exported.table_program import has_plain_cells, table_usage
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.artifacts.graph_names import INPUTS
 from fedbus.bus.process.files import write_atomically
+from fedbus.data.tables.encode import fillings_of
 from fedbus.data.tables.schema import TableSchema
 from fedbus.data.wording import markdown_text
 from fedbus.tools.analysis.fit_graph import graph_of
 from fedbus.tools.analysis.fit_tables import COEFFICIENTS, result_in_words
 
 
-def write_graph(model: TableModel, manifest: FitManifest, path: Path, properties: Mapping[str, str]) -> None:
-    """Write the ONNX file. Its metadata are the task type, the model's description, and ``properties``."""
-    graph = graph_of(model)
+def write_graph(
+    model: TableModel, manifest: FitManifest, path: Path, properties: Mapping[str, str], filled_by: TableSchema | None
+) -> None:
+    """Write the ONNX file. Its metadata are the task type, the model's description, and ``properties``.
+
+    ``filled_by`` is the schema that has filled the gaps of the rows before the fit, if one has.
+    """
+    graph = graph_of(model, fillings_of(filled_by) if filled_by else None)
     described = {TASK_TYPE_KEY: manifest.kind, MODEL_SPEC_KEY: manifest.model.model_dump_json()}
     onnx.helper.set_model_props(graph, {**described, **properties})
     write_atomically(path, graph.SerializeToString())
@@ -45,7 +51,8 @@ def readme_of(result: FitResult, table: TableSchema, about: str, graph: str) -> 
         f"## {graph}\n\n`{INPUTS}` is float32 [n, {len(table.value_names)}], in the columns' own units. A missing "
         "number is NaN. A column of words has 1 at its category, and only zeros if it is empty. "
         f"`{output.name}` is {meaning}. A linear model returns NaN for a row with a "
-        f"gap or an unknown category.\n\nThe order of the values: {markdown_text(', '.join(table.value_names))}."
+        "gap that the training has not filled, or with an unknown category.\n\n"
+        f"The order of the values: {markdown_text(', '.join(table.value_names))}."
     )
     return "\n\n".join(sections) + "\n"
 

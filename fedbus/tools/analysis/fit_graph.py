@@ -13,6 +13,7 @@ from itertools import pairwise
 from typing import Any, NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 from onnx import ModelProto, NodeProto, TensorProto, helper, numpy_helper
 
 from fedbus.agents.core.fits.basis import Curve, Levels, Slope
@@ -120,14 +121,18 @@ class _Nodes:
         return name
 
 
-def graph_of(model: TableModel) -> ModelProto:
-    """Return the graph. It computes in float64, because the pieces of a column with large values nearly cancel."""
+def graph_of(model: TableModel, fillings: NDArray[np.float32] | None = None) -> ModelProto:
+    """Return the graph. It computes in float64, because the pieces of a column with large values nearly cancel.
+
+    ``fillings`` are the numbers that had replaced missing values before the fit, with NaN where none had.
+    """
     parts = _Pieces(model)
     positions, slopes, lows, highs = zip(*parts.pieces, strict=True)
     graph = _Nodes()
-    is_gap = graph.add("IsNaN", INPUTS)
+    rows = INPUTS if fillings is None else graph.add("Where", graph.add("IsNaN", INPUTS), fillings, INPUTS)
+    is_gap = graph.add("IsNaN", rows)
     gaps = graph.add("Cast", is_gap, to=TensorProto.DOUBLE)
-    values = graph.add("Where", is_gap, parts.fillings, graph.add("Cast", INPUTS, to=TensorProto.DOUBLE))
+    values = graph.add("Where", is_gap, parts.fillings, graph.add("Cast", rows, to=TensorProto.DOUBLE))
     picked = graph.add("Gather", values, positions, axis=1)
     limited = graph.add("Min", graph.add("Max", picked, lows), highs)
     total = graph.add("Sum", graph.add("MatMul", limited, slopes), graph.add("MatMul", gaps, parts.of_gaps))

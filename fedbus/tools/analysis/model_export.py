@@ -202,9 +202,9 @@ def _write_graphs(
             file.writelines(pieces)
 
     write(out / INFERENCE, for_web=False)
-    remove_web_graphs(out)
     if not is_for_web:
         return [out / INFERENCE]
+    remove_web_graphs(out)
     for_web = web_graph(out, eight_bits=eight_bits)
     for_web.parent.mkdir(exist_ok=True)
     if isinstance(manifest.model, ImageSpec):
@@ -249,13 +249,14 @@ def _write_fit(
     if model.fitted is None or model.table is None:
         raise ModelExportError(
             f"round {model.round} of {model.run} is only a step of a fit, and not its result",
-            hint="export the last round, once the run has converged",
+            hint="only a fit that has converged has a model, which is that of its last round",
         )
     if others := sorted(set(forms) - {ExportFormat.ONNX}):
         raise ModelExportError(f"a model from sums has no format {others[0]}", hint="use --format onnx")
     out.mkdir(parents=True, exist_ok=True)
     coefficients = write_coefficients(model.fitted, out)
-    write_graph(read_model(model.content), manifest, out / INFERENCE, _origin(model))
+    filled_by = model.table if model.has_prepared_rows else None
+    write_graph(read_model(model.content), manifest, out / INFERENCE, _origin(model), filled_by)
     write_atomically(out / CARD, readme_of(model.fitted, model.table, about, INFERENCE).encode())
     return [out / INFERENCE, *coefficients, *_write_raw_and_schema(model, out, forms), out / CARD]
 

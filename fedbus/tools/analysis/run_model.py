@@ -88,6 +88,7 @@ class RunModel:
         doubts: sentences on why its score may mean little.
         own_agents: sentences on the own agents that have labelled its examples or scored it.
         fitted: the result of a fit, if this is its last model.
+        has_prepared_rows: whether its data were a prepared dataset, in which the schema has filled the gaps.
         uses_all_rows: whether it was also fitted to the rows that sites hold out.
     """
 
@@ -115,6 +116,7 @@ class RunModel:
     doubts: tuple[str, ...] = ()
     own_agents: tuple[str, ...] = ()
     fitted: FitResult | None = None
+    has_prepared_rows: bool = False
     uses_all_rows: bool = False
 
     @property
@@ -207,6 +209,7 @@ async def fetched_model(
             doubts=await find_doubts(bus, started, number),
             own_agents=await _describe_own_agents(bus, started.run, number),
             fitted=fitted,
+            has_prepared_rows=not started.config.population.keeps_examples,
             uses_all_rows=started.config.uses_all_rows,
         )
 

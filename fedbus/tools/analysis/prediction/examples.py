@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator
+from collections.abc import Generator, Iterable, Sequence
 from typing import NamedTuple
 
 import numpy as np
@@ -21,7 +21,10 @@ class PredictionError(FedbusError):
 
 
 class Example(NamedTuple):
-    """A file or a row. It has the model's ``inputs`` for one example, or else the ``problem`` that prevents them."""
+    """A file or a row. It has the model's ``inputs`` for one example, or else the ``problem`` that prevents them.
+
+    With both, the problem explains why the model may have no answer.
+    """
 
     name: str
     inputs: NDArray[np.float32] | None = None
@@ -34,3 +37,16 @@ class NewExamples(NamedTuple):
     unit: str
     total: int
     examples: Generator[Example, None, None]
+
+
+def table_rows(numbers: Sequence[int], examples: Iterable[Example]) -> NewExamples:
+    """Return the examples of the rows with these numbers, and between them the empty rows that readers leave out."""
+    all_numbers = range(numbers[0], numbers[-1] + 1) if numbers else range(0)
+    filled = set(numbers)
+    remaining = iter(examples)
+
+    def rows() -> Generator[Example, None, None]:
+        for number in all_numbers:
+            yield next(remaining) if number in filled else Example(str(number), problem="it is empty")
+
+    return NewExamples("row", len(all_numbers), rows())

@@ -8,6 +8,7 @@ from fedbus.artifacts.exported.model_info import MODEL_INFO
 from fedbus.data.dataset import SCHEMA_NAME
 from fedbus.tools.analysis.model_export import INFERENCE
 from fedbus.tools.analysis.prediction.examples import PredictionError
+from fedbus.tools.run_control.run_lookup import RECORDING
 
 EXPORT_AGAIN = "keep the files of an export together, or export the model again with fedbus model export"
 
@@ -24,11 +25,11 @@ def exported_graph(model: Path) -> Path | None:
         return model
     # The folders of early demos do not say how to prepare inputs, but their recordings do.
     is_described = (model / MODEL_INFO).is_file() or (model / SCHEMA_NAME).is_file()
-    if not is_described:
-        return None
-    if not (model / INFERENCE).is_file():
+    if is_described and (model / INFERENCE).is_file():
+        return model / INFERENCE
+    if is_described and not (model / RECORDING).is_file():
         raise PredictionError(f"{model} has no {INFERENCE}", hint="export the model with --format onnx or int8")
-    return model / INFERENCE
+    return None
 
 
 def beside(graph: Path, name: str) -> Path:

@@ -20,7 +20,8 @@ from fedbus.tools.analysis.prediction.files import files_of
 
 HEADER_START = r"(file|row|line),(class,probability|estimate|log_hazard)\r?\n"
 """Regular expression by which a file of predictions is recognised."""
-_NO_OUTPUT = "the model has no answer: a value is missing or extreme, or a category is unknown"
+_ARCHIVES = (".zip", ".tar", ".tgz", ".gz", ".7z", ".rar")
+_NO_OUTPUT = "the model has no answer, because a category is missing or unknown, or a number is extreme"
 
 
 class Prediction(NamedTuple):
@@ -39,6 +40,8 @@ def read_new(source: Path, graph: Path, session: ExportedSession, note: Note, *,
     """
     if not source.exists():
         raise PredictionError(f"there is no file or folder {source}", hint="check the path")
+    if source.suffix.lower() in _ARCHIVES and isinstance(session.facts, ImageSpec):
+        raise PredictionError(f"{source} is an archive", hint="unpack it, and name its folder")
     # Each reader is imported here, because it needs packages that the others do not.
     match session.facts:
         case ImageSpec() as model:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator
 from pathlib import Path
 
 import numpy as np
@@ -14,16 +13,16 @@ from fedbus.data.dataset import SCHEMA_NAME
 from fedbus.data.errors import PreparationError, TableError
 from fedbus.data.formats.table_files import read_table
 from fedbus.data.tables.content import Contents
-from fedbus.data.tables.encode import encode, positions_of
+from fedbus.data.tables.encode import encode, fillings_of
 from fedbus.data.tables.notation import Notation, find_notation
 from fedbus.data.tables.recoding import without_codes
-from fedbus.data.tables.schema import CategoryColumn, SchemaFile, TableSchema
+from fedbus.data.tables.schema import SchemaFile, TableSchema
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note
-from fedbus.tools.analysis.prediction.examples import Example, NewExamples, PredictionError
+from fedbus.tools.analysis.prediction.examples import Example, NewExamples, PredictionError, table_rows
 from fedbus.tools.analysis.prediction.model_files import EXPORT_AGAIN, beside
 
-_LIKE_TRAINING = "give the table the columns of the training data, with the same notation, and save it as UTF-8"
+_LIKE_TRAINING = "correct the table, so that it has the columns of the training data, and cells like theirs"
 
 
 def new_rows(source: Path, graph: Path, note: Note, *, keeps_gaps: bool) -> NewExamples:
@@ -37,18 +36,20 @@ def new_rows(source: Path, graph: Path, note: Note, *, keeps_gaps: bool) -> NewE
     except (PreparationError, TableError) as error:
         # The readers advise options of `fedbus data prepare`.
         if "--" in error.hint:
-            error.hint = _LIKE_TRAINING
+            error.hint = "save the table as UTF-8" if "--encoding" in error.hint else _LIKE_TRAINING
         raise
-    gaps = {} if keeps_gaps else _fill_gaps(values, schema)
+    if not keeps_gaps:
+        values = np.where(np.isnan(values), fillings_of(schema), values)
+    names = schema.value_names
 
-    def examples() -> Generator[Example, None, None]:
-        for index, number in enumerate(table.row_numbers):
-            if index in gaps:
-                yield Example(str(number), problem=f"no value in the column {gaps[index]}")
-            else:
-                yield Example(str(number), values[index])
+    def example_of(number: int, row: NDArray[np.float32]) -> Example:
+        is_gap = np.isnan(row)
+        if not is_gap.any():
+            return Example(str(number), row)
+        return Example(str(number), row if keeps_gaps else None, f"no value in the column {names[is_gap.argmax()]}")
 
-    return NewExamples("row", len(table), examples())
+    numbers = table.row_numbers.tolist()
+    return table_rows(numbers, map(example_of, numbers, values))
 
 
 def _schema_in(path: Path) -> TableSchema:
@@ -68,17 +69,3 @@ def _values_of(table: Table, schema: TableSchema, note: Note) -> NDArray[np.floa
     for sentence in (*table.notes, *notes):
         note(sentence)
     return values
-
-
-def _fill_gaps(values: NDArray[np.float32], schema: TableSchema) -> dict[int, str]:
-    """Fill the gaps for which the schema has a number. Return a column with another gap, by the row's index."""
-    unfilled: dict[int, str] = {}
-    for column, span in positions_of(schema.columns):
-        if isinstance(column, CategoryColumn):
-            continue
-        is_gap = np.isnan(values[:, span])
-        if column.gap is None:
-            unfilled = dict.fromkeys(np.flatnonzero(is_gap.any(axis=1)).tolist(), column.name) | unfilled
-        else:
-            values[:, span][is_gap] = column.gap
-    return unfilled

@@ -16,7 +16,7 @@ from fedbus.data.preparing.text_columns import column_of_texts
 from fedbus.data.preparing.text_folders import read_text_file
 from fedbus.data.tokens import TOKENIZER_NAME, Tokenizer, open_tokenizer
 from fedbus.data.wording import Note
-from fedbus.tools.analysis.prediction.examples import Example, NewExamples, PredictionError
+from fedbus.tools.analysis.prediction.examples import Example, NewExamples, PredictionError, table_rows
 
 MAX_FILE_BYTES = 64 << 20
 """Largest file with one text. A model reads only its first few hundred words."""
@@ -36,8 +36,11 @@ def new_texts(
     tokenizer = _tokenizer(graph, model)
     if source.is_dir():
         return NewExamples("file", len(files), _tokenised(map(_text_in, files), tokenizer, model))
-    unit, texts = ("row", _rows_of(source, note)) if _is_table(source) else ("line", _lines_of(source))
-    return NewExamples(unit, len(texts), _tokenised(texts, tokenizer, model))
+    if _is_table(source):
+        rows = _rows_of(source, note)
+        return table_rows([int(row.name) for row in rows], _tokenised(rows, tokenizer, model))
+    lines = _lines_of(source)
+    return NewExamples("line", len(lines), _tokenised(lines, tokenizer, model))
 
 
 def _is_table(path: Path) -> bool:

@@ -39,7 +39,7 @@ from fedbus.tools.analysis.model_export import (
 from fedbus.tools.analysis.report import check_report_outputs
 from fedbus.tools.analysis.saved_report import save_report
 from fedbus.tools.cli.demo.demo_folder import LOG_FOLDER, STATE_FOLDER, demo_folder, remove_earlier_logs
-from fedbus.tools.cli.demo.demo_outputs import export_round, record_demo, written_models
+from fedbus.tools.cli.demo.demo_outputs import export_round, keep_for_export, record_demo, written_models
 from fedbus.tools.cli.demo.demo_summary import closing_lines
 from fedbus.tools.cli.demo.expected_time import expected_time
 from fedbus.tools.cli.server.clients_option import given_clients
@@ -249,6 +249,7 @@ async def _demo(
                 async with background(started_clients.report_failures(print_notice)):
                     finished = await follow_to_the_end(bus, display, started_clients.none_joined, logs)
             await record_demo(bus, display.view, out / RECORDING)
+            await asyncio.to_thread(keep_for_export, sources, out / DATA_FOLDER)
             saved = await save_report(bus, run, out, clients=mix, photos=photos)
             # Each export of a pretrained model repeats its large frozen layers, so the main job writes only one. The
             # recording has the trained layers of every round.

@@ -68,7 +68,7 @@ def demo_folder(out: Path | None, settings: Settings) -> Iterator[DemoFolder]:
     """Yield the folder of a demo. Afterwards, delete what is only needed to continue it, unless it was interrupted.
 
     ``typer.Exit`` and ``KeyboardInterrupt`` from the block count as an interruption. After any other error, the data
-    that a new demo has prepared are deleted too.
+    that it has prepared are deleted too, unless their folder existed before.
 
     Args:
         out: the folder that the operator has chosen.
@@ -83,12 +83,14 @@ def demo_folder(out: Path | None, settings: Settings) -> Iterator[DemoFolder]:
     state.mkdir(parents=True, exist_ok=True)
     record = _Demo(run=demo.run, options=options, process=os.getpid())
     write_atomically(state / _COMMAND, record.model_dump_json().encode())
+    # With ``--out .``, a folder of this name may have the operator's own data.
+    had_data = (demo.out / DATA_FOLDER).exists()
     try:
         yield demo
     except (typer.Exit, KeyboardInterrupt):
         raise
     except BaseException:
-        if not demo.continues:
+        if not had_data:
             shutil.rmtree(demo.out / DATA_FOLDER, ignore_errors=True)
         _remove_state(demo.out)
         raise

@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import shutil
 from pathlib import Path
 
 from fedbus.agents.core.learning.encodings import encoded_size
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.views.run import RunView
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA
 from fedbus.bus.client import Bus
+from fedbus.bus.process.files import link_or_copy
+from fedbus.data.dataset import MANIFEST_NAME
 from fedbus.data.wording import size_text
 from fedbus.tools.analysis.model_export import INFERENCE, write_model
 from fedbus.tools.analysis.run_model import ExportFormat, fetched_model
@@ -16,6 +20,7 @@ from fedbus.tools.analysis.summary_recording import record_run
 from fedbus.tools.cli.shared.console import console
 from fedbus.tools.cli.shared.progress_bar import busy_with
 from fedbus.tools.run_control.pretrained_artifacts import all_pretrained
+from fedbus.tools.run_control.run_sources import RunSources
 
 MOST_RECORDED_BYTES = 256 << 20
 """Largest size of all updates that a demo records."""
@@ -44,6 +49,23 @@ async def export_round(bus: Bus, started: RunStarted, number: int, out: Path, fo
     with busy_with(f"writing {folder / INFERENCE}"):
         async with fetched_model(bus, started, number, artifacts=all_pretrained()) as model:
             return await asyncio.to_thread(write_model, model, out / folder, (ExportFormat.ONNX,))
+
+
+def keep_for_export(sources: RunSources, data_folder: Path) -> None:
+    """Link the artifacts and held-out examples that the demo was given into its folder, for `fedbus model export`.
+
+    Its recording lacks them. Those that fedbus bundles, caches or has prepared there need no link.
+    """
+    known = {folder.resolve() for folder in (DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, *all_pretrained())}
+    for name, source in (("given-model", sources.artifacts), ("given-held-out", sources.evaluated_on)):
+        target = data_folder / name
+        if source.resolve().is_relative_to(data_folder.resolve()):
+            continue
+        shutil.rmtree(target, ignore_errors=True)
+        if source.resolve() not in known and (source / MANIFEST_NAME).is_file():
+            target.mkdir(parents=True)
+            for file in filter(Path.is_file, source.iterdir()):
+                link_or_copy(file, target / file.name)
 
 
 async def record_demo(bus: Bus, view: RunView, path: Path) -> None:

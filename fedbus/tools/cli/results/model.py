@@ -10,7 +10,9 @@ import typer
 
 from fedbus.agents.core.views.best import name_of
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA
+from fedbus.bus.recording.files import is_recording_name
 from fedbus.data.wording import markdown_text
+from fedbus.tools.analysis.earlier_export import without_other_model
 from fedbus.tools.analysis.file_score import find_held_out, score_file
 from fedbus.tools.analysis.model_description import describe_best, describe_eight_bits
 from fedbus.tools.analysis.model_export import INFERENCE, check_folder, possible_formats, write_model
@@ -64,6 +66,8 @@ async def export(
         )
     if {ExportFormat.ONNX, ExportFormat.INT8} <= set(forms or ()):
         raise typer.BadParameter(f"write the formats onnx and int8 to separate folders: both are called {INFERENCE}")
+    if (Path(run) / INFERENCE).is_file() and not any(map(is_recording_name, Path(run).iterdir())):
+        raise typer.BadParameter(f"{run} is an export already; name its run, or the run's folder", param_hint="RUN")
     choice = round_choice(number)
     check_folder(out)
     existing_files = set(out.rglob("*"))
@@ -86,7 +90,8 @@ async def export(
                 errors.print(note_on_omitted, soft_wrap=True)
         held_out = await find_held_out(source.bus, source.started, datasets) if eight_bits else None
         measured: dict[Path, str] = {}
-        with progress_bar("scoring the 8-bit file" if held_out else "exporting") as progress:
+        step = "scoring the 8-bit file" if held_out else "exporting"
+        with without_other_model(out, model.sha256), progress_bar(step) as progress:
 
             def measure(file: Path) -> str:
                 score = score_file(file, held_out, model.scaling, progress) if held_out else None
@@ -97,6 +102,8 @@ async def export(
     for path in paths:
         line = f"{path}{' (replaced)' if path in existing_files else ''}"
         console.print(f"{line}: {measured[path]}" if path in measured else line, soft_wrap=True)
+    for path in sorted(path for path in existing_files if not path.exists()):
+        console.print(f"{path} (removed, because it does not fit the new files)", soft_wrap=True)
     if measured and held_out is None:
         print_notice(_NOT_RECORDED if source.started.config.has_held_out else _NOT_ON_SERVER)
 

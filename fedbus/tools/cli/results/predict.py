@@ -22,7 +22,8 @@ from fedbus.bus.process.outputs import check_output
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.recording.files import is_recording_name
 from fedbus.data.csv_text import csv_text
-from fedbus.data.wording import first_of, number_of
+from fedbus.data.formats.table_files import TABLE_ENDINGS
+from fedbus.data.wording import first_of, number_of, quoted
 from fedbus.tools.analysis.model_export import INFERENCE, write_model
 from fedbus.tools.analysis.prediction import predictions
 from fedbus.tools.analysis.prediction.examples import NewExamples, PredictionError
@@ -63,10 +64,7 @@ def predict(
     The inputs are read as in the training. Files that cannot be read are named and left out. A row without a
     prediction gets empty cells.
     """
-    if out is not None:
-        if out.is_dir():
-            raise typer.BadParameter(f"{out} is a folder; name a file, such as {out / 'predictions.csv'}")
-        check_output(out, predictions.HEADER_START)
+    out = _checked(out)
     with ExitStack() as stack:
         graph = exported_graph(Path(model)) or _graph_of_run(model, stack.enter_context(temporary_folder("model")))
         session = ExportedSession(graph, threads=available_cores())
@@ -80,6 +78,18 @@ def predict(
                     hint=f"name inputs like those of its training, which was for {session.kind}",
                 )
     errors.print(f"{out or source}: {_summary(new, answers)}", soft_wrap=True)
+
+
+def _checked(out: Path | None) -> Path | None:
+    """Return the file that may be written, or None for standard output."""
+    if out is None or out == Path("-"):
+        return None
+    if out.is_dir():
+        raise typer.BadParameter(f"{out} is a folder; name a file, such as {out / 'predictions.csv'}")
+    if out.suffix.lower() in set(TABLE_ENDINGS) - {".csv"}:
+        raise typer.BadParameter(f"the predictions are written as CSV; name a file such as {out.with_suffix('.csv')}")
+    check_output(out, predictions.HEADER_START)
+    return out
 
 
 def _graph_of_run(run: str, folder: Path) -> Path:
@@ -153,5 +163,5 @@ def _summary(new: NewExamples, answers: Counter[str]) -> str:
     text = number_of(answers.total(), "predictions")
     if lacking := new.total - answers.total():
         text += f", and {number_of(lacking, f'{new.unit}s')} without one"
-    counts = [f"{name} {count:,}" for name, count in answers.most_common() if name]
+    counts = [f"{count:,} {quoted(name)}" for name, count in answers.most_common() if name]
     return f"{text}: {first_of(counts, _SHOWN_CLASSES)}" if counts else text

@@ -171,6 +171,21 @@ def test_rows_without_labels_get_the_score_of_the_run(fit: tuple, label: str, tm
     assert "--" not in refused.value.hint
 
 
+@pytest.mark.large
+@pytest.mark.parametrize("fit", ["linear", "additive"])
+def test_a_simulated_fit_fills_gaps_as_its_training_did_and_empty_rows_stay(fit: str, tmp_path: Path) -> None:
+    flats = write_flats(tmp_path / "old.csv", 0)
+    flats.assign(area=flats.area.mask(flats.index % 7 == 0)).to_csv(tmp_path / "old.csv", index=False)
+    columns = ["--label", "rent", "--column", "area", "--column", "town", "--gaps", "fill", "--held-out", 0.2]
+    typed("data", "prepare", tmp_path / "old.csv", *columns, "-o", tmp_path / "data")
+    typed("simulate", "--data", tmp_path / "data" / "users", *ONE_WORKER, "--model", fit, "-o", tmp_path / "run")
+    mean = json.loads((tmp_path / "run" / "schema.json").read_bytes())["columns"][0]["gap"]
+    (tmp_path / "rows.csv").write_text(f"area,town\n{mean},Ulm\n,\n\n,Ulm\n")
+    first, *empty, last = predicted(tmp_path / "run", tmp_path / "rows.csv")
+    assert float(last["estimate"]) == pytest.approx(float(first["estimate"]))
+    assert empty == [{"row": "3", "estimate": ""}, {"row": "4", "estimate": ""}]
+
+
 @pytest.mark.parametrize("takes_bytes", [False, True])
 def test_texts_in_a_table_on_lines_and_in_files_get_the_accuracy_of_the_run(
     takes_bytes: bool, built_once, tmp_path: Path

@@ -16,10 +16,15 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, NAMED_ARTIFAC
 from fedbus.agents.runtime.engines import open_engine
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.exported.session import ExportedSession
-from fedbus.artifacts.manifest import STEP, artifact_paths
+from fedbus.artifacts.manifest import STEP, artifact_paths, load_manifest
 from fedbus.artifacts.options import BuildOptions
+from fedbus.data.dataset import load_dataset
+from fedbus.tools.analysis.earlier_export import without_other_model
 from fedbus.tools.analysis.model_export import INFERENCE, write_model
 from fedbus.tools.analysis.run_model import ExportFormat
+from fedbus.tools.cli.demo.demo_folder import demo_folder
+from fedbus.tools.cli.demo.demo_outputs import keep_for_export
+from fedbus.tools.run_control.run_sources import RunSources
 from tests.support.exported_models import model_of, typed
 from tests.support.small_data import few_held_out
 from tests.support.small_encoders import PIXELS, small_encoder
@@ -126,3 +131,35 @@ def test_a_later_export_leaves_no_earlier_graph_for_pages(tmp_path: Path) -> Non
     config = json.loads((tmp_path / "config.json").read_bytes())
     assert config["transformers.js_config"] == {"dtype": "q8"}
     assert "hidden_size" in config
+
+
+def test_the_files_of_another_model_go_unless_the_export_fails(tmp_path: Path) -> None:
+    typed("simulate", "--users", 2, "--rounds", 1, "--workers", 1, "--held-out", few_held_out(), "-o", tmp_path / "run")
+    out = tmp_path / "out"
+
+    def files_after(*options: object) -> set[str]:
+        typed("model", "export", tmp_path / "run", "-o", out, *options)
+        return {path.name for path in out.rglob("*") if path.is_file()}
+
+    of_base = files_after("--round", 0)
+    (out / "index.html").write_text("mine")
+    with pytest.raises(KeyError), without_other_model(out, "another digest"):
+        raise KeyError
+    assert files_after("--round", 0, "--format", "raw") == {*of_base, "index.html"}
+    assert files_after("--format", "raw") == {"parameters.f32", "model_info.json", "README.md", "index.html"}
+
+
+@pytest.mark.parametrize("artifacts", ["convolutions"], indirect=True)
+def test_a_demo_keeps_what_it_was_given_but_not_what_fedbus_has(artifacts: Path, tmp_path: Path) -> None:
+    keep_for_export(RunSources(artifacts, held_out=few_held_out()), tmp_path / "data")
+    assert load_manifest(tmp_path / "data" / "given-model") == load_manifest(artifacts)
+    assert load_dataset(tmp_path / "data" / "given-held-out").manifest == load_dataset(few_held_out()).manifest
+    keep_for_export(RunSources(), tmp_path / "data")
+    assert list((tmp_path / "data").iterdir()) == []
+
+
+def test_a_failed_demo_leaves_a_data_folder_that_existed_before(tmp_path: Path) -> None:
+    (tmp_path / "data").mkdir()
+    with pytest.raises(KeyError), demo_folder(tmp_path, {}):
+        raise KeyError
+    assert (tmp_path / "data").exists()
