@@ -13,10 +13,10 @@ from fedbus.data.dataset import SCHEMA_NAME
 from fedbus.data.errors import PreparationError, TableError
 from fedbus.data.formats.table_files import read_table
 from fedbus.data.tables.content import Contents
-from fedbus.data.tables.encode import encode, fillings_of
+from fedbus.data.tables.encode import encode, fillings_of, positions_of
 from fedbus.data.tables.notation import Notation, find_notation
 from fedbus.data.tables.recoding import without_codes
-from fedbus.data.tables.schema import SchemaFile, TableSchema
+from fedbus.data.tables.schema import CategoryColumn, SchemaFile, TableSchema
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note
 from fedbus.tools.analysis.prediction.examples import Example, NewExamples, PredictionError, table_rows
@@ -38,18 +38,21 @@ def new_rows(source: Path, graph: Path, note: Note, *, keeps_gaps: bool) -> NewE
         if "--" in error.hint:
             error.hint = "save the table as UTF-8" if "--encoding" in error.hint else _LIKE_TRAINING
         raise
+    is_usable = _is_usable(values, schema)
     if not keeps_gaps:
         values = np.where(np.isnan(values), fillings_of(schema), values)
     names = schema.value_names
 
-    def example_of(number: int, row: NDArray[np.float32]) -> Example:
+    def example_of(number: int, row: NDArray[np.float32], has_value: bool) -> Example:
+        if not has_value:
+            return Example(str(number), problem="it has no number and no known word")
         is_gap = np.isnan(row)
         if not is_gap.any():
             return Example(str(number), row)
         return Example(str(number), row if keeps_gaps else None, f"no value in the column {names[is_gap.argmax()]}")
 
     numbers = table.row_numbers.tolist()
-    return table_rows(numbers, map(example_of, numbers, values))
+    return table_rows(numbers, map(example_of, numbers, values, is_usable))
 
 
 def _schema_in(path: Path) -> TableSchema:
@@ -69,3 +72,16 @@ def _values_of(table: Table, schema: TableSchema, note: Note) -> NDArray[np.floa
     for sentence in (*table.notes, *notes):
         note(sentence)
     return values
+
+
+def _is_usable(values: NDArray[np.float32], schema: TableSchema) -> NDArray[np.bool]:
+    """Return for each row whether it says anything, unlike a row of units or a footnote, which filling would hide."""
+    if all(isinstance(column, CategoryColumn) for column in schema.columns):
+        return np.asarray(values.any(axis=1))
+    is_usable = np.zeros(len(values), bool)
+    for column, span in positions_of(schema.columns):
+        cells = values[:, span]
+        # The last position of a category stands for all unknown words.
+        is_known = cells[:, :-1] == 1 if isinstance(column, CategoryColumn) else ~np.isnan(cells)
+        is_usable |= is_known.any(axis=1)
+    return is_usable

@@ -180,10 +180,10 @@ def test_a_simulated_fit_fills_gaps_as_its_training_did_and_empty_rows_stay(fit:
     typed("data", "prepare", tmp_path / "old.csv", *columns, "-o", tmp_path / "data")
     typed("simulate", "--data", tmp_path / "data" / "users", *ONE_WORKER, "--model", fit, "-o", tmp_path / "run")
     mean = json.loads((tmp_path / "run" / "schema.json").read_bytes())["columns"][0]["gap"]
-    (tmp_path / "rows.csv").write_text(f"area,town\n{mean},Ulm\n,\n\n,Ulm\n")
+    (tmp_path / "rows.csv").write_text(f"area,town\n{mean},Ulm\n,\n\n,a footnote\n,Ulm\n")
     first, *empty, last = predicted(tmp_path / "run", tmp_path / "rows.csv")
     assert float(last["estimate"]) == pytest.approx(float(first["estimate"]))
-    assert empty == [{"row": "3", "estimate": ""}, {"row": "4", "estimate": ""}]
+    assert empty == [{"row": number, "estimate": ""} for number in "345"]
 
 
 @pytest.mark.parametrize("takes_bytes", [False, True])
