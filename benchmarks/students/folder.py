@@ -22,7 +22,7 @@ PHOTOS = 500
 TIMES_AS_MANY = 10
 _SIZE = (4032, 3024)
 _NOISE_LEVELS = 12
-"""A sensor's noise makes files large and slow to decode. With this much, they have about 3 MB, as those of phones."""
+"""A sensor's noise makes files large and slow to decode. With this much, they have 2.6 MB, like those of phones."""
 _PORTRAIT_EVERY = 3
 _TURN_RIGHT = 6
 """The EXIF orientation of a photo from an upright phone."""

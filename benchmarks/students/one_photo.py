@@ -25,8 +25,10 @@ def _with_onnxruntime(file: str) -> Callable[[], object]:
 
 def _with_torch(name: str) -> Callable[[], object]:
     import torch
-    from transformers import SiglipVisionModel
+    from transformers import SiglipVisionModel, logging
 
+    # It would list all weights of the text encoder as unused.
+    logging.set_verbosity_error()
     encoder = SiglipVisionModel.from_pretrained(name)
     torch.set_grad_enabled(False)
     return lambda: encoder(torch.from_numpy(_PIXELS))
