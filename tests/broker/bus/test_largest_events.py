@@ -98,6 +98,7 @@ FIELDS: dict[str, Any] = {
     "sums": fits.MAX_SUMS,
     "head": class_sums.HeadCounts(**HEAD),
     "while_labelling": True,
+    "new_head": True,
     "without": class_sums.Removal(
         rounds=(1_000_000,) * class_sums.MAX_REMOVED, visitors=(NAME,) * class_sums.MAX_REMOVED
     ),
