@@ -95,13 +95,14 @@ def _values_of(tensor: TensorProto, folder: Path) -> NDArray[Any]:
     return numpy_helper.to_array(deepcopy(tensor), str(folder))
 
 
-def _floats(constants: _Arrays) -> _Arrays:
+def floats_in(constants: _Arrays) -> _Arrays:
+    """Return the constants that are float32."""
     return {name: value for name, value in constants.items() if value.dtype == np.float32}
 
 
 def convert_to_float16(constants: _Arrays) -> list[Any]:
     """Convert constants with several axes to float16. Return nodes that convert them back under their old names."""
-    large = [name for name, value in _floats(constants).items() if value.ndim > 1]
+    large = [name for name, value in floats_in(constants).items() if value.ndim > 1]
     for name in large:
         # Values outside float16's range become infinite. The build's comparison with float32 then rejects the model.
         with np.errstate(over="ignore"):
@@ -111,7 +112,7 @@ def convert_to_float16(constants: _Arrays) -> list[Any]:
 
 def convert_to_int8(nodes: list[Any], constants: _Arrays) -> list[Any]:
     """Return the nodes with products by weight matrices in int8. Add the quantized weights to `constants`."""
-    matrices = {name: value for name, value in _floats(constants).items() if value.ndim == 2}
+    matrices = {name: value for name, value in floats_in(constants).items() if value.ndim == 2}
     # The transpose of a weight matrix is a weight matrix too. Its node is dropped below if nothing else reads it.
     all_transposes = [node for node in nodes if node.op_type == "Transpose"]
     transposes = [node for node in all_transposes if node.input[0] in matrices]

@@ -48,7 +48,9 @@ def folded(model: ModelProto, constants: Constants) -> Constants:
     known = dict(constants)
     kept = []
     for node in model.graph.node:
-        if node.op_type in _REARRANGING and all(name in known for name in node.input if name):
+        # An optional input that is left out has an empty name.
+        reads_only_constants = known.keys() >= set(node.input) - {""}
+        if node.op_type in _REARRANGING and reads_only_constants:
             known |= _results(node, known, opset_of(model))
         else:
             kept.append(node)

@@ -12,7 +12,7 @@ from onnx.helper import make_node
 
 from fedbus.artifacts.exported.constants import Constants
 from fedbus.artifacts.graphs import inputs_of, opset_of, replace_all
-from fedbus.artifacts.quantize import OPSET, convert_to_float16, convert_to_int8, quantize_first_axis
+from fedbus.artifacts.quantize import OPSET, convert_to_float16, convert_to_int8, floats_in, quantize_first_axis
 
 _MINOR_SHARE = 0.05
 """A part with at most this share of all weights keeps more bits. They cost little space, and save accuracy."""
@@ -58,8 +58,8 @@ def _kernels_and_tables(nodes: Sequence[NodeProto], constants: Constants) -> lis
     """Return the names of the weights of convolutions and embeddings."""
     kernels = [node.input[1] for node in nodes if node.op_type == "Conv"]
     tables = [node.input[0] for node in nodes if node.op_type == "Gather"]
-    names = [name for name in dict.fromkeys([*kernels, *tables]) if name in constants]
-    return [name for name in names if constants[name].dtype == np.float32 and constants[name].ndim > 1]
+    weights = {name for name, values in floats_in(constants).items() if values.ndim > 1}
+    return [name for name in dict.fromkeys([*kernels, *tables]) if name in weights]
 
 
 def _store_as_bytes(name: str, constants: Constants) -> list[Any]:
@@ -71,6 +71,7 @@ def _store_as_bytes(name: str, constants: Constants) -> list[Any]:
 
 def _unfit_for_float16(constants: Constants) -> list[str]:
     """Return the names of the scales, which can be too small for float16, and of constants that are too large."""
-    floats = {name: values for name, values in constants.items() if values.dtype == np.float32}
     largest = np.finfo(np.float16).max
-    return [name for name, values in floats.items() if name.endswith(".byte_scales") or (abs(values) > largest).any()]
+    too_large = [name for name, values in floats_in(constants).items() if (abs(values) > largest).any()]
+    scales = [name for name in constants if name.endswith(".byte_scales")]
+    return list(dict.fromkeys([*scales, *too_large]))

@@ -17,7 +17,7 @@ from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 
 _BATCH_VALUES = 1 << 17
 _BATCH_EXAMPLES = 64
-"""Most input values and examples in a forward pass, to limit its memory. A larger example gets a pass of its own."""
+"""Limits on the size of a batch, which bound its memory. A batch always has at least one example."""
 
 
 class ExportedSession:

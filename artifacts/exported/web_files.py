@@ -57,7 +57,7 @@ def write_web_settings(folder: Path, manifest: ArtifactManifest, *, eight_bits: 
     if (folder / WEIGHTS).exists() and (folder / CONFIG).exists():
         config = json.loads((folder / CONFIG).read_bytes())
     else:
-        # The library only runs the graph. The type tells it no more than the names of the graph's inputs.
+        # transformers.js uses the type only to name the graph's inputs, so it need not be the true architecture.
         model_type = "bert" if isinstance(spec, TextClassifierSpec) else "vit"
         config = {"model_type": model_type, **class_settings(spec.classes)}
     config["transformers.js_config"] = {"dtype": _weight_type(eight_bits=eight_bits)}

@@ -2,7 +2,7 @@
  * Remembers in a tab which engines were at work when its page crashed, so that the reloaded page does not start them.
  *
  * A killed page gets no event. So a page notes its busy engines in the tab's session storage, and removes the note when
- * it leaves. A note that another page finds there tells of a crash. Two cases are none:
+ * it leaves. If a later page finds the note, the earlier one crashed, with two exceptions:
  * - Phones discard hidden pages at any time, so a hidden page has no note.
  * - A duplicated tab begins with a copy of the storage, so the finder first asks whether the note's writer is alive.
  *
@@ -51,7 +51,7 @@ function listen(answer: (message: Message) => Message | undefined): BroadcastCha
   return channel;
 }
 
-/** Note the engine that a worker computes with. Null says that it rests, or has ended. */
+/** Note the engine that a worker computes with. Null means that it is idle or has ended. */
 export function noteEngine(worker: object, engine: string | null): void {
   if (engine === null) busy.delete(worker);
   else busy.set(worker, engine);
