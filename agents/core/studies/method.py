@@ -10,6 +10,7 @@ from fedbus.data.wording import number_of, one_line
 
 
 def method_sentences(study: StudyModel, run: Circumstances) -> Iterator[str]:
+    """Yield the sentences on the run itself: its sites, its protections and its criteria."""
     sites = number_of(len(study.plan.sites), "sites")
     rounds = number_of(study.progress.rounds, "rounds")
     if run.is_rehearsal:
