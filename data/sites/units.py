@@ -40,17 +40,21 @@ class _Scale(NamedTuple):
     deviation: float
 
 
-def in_usual_unit(name: str, columns: BySite, conflict: Note, *, advice: str = "") -> BySite:
+def in_usual_unit(name: str, columns: BySite, conflict: Note) -> BySite:
+    """Return ``without_other_units``, and also report a site whose column has one value that is unusual elsewhere."""
+    report_constants(name, columns, conflict)
+    return without_other_units(name, columns, conflict)
+
+
+def without_other_units(name: str, columns: BySite, conflict: Note, *, advice: str = "") -> BySite:
     """Return the summaries of a column from the sites that use its usual unit. Other units would spoil the scaling.
 
-    Report the other sites as a conflict. Also report a site whose column has one value that is unusual elsewhere.
-    `advice` replaces what the report says about the schema.
+    Report the other sites as a conflict. `advice` replaces what the report says about the schema.
 
     Evidence: a site's mean is far from the usual one, and its deviation differs by about the same factor.
     Limits: it misses small factors, such as miles for kilometres, and columns around 0. Very different patients can
     cause a false report.
     """
-    _report_constants(name, columns, conflict)
     scales = _scales_by_site(columns)
     if not scales:
         return columns
@@ -80,7 +84,7 @@ def in_usual_unit(name: str, columns: BySite, conflict: Note, *, advice: str = "
     return {site: column for site, column in columns.items() if site not in odd}
 
 
-def _report_constants(name: str, columns: BySite, conflict: Note) -> None:
+def report_constants(name: str, columns: BySite, conflict: Note) -> None:
     """Report sites that have one value where others have many, such as a cholesterol of 0 for "not measured"."""
     all_sums = [column.sums[0] for column in columns.values() if _has_single_numbers(column)]
     varying = [sums for sums in all_sums if moments([sums])[1]]

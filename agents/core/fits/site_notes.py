@@ -6,7 +6,7 @@ All sites get the result, so a note on data counts the sites instead of naming t
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from fedbus.agents.core.schemas.fits import ON_RULES, WARNING, FitAnswer, FitResult, Remark, RemarkKind
 from fedbus.data.wording import number_of, quoted, some_of
@@ -25,6 +25,11 @@ def with_site_notes(result: FitResult, answers: Mapping[str, FitAnswer | None]) 
     notes = [*_with_upgrade(result.notes, outdated), *_on_remarks(remarks)]
     notes.sort(key=lambda note: not note.startswith(WARNING))
     return result.model_copy(update={"notes": tuple(notes)})
+
+
+def with_warnings(result: FitResult, warnings: Iterable[str]) -> FitResult:
+    """Return the result with the warnings of the run's start before its notes."""
+    return result.model_copy(update={"notes": (*(WARNING + warning for warning in warnings), *result.notes)})
 
 
 def _with_upgrade(notes: tuple[str, ...], outdated: list[str]) -> list[str]:

@@ -41,6 +41,7 @@ from fedbus.agents.core.schemas.events import (
     UserJoined,
 )
 from fedbus.agents.core.schemas.fits import FitAnswer, FitProgress
+from fedbus.agents.core.schemas.run_dataset import lines_of
 from fedbus.agents.core.strategies.registry import AnyStrategy, create_strategy
 from fedbus.agents.core.strategies.strategy import (
     StrategyBrokenError,
@@ -75,6 +76,7 @@ class RoundAggregation:
     def __init__(self, started: RunStarted, number: int) -> None:
         self.state = round_state(started, number, rejects_outliers=rejects_outliers(started.config))
         self.state.is_simulated = started.simulated is not None
+        self.state.start_warnings = lines_of(started.findings) if started.config.sites else ()
         self._started = started
         self.config = started.config
         self._sum: RoundSum | None = None

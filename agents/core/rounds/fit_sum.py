@@ -38,13 +38,14 @@ class FitSum(IntegerSum):
     def _solve_study(self, total: Floats, parent: bytes, absent: Sequence[str]) -> Solved:
         from fedbus.agents.core.studies.fit import StudyFit
 
-        fit = StudyFit(self._config, self._state.fit_answers, is_rehearsal=self._state.is_simulated)
+        state = self._state
+        fit = StudyFit(self._config, state.fit_answers, is_rehearsal=state.is_simulated, warnings=state.start_warnings)
         return fit.solve(total, parent, absent)
 
     def _solve_table(self, total: Floats, parent: bytes, absent: Sequence[str]) -> Solved:
         # Imported here, because every agent imports this module, and only the aggregator of a fit solves.
         from fedbus.agents.core.fits.run_fit import fit_of
-        from fedbus.agents.core.fits.site_notes import with_site_notes
+        from fedbus.agents.core.fits.site_notes import with_site_notes, with_warnings
 
         if np.abs(total).max() > LARGEST_TOTAL:
             raise FitFailedError(_NOT_FROM_ROWS)
@@ -54,6 +55,8 @@ class FitSum(IntegerSum):
         if solved.result and not self._config.row_epsilon:
             answers = {site: self._state.fit_answers.get(site) for site in self._config.sites if site not in absent}
             solved = solved._replace(result=with_site_notes(solved.result, answers))
+        if solved.result:
+            solved = solved._replace(result=with_warnings(solved.result, self._state.start_warnings))
         return solved
 
 

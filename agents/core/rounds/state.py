@@ -99,6 +99,7 @@ class RoundState:
         client_error: the latest error with which a client has returned a task. The caller sets this too.
         quorum_at: when the quorum was reached.
         fit_answers: the ``FitAnswer`` in each site's join. All rounds of a run share the dictionary.
+        start_warnings: those of the start of a run at sites, which its result repeats.
         is_simulated: whether the run is a simulation, which the result of a study has to say.
         last_sequence, last_time: stream sequence and time of the last event while the round was open.
     """
@@ -132,6 +133,7 @@ class RoundState:
     while_labelling: bool = False
     dropped: set[str] = field(default_factory=set)
     fit_answers: dict[str, FitAnswer | None] = field(default_factory=dict)
+    start_warnings: tuple[str, ...] = ()
     is_simulated: bool = False
 
     @property

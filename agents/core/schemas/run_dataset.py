@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterable
 from typing import Annotated, Self
 
 from pydantic import Field, field_validator, model_validator
@@ -23,6 +24,11 @@ Findings = Annotated[tuple[Annotated[str, Field(max_length=MAX_FINDING_LENGTH)],
 """Warnings from the checks of the data, such as an input that gives the label away."""
 CENTRAL = "central"
 """Name of the baseline that trains on the examples of all users in one place. Its ``partition`` has this value."""
+
+
+def lines_of(findings: Iterable[str]) -> tuple[str, ...]:
+    """Return the warnings in some findings. At sites, a finding can have several, one in a line."""
+    return tuple(line for finding in findings for line in finding.split("\n"))
 
 
 class DataAtSitesError(FedbusError):

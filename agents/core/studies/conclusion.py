@@ -38,7 +38,7 @@ def conclusion_of(study: StudyModel, run: Circumstances) -> StudyResult:
         rounds=study.progress.rounds,
         minimum=run.minimum,
         method=tuple(method_sentences(study, run)),
-        warnings=tuple(_warnings(names, run)),
+        warnings=(*run.warnings, *_warnings(names, run)),
     )
 
 

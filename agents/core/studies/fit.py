@@ -29,15 +29,20 @@ from fedbus.data.wording import listed
 
 
 class StudyFit(Fit[StudyContributor]):
-    """The fit of a plan. The sites' ``answers`` and ``is_rehearsal`` affect only the result, and no model."""
+    """The fit of a plan. The arguments after ``config`` affect only the result, and no model."""
 
     def __init__(
-        self, config: RunConfig, answers: Mapping[str, FitAnswer | None] | None = None, *, is_rehearsal: bool = False
+        self,
+        config: RunConfig,
+        answers: Mapping[str, FitAnswer | None] | None = None,
+        *,
+        is_rehearsal: bool = False,
+        warnings: tuple[str, ...] = (),
     ) -> None:
         self._minimum = config.share_min_count
         in_order = sorted(answers.items()) if answers else []
         by_site = {site: answer for site, answer in in_order if answer}
-        self._circumstances = Circumstances(config, by_site, is_rehearsal)
+        self._circumstances = Circumstances(config, by_site, is_rehearsal, warnings)
 
     def layout_of(self, model: StudyModel) -> Layout:
         """Return the layout of the updates that a model asks for."""

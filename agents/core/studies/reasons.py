@@ -44,11 +44,12 @@ _ADVICE = {**PLAN_ADVICE, "may_be_unlisted": "list all its categories under [var
 
 
 class Circumstances(NamedTuple):
-    """What a study's result needs besides its model. ``answers`` come from the sites' joins."""
+    """What a study's result needs besides its model. ``answers`` come from the joins, ``warnings`` from the start."""
 
     config: RunConfig
     answers: Mapping[str, FitAnswer]
     is_rehearsal: bool
+    warnings: tuple[str, ...] = ()
 
     @property
     def minimum(self) -> int:

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
 from fedbus.agents.core.schemas.measures import ACCURACY, R2
+from fedbus.agents.core.schemas.run_dataset import lines_of
 from fedbus.agents.core.views.comparison import compare_model
 from fedbus.agents.core.views.contents import contents_of, is_for_estimates
 from fedbus.agents.core.views.label_doubts import ClassCount, label_doubts
@@ -44,10 +45,16 @@ def run_doubts(view: RunView, details: EvaluationDetails | None) -> tuple[str, .
     if earlier := earlier_result(view):
         judged = earlier
         details = view.result_details
-    of_fit = view.fit_result.warnings if view.fit_result else []
     of_model = model_doubts(view.started, judged, details)
     of_model += doubts_of_labels(view.started, judged, details, view.labels.by_class if view.labels else {})
-    return *of_fit, *of_model, *doubts_of_users(view.real_users.values())
+    # A result repeats the findings of its run's start.
+    return tuple(dict.fromkeys((*result_warnings(view), *of_model, *doubts_of_users(view.real_users.values()))))
+
+
+def result_warnings(view: RunView) -> tuple[str, ...]:
+    """Return the warnings in the result of a fit or a study, and none for any other run."""
+    result = view.study_result or view.fit_result
+    return tuple(result.warnings) if result else ()
 
 
 def doubts_of_labels(
@@ -73,18 +80,19 @@ def model_doubts(
     started: RunStarted, evaluation: ModelEvaluated | None, details: EvaluationDetails | None
 ) -> tuple[str, ...]:
     """Return a sentence if a trained model is no better than a guess, and then the findings of its data."""
+    findings = lines_of(started.findings)
     # Estimates are right even if their inputs predict nothing, as in a trial of a useless drug.
     if evaluation is None or evaluation.round == 0 or is_for_estimates(started):
-        return started.findings
+        return findings
     has_coefficients = contents_of(started).coefficients
     if has_coefficients and (evaluation.updated.auc or 0) > GUESSED_AUC:
         # A fitted regression is meant to estimate probabilities. For a rare outcome they never exceed one half, so its
         # accuracy is that of a guess although the model is useful.
-        return started.findings
+        return findings
     guess = _unbeaten_guess(evaluation, details, contents_of(started).worded(ACCURACY).name)
     if not guess:
-        return started.findings
-    return f"the model of round {evaluation.round} {_ONLY_GUESSES} {guess}", *started.findings
+        return findings
+    return f"the model of round {evaluation.round} {_ONLY_GUESSES} {guess}", *findings
 
 
 def advice_on_rounds(view: RunView, doubts: tuple[str, ...]) -> str:

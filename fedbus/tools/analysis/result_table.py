@@ -41,8 +41,7 @@ def as_pandas(table: ResultTable) -> Any:
         dtype = "Int64" if kind is int and None in values else types.get(kind)
         series[name] = pandas.Series(list(values), dtype=dtype)
     frame = pandas.DataFrame(series)
-    if table.notes:
-        frame.attrs["notes"] = list(table.notes)
+    frame.attrs["notes"] = list(table.notes)
     return frame
 
 

@@ -14,6 +14,7 @@ from typing import Any, Literal, NamedTuple, get_args, get_type_hints
 
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
 from fedbus.agents.core.schemas.measures import ACCURACY, MEASURES, Measure, ModelFigures
+from fedbus.agents.core.views.doubts import result_warnings
 from fedbus.agents.core.views.round import TaskView
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError
@@ -281,6 +282,11 @@ def table_of(view: RunView, name: str, results: Callable[[], UserResults] | None
         TableUnknownError: there is no table of this name.
         NoUserResultsError: the results for each user cannot be computed.
     """
+    table = _named_table(view, name, results)
+    return table._replace(notes=table.notes or result_warnings(view))
+
+
+def _named_table(view: RunView, name: str, results: Callable[[], UserResults] | None) -> ResultTable:
     if view.has.study and name in get_args(StudyTableName):
         if view.study_result is None:
             raise TableUnknownError("the study has no result", hint=f"fedbus watch {view.run} shows why")

@@ -12,17 +12,15 @@ from typing import Literal
 
 from fedbus.agents.core.studies.expressions import ColumnValue
 from fedbus.agents.core.studies.plan import DeclaredColumn
-from fedbus.data.sites.codings import other_codings, report_reversed
+from fedbus.data.sites.codings import other_codings
 from fedbus.data.sites.column_types import guessed_type, with_common_type
-from fedbus.data.sites.merged_columns import report_spellings
 from fedbus.data.sites.noisy_merging import with_estimates
-from fedbus.data.sites.open_points import has_unnamed_values, shown_codes
+from fedbus.data.sites.open_points import has_unnamed_values
 from fedbus.data.sites.region_columns import names_regions
-from fedbus.data.sites.remarks import Remarks, sites_that
 from fedbus.data.sites.single_cells import word_key
 from fedbus.data.sites.sums import BySite, by_value, difference, numbers_among, sites_by_value
-from fedbus.data.sites.units import in_usual_unit
-from fedbus.data.wording import Note, listed, quoted
+from fedbus.data.wording import listed, quoted
+from fedbus.tools.plans.comparison import codings_in_words, may_be_labels, unlisted_in_words, withheld_in_words
 from fedbus.tools.plans.mistakes import MistakeError, nearest
 from fedbus.tools.plans.plan_file import Declaration
 from fedbus.tools.plans.values import Category, Value, are_yes_and_no, code_text, days_of, sorted_as_in_r, truth_of
@@ -40,11 +38,10 @@ _USUAL_PAIRS = [
 class PlanColumn:
     """A column as sites get it (``declared``) and as formulas use it (``value``). It can raise MistakeError."""
 
-    def __init__(self, name: str, declaration: Declaration, by_site: BySite, note: Note) -> None:
+    def __init__(self, name: str, declaration: Declaration, by_site: BySite) -> None:
         self.may_lack_levels = False
         self._name = name
         self._declaration = declaration
-        self._note = note
         self._by_site = with_common_type(with_estimates(by_site))
         self._shown = {site: column for site, column in self._by_site.items() if column.shows_values}
         self._missing = {word_key(code_text(code)) for code in declaration.missing}
@@ -55,8 +52,6 @@ class PlanColumn:
         categories: tuple[Category, ...] = ()
         if kind == "category":
             categories = self._categories(names)
-        else:
-            self._note_differences(kind)
         low, high = self._range(kind)
         self.declared = DeclaredColumn(
             name=name,
@@ -88,14 +83,9 @@ class PlanColumn:
         if any(len(column.sums) > 1 for column in self._by_site.values()):
             raise MistakeError(f"{self._name} has several numbers in each cell; let the sites export one in a column")
         withholding = [site for site, column in self._by_site.items() if column.type not in _TYPES]
-        if withholding:
-            message = (
-                f"{sites_that(withholding, 'takes', 'take')} {self._name} for an id or free text; to use it other "
-                f"than as a cluster, join there with --allow {quoted(self._name)}"
-            )
-            if len(withholding) == len(self._by_site) and not self._declared_type(self._declared_names()):
-                raise MistakeError(f"{message}. For a rehearsal, declare its type in [variables]")
-            self._note(message)
+        if withholding and len(withholding) == len(self._by_site) and not self._declared_type(self._declared_names()):
+            message = withheld_in_words(self._name, withholding)
+            raise MistakeError(f"{message}. For a rehearsal, declare its type in [variables]")
 
     def _declared_names(self) -> dict[str, str]:
         """Return the name of each declared category by its code."""
@@ -148,7 +138,7 @@ class PlanColumn:
         codings = other_codings(self._shown)
         if not codings or names_regions(self._name, self._shown):
             return ""
-        return f"{self._name} has different codes ({codings}); let the sites agree with --map"
+        return codings_in_words(self._name, codings)
 
     def _unit(self) -> str:
         units = {site: column.unit for site, column in self._by_site.items() if column.unit}
@@ -177,33 +167,20 @@ class PlanColumn:
         else:
             names = {word: word for word in sorted_as_in_r(self._words)}
             self.rely_on_shown_values()
-        # An analyst who merges codes has seen their spellings.
-        if len({*names.values()}) == len(names):
-            with_words = {site: column for site, column in self._shown.items() if column.frequent}
-            if self._declaration.categories and numbers_among(names):
-                # Words beside declared numbers are the labels of these codes.
-                with_words = {site: column for site, column in with_words.items() if column.type == "number"}
-            report_spellings(self._name, with_words, Remarks(self._note, self._note))
         return tuple(Category(index, code, name) for index, (code, name) in enumerate(names.items()))
 
     def _check_listed(self, names: Mapping[str, str]) -> None:
         known = {*map(word_key, [*names, *names.values()])}
         unlisted = [word for word in self._words if word_key(word) not in known]
-        if not unlisted:
+        if not unlisted or may_be_labels([*names], unlisted) or self._declaration.misfits == "missing":
+            # The comparison of the sites warns of such words.
             return
-        finding = f"the sites have {listed(map(quoted, unlisted))} in {self._name}, which its categories lack"
+        finding = unlisted_in_words(self._name, unlisted)
         shown_keys = {*map(word_key, self._words)}
         unseen = [code for code in names if word_key(code) not in shown_keys]
-        # The summary of a labelled file has words, while the plan can list their numbers, or the other way round.
-        may_be_labels = bool(numbers_among(names)) != bool(numbers_among(unlisted))
-        if may_be_labels:
-            self._note(f"{finding}; that is right only if their files link these codes and labels")
-        elif self._declaration.misfits == "missing":
-            self._note(f"{finding}, so these cells count as missing")
-        elif unseen:
+        if unseen:
             raise MistakeError(f"{finding}, and no summary has {quoted(unseen[0])}{nearest(unseen[0], unlisted)}")
-        else:
-            raise MistakeError(f"{finding}; list all codes under categories or missing")
+        raise MistakeError(f"{finding}; list all codes under categories or missing")
 
     def _no_and_yes(self, names: Mapping[str, str]) -> tuple[Category, ...]:
         if not names and self._declaration.type == "yes-no":
@@ -230,22 +207,3 @@ class PlanColumn:
         is_flag = bool(shown) and sums_agree and not has_third_value and self._declaration.type is None
         is_varied = has_many or len(numbers) > 2
         return Value("number", ColumnValue(name=self._name), numbers=numbers, is_flag=is_flag, is_varied=is_varied)
-
-    def _note_differences(self, kind: ColumnType) -> None:
-        name = self._name
-        with_misfits = [site for site, column in self._by_site.items() if column.misfits]
-        if with_misfits and self._declaration.misfits == "stop" and not self._missing:
-            self._note(
-                f'{name} has cells at {listed(with_misfits)} that do not fit the type "{kind}"; an analysis that meets '
-                'one is refused, unless you declare misfits = "missing"'
-            )
-        if kind == "date" or not self._shown or names_regions(name, self._shown):
-            return
-        report_reversed(name, self._shown, self._note)
-        if kind != "number" or self._missing:
-            return
-        in_usual_unit(name, self._shown, self._note, advice="if so, convert it there and start again")
-        if codings := self._other_codings():
-            self._note(codings)
-        if codes := ", ".join(shown_codes(self._by_site)):
-            self._note(f"{name} has {codes}, far from its other values; if that is a code, declare missing = [{codes}]")

@@ -6,8 +6,9 @@ import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
+from fedbus.agents.core.studies.doubts import ColumnDoubt, names_in_words
 from fedbus.agents.core.studies.limits import MAX_ANALYSES, MAX_CRITERIA
 from fedbus.agents.core.studies.plan import Entry, FlowEntry, PlanVariable, StudyPlan
 from fedbus.agents.core.studies.plan_checks import NAME_PART, PlanError, check_entry, check_plan, columns_used
@@ -15,6 +16,7 @@ from fedbus.data.encodings import decode
 from fedbus.data.sites.summary import Summary
 from fedbus.data.toml_text import parse_toml
 from fedbus.data.wording import Note, listed
+from fedbus.tools.plans.comparison import SiteComparison, details_of
 from fedbus.tools.plans.entries import EntryReader
 from fedbus.tools.plans.formulas import check_varies
 from fedbus.tools.plans.mistakes import MistakeError, Mistakes, Place, located, plan_error
@@ -41,12 +43,27 @@ _BLANKS_AROUND_KEY = re.compile(r"^[\w \t\xa0.=-]+", re.MULTILINE)
 _TOML_HINT = """put texts, and keys with signs or accents, into straight quotes, as in where = 'arm == "B"'"""
 
 
+class CheckedPlan(NamedTuple):
+    """A plan, the ``doubts`` about the sites' columns, and ``notes`` on the plan itself, which quote no summary."""
+
+    plan: StudyPlan
+    doubts: list[ColumnDoubt]
+    notes: list[str]
+
+
 def read_plan(
     path: Path, summaries: Mapping[str, Summary], sites: Sequence[str], *, is_masked: bool, note: Note
 ) -> StudyPlan:
-    """Return the plan for these sites, or raise PlanError.
+    """Return the plan of ``checked_plan``."""
+    return checked_plan(path, summaries, sites, is_masked=is_masked, note=note).plan
 
-    ``summaries`` can lack any site. ``note`` gets what they leave open, and the differences that they show.
+
+def checked_plan(
+    path: Path, summaries: Mapping[str, Summary], sites: Sequence[str], *, is_masked: bool, note: Note
+) -> CheckedPlan:
+    """Return the plan for these sites with all that is doubtful about it, or raise PlanError.
+
+    ``summaries`` can lack any site. ``note`` gets each doubt and note, with the sites' names and figures.
     """
     source, content = _read_file(path)
     summaries = {site: summaries[site] for site in sites if site in summaries}
@@ -60,14 +77,17 @@ def read_plan(
             plan = _plan_of(content, scope, path.parent)
     except MistakeError as error:
         raise plan_error(error, path, source) from None
-    if uncertain := scope.with_uncertain_levels():
-        note(
-            f"the summaries may hide rare categories of {listed(uncertain, len(uncertain))}; an analysis that meets "
-            "one is refused, so list the categories in [variables]"
+    used = {column.name for column in plan.columns}
+    if uncertain := [name for name in scope.with_uncertain_levels() if name in used]:
+        notes.append(
+            f"the summaries may hide rare categories of {names_in_words(uncertain)}; an analysis that meets one is "
+            "refused, so list the categories in [variables]"
         )
-    for sentence in dict.fromkeys(notes):
+    doubts = SiteComparison(summaries, sites).doubts(plan.columns, scope.category_names(), has_outlines=not is_masked)
+    checked = CheckedPlan(plan, doubts, [*dict.fromkeys(notes)])
+    for sentence in (*checked.notes, *details_of(doubts)):
         note(sentence)
-    return plan
+    return checked
 
 
 def _read_file(path: Path) -> tuple[str, dict[str, Any]]:

@@ -131,6 +131,10 @@ class Scope:
         """Return the columns whose levels come from summaries that hide some cells."""
         return [name for name, column in self._columns.items() if column.may_lack_levels]
 
+    def category_names(self) -> dict[str, list[str]]:
+        """Return the printed name of each category, by column."""
+        return {name: [each.name for each in column.value.categories] for name, column in self._columns.items()}
+
     def _usual(self, name: str) -> str:
         return self._usual_names.get(plain(name), plain(name))
 
@@ -151,7 +155,7 @@ class Scope:
 
     def _column(self, name: str, declaration: Declaration) -> Value:
         self._check_everywhere(name)
-        self._columns[name] = PlanColumn(name, declaration, self._by_name.get(name, {}), self.note)
+        self._columns[name] = PlanColumn(name, declaration, self._by_name.get(name, {}))
         return replace(self._columns[name].value, label=declaration.label or name)
 
     def _check_everywhere(self, name: str) -> None:

@@ -23,7 +23,7 @@ async def adapted_to_sites(bus: EventBus, run: PreparedRun) -> tuple[PreparedRun
     if run.config.is_study:
         from fedbus.tools.run_control.study_start import adapted_study
 
-        return await adapted_study(run, states, bus.objects), []
+        return await adapted_study(run, states, bus.objects)
     if not (run.config.fit or any(state.budget for state in states)):
         return run, []
     # Imported here, because other runs need no solver and no reader of summaries.

@@ -104,7 +104,8 @@ async def _put_site_sources(bus: EventBus, config: RunConfig, sources: SiteSourc
         artifacts = await put_document(bus.objects, manifest)
     else:
         artifacts = await put_artifacts(bus, manifest, sources.artifacts)
-    return StoredSources(dataset, artifacts, manifest.files[TRAINABLE].ref, partition=None)
+    findings = sources.fields.get("findings", ())
+    return StoredSources(dataset, artifacts, manifest.files[TRAINABLE].ref, partition=None, findings=findings)
 
 
 async def _put_labelled(bus: EventBus, dataset: Dataset | None) -> Ref | None:

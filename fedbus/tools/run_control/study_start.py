@@ -12,11 +12,13 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
+from fedbus.agents.core.rounds.protection_notices import Notice
 from fedbus.agents.core.rounds.settings import SettingsConflictError
 from fedbus.agents.core.schemas.fits import MAX_SUMS, FitProgress
 from fedbus.agents.core.schemas.real_users import SiteState
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.core.studies.expressions import SiteIndex, nodes_of
+from fedbus.agents.core.schemas.run_dataset import lines_of
+from fedbus.agents.core.studies.expressions import ColumnValue, Groups, SiteIndex, nodes_of
 from fedbus.agents.core.studies.fit import StudyFit
 from fedbus.agents.core.studies.model import first_model, read_study
 from fedbus.agents.core.studies.plan import StudyPlan
@@ -26,14 +28,25 @@ from fedbus.artifacts.fit_manifest import StudyManifest
 from fedbus.artifacts.manifest import MAX_NAME_LENGTH, TRAINABLE
 from fedbus.bus.client import Bus
 from fedbus.bus.interface import EventBus, Objects
-from fedbus.data.sites.summary import Summary
 from fedbus.data.wording import listed
-from fedbus.tools.plans.reading import read_plan
+from fedbus.tools.plans.comparison import SiteComparison
+from fedbus.tools.plans.reading import checked_plan
 from fedbus.tools.run_control.fit_start import model_file
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_sources import RunObjects, SiteSources, StoredSources
 from fedbus.tools.run_control.site_budgets import base_model_of
 from fedbus.tools.run_control.site_lookup import SiteDirectory, site_states
+from fedbus.tools.run_control.start_warnings import (
+    ON_PLAN,
+    as_findings,
+    notices_of,
+    on_earlier_summaries,
+    sent_summaries,
+    stored_dataset,
+    usable_summaries,
+    warnings_on_plan,
+    with_findings,
+)
 
 _SHOWN_SITES = 20
 
@@ -43,8 +56,7 @@ async def summaries_for_plan(bus: EventBus, sites: Sequence[str], earlier: RunCo
     assert isinstance(bus, Bus | SiteDirectory)
     states = [state for state in await site_states(bus) if state.site in sites]
     _refuse_budgets(states, earlier)
-    offering = [state for state in states if state.withheld != "declined"]
-    return {state.site: await bus.objects.get(state.summary) for state in offering if state.summary}
+    return await sent_summaries(states, bus.objects)
 
 
 def _refuse_budgets(states: Sequence[SiteState], earlier: RunConfig | None) -> None:
@@ -68,33 +80,56 @@ def _refuse_budgets(states: Sequence[SiteState], earlier: RunConfig | None) -> N
 def with_plan(run: PreparedRun, path: Path, summaries: Mapping[str, bytes], note: Callable[[str], None]) -> PreparedRun:
     """Return the run with the plan of a file. Raise PlanError for a mistake in it."""
     config = run.config
-    valid = {}
-    for site, content in summaries.items():
-        with suppress(ValidationError):
-            valid[site] = Summary.model_validate_json(content)
-    silent = [site for site in config.sites if site not in valid]
-    if silent:
-        note(f"no usable summary has come from {listed(silent, _SHOWN_SITES)}, so the plan may not fit there")
-    plan = read_plan(path, valid, config.sites, is_masked=config.protection is not None, note=note)
-    return replace(run, sources=_sources_of(plan, config))
+    is_masked = config.protection is not None
+    plan, doubts, notes = checked_plan(path, usable_summaries(summaries), config.sites, is_masked=is_masked, note=note)
+    findings = as_findings(doubts, (f"{ON_PLAN}{sentence}." for sentence in notes))
+    return replace(run, sources=_sources_of(plan, config, findings))
 
 
-async def adapted_study(run: PreparedRun, states: Sequence[SiteState], objects: Objects) -> PreparedRun:
-    """Give the stored plan of an earlier run the new run's sites and masks. Raise FedbusError if it cannot run."""
+async def adapted_study(
+    run: PreparedRun, states: Sequence[SiteState], objects: Objects
+) -> tuple[PreparedRun, list[Notice]]:
+    """Return a study with the warnings that are true of its sites now, and those of them that are new.
+
+    The stored plan of an earlier run also gets the new run's sites and masks. Raise FedbusError if it cannot run.
+    """
     _refuse_budgets(states, run.earlier)
-    content = await base_model_of(run, objects) if isinstance(run.sources, RunObjects) else None
-    if content is None:
-        return run
+    sources = run.sources
+    doubts = on_earlier_summaries(states)
+    if isinstance(sources, SiteSources):
+        findings = as_findings(doubts, lines_of(sources.fields["findings"]))
+        return with_findings(run, findings), notices_of(doubts)
+    content = await base_model_of(run, objects)
+    if content is None or not isinstance(sources, RunObjects):
+        return run, []
+    plan = _earlier_plan(content, run.config)
+    comparison = SiteComparison(usable_summaries(await sent_summaries(states, objects)), plan.sites)
+    doubts += comparison.doubts(plan.columns, _category_names(plan), has_outlines=not plan.is_masked)
+    findings = as_findings(doubts, warnings_on_plan(await stored_dataset(sources, objects)))
+    return replace(run, sources=_sources_of(plan, run.config, findings)), notices_of(doubts)
+
+
+def _earlier_plan(base_model: bytes, config: RunConfig) -> StudyPlan:
     try:
-        plan = read_study(content).plan
+        plan = read_study(base_model).plan
     except ValidationError:
         raise _unsuitable_model() from None
-    if plan.sites != run.config.sites and _refers_to_sites(plan):
+    if plan.sites != config.sites and _refers_to_sites(plan):
         raise WrongUsageError(
             "the earlier plan selects or groups rows by their site, so it has to be read again for other sites",
             hint="add `sources.plan=FILE`",
         )
-    return replace(run, sources=_sources_of(_for_run(plan, run.config), run.config))
+    return _for_run(plan, config)
+
+
+def _category_names(plan: StudyPlan) -> dict[str, tuple[str, ...]]:
+    """Return the printed names of categories by column. A stored plan has them only as the levels of its factors."""
+    names = {}
+    for variable in (variable for entry in plan.entries for variable in variables_of(entry)):
+        source = variable.expression.of if isinstance(variable.expression, Groups) else variable.expression
+        if isinstance(source, ColumnValue):
+            names[source.name] = variable.levels
+    return names
 
 
 def _refers_to_sites(plan: StudyPlan) -> bool:
@@ -106,12 +141,12 @@ def _for_run(plan: StudyPlan, config: RunConfig) -> StudyPlan:
     return plan.model_copy(update={"sites": config.sites, "is_masked": config.protection is not None})
 
 
-def _sources_of(plan: StudyPlan, config: RunConfig) -> SiteSources:
+def _sources_of(plan: StudyPlan, config: RunConfig, findings: tuple[str, ...]) -> SiteSources:
     content = first_model(plan).to_bytes()
     most_sums(content, config)
     name = plan.title[:MAX_NAME_LENGTH] or "Study"
     manifest = StudyManifest(name=name, analyses=len(plan.entries), files={TRAINABLE: model_file(content)})
-    return SiteSources(Path(), manifest, {"classes": ()}, base_model=content)
+    return SiteSources(Path(), manifest, {"classes": (), "findings": findings}, base_model=content)
 
 
 def most_sums(base_model: bytes, config: RunConfig) -> int:

@@ -100,7 +100,8 @@ def test_a_code_for_missing_values_becomes_a_warning(tmp_path):
     rows = trial_rows("oslo")
     rows.loc[:30, "age"] = 999
     rows.to_csv(trial["sites"]["oslo"], index=False)
-    (warning,) = result_of(fedbus.simulate(**trial)).warnings
+    # The code also raises the mean of its site, which the start takes for another unit.
+    _, warning = result_of(fedbus.simulate(**trial)).warnings
     assert "'age' (at 1 site), and counts as a value in models.main" in warning
 
 

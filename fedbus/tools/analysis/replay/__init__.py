@@ -16,18 +16,22 @@ one, or the reason why they demand none. If it cannot judge an event, it returns
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
 
 from pydantic import ValidationError
 
-from fedbus.agents.core.schemas.events import ModelPublished, RoundFailed
+from fedbus.agents.core.schemas.events import ModelPublished, RoundFailed, RunStarted
+from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.strategies.registry import create_strategy
+from fedbus.agents.core.studies.results import StudyResult
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.retention import first_kept_round
-from fedbus.bus.errors import MalformedRecordingError
+from fedbus.bus.errors import FedbusError, MalformedRecordingError
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.problems import describe_error
+from fedbus.tools.analysis.fit_result import result_in
 from fedbus.tools.analysis.replay.dispatching import DispatcherReplay
 from fedbus.tools.analysis.replay.evaluations import EvaluatorReplay, HeldOut
 from fedbus.tools.analysis.replay.helpers import replay_helpers
@@ -106,4 +110,14 @@ def replay_run(
                 check(stored, outcome)
     if "helper" in roles:
         replay_helpers(started, events, outcome)
+    outcome.warnings = _recorded_warnings(started, events, objects)
     return outcome
+
+
+def _recorded_warnings(started: RunStarted, events: Sequence[Stored], objects: Objects) -> tuple[str, ...]:
+    if ref := result_in(events):
+        kind = StudyResult if started.config.is_study else FitResult
+        # The aggregator's replay reports a result that is missing or damaged.
+        with suppress(FedbusError, ValidationError):
+            return tuple(kind.model_validate_json(find_object(objects, ref)).warnings)
+    return ()

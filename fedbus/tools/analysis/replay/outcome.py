@@ -57,6 +57,7 @@ class Replay:
         privacy: for a run with masked updates, sentences on its recomputed ε and on what a replay cannot check.
         first_round: the first round whose objects the run keeps. Of earlier ones, only the events are checked.
         own_agents: the names of the own agents that replaced built-in ones. A replay does not run their code.
+        warnings: those of the recorded result of a fit or a study. An identical replay does not dispel them.
     """
 
     run: str
@@ -66,6 +67,7 @@ class Replay:
     privacy: str = ""
     first_round: int = 1
     own_agents: dict[Role, str] = field(default_factory=dict)
+    warnings: tuple[str, ...] = ()
 
     @property
     def final_model(self) -> str | None:

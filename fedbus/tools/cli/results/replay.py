@@ -26,7 +26,7 @@ from fedbus.tools.analysis.replay.recorded import first_start, recorded_start
 from fedbus.tools.analysis.replay_evaluation import recorded_held_out
 from fedbus.tools.analysis.what_if import OtherAggregation
 from fedbus.tools.cli.results.replay_what_if import EACH, print_what_if
-from fedbus.tools.cli.shared.console import console, errors
+from fedbus.tools.cli.shared.console import console, errors, print_warnings
 from fedbus.tools.cli.shared.options import given_settings, option_of
 from fedbus.tools.cli.shared.run_source import KEPT_FROM, NO_UPDATES, recording_path
 
@@ -169,6 +169,7 @@ def _print_replay(recording: RecordingContent, roles: Sequence[Role], *, are_cho
         console.print(note, soft_wrap=True)
     for role, name in outcome.own_agents.items():
         console.print(f"The {role} {name!r} is not built in, so its results were taken as recorded.", soft_wrap=True)
+    print_warnings(outcome.warnings)
     _print_verdict(outcome, roles, has_updates=has_updates)
 
 

@@ -105,7 +105,7 @@ def _print_fit(saved: SavedReport) -> None:
     view = saved.view
     on_estimates = view.fit_result.warnings if view.fit_result else []
     on_scores = [warning for warning in saved.report.warnings if warning not in on_estimates]
-    print_warnings(on_estimates if view.fit_result else on_scores)
+    print_warnings(on_estimates if view.fit_result else doubts_before_result(view, on_scores))
     reason = f": {view.finished.reason}" if view.finished and view.finished.reason else ""
     console.print(one_line(f"{view.run} {view.status}{reason}"), soft_wrap=True)
     if view.study_result:
@@ -122,6 +122,12 @@ def _print_fit(saved: SavedReport) -> None:
         console.print(f"on {scored.images:,} held-out rows: {measures_text(scored.updated)}", soft_wrap=True)
     if saved.report.real_users:
         print_sites(saved.report, view)
+
+
+def doubts_before_result(view: RunView, doubts: Sequence[str]) -> list[str]:
+    """Return the doubts without those that ``print_study`` prints."""
+    of_study = view.study_result.warnings if view.study_result else ()
+    return [doubt for doubt in doubts if doubt not in of_study]
 
 
 def print_estimates(result: FitResult) -> None:

@@ -28,7 +28,7 @@ from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
 from fedbus.tools.analysis.report import read_details
-from fedbus.tools.cli.results.report import print_estimates, print_rare_classes, print_study
+from fedbus.tools.cli.results.report import doubts_before_result, print_estimates, print_rare_classes, print_study
 from fedbus.tools.cli.shared.async_commands import asynchronous
 from fedbus.tools.cli.shared.bus_commands import reached
 from fedbus.tools.cli.shared.console import console, print_notice, print_warnings
@@ -87,7 +87,7 @@ async def watch(
             # This loads the results by class, and also stores them in the view. The broker may have lost them.
             with contextlib.suppress(ObjectMissingError, ObjectCorruptError):
                 details = await read_details(bus, display.view)
-            print_warnings(run_doubts(display.view, details))
+            print_warnings(doubts_before_result(display.view, run_doubts(display.view, details)))
             if display.view.study_result:
                 print_study(display.view.study_result)
                 console.print(f"for all tables and figures: fedbus report {run}", soft_wrap=True)

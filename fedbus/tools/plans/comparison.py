@@ -1,0 +1,200 @@
+"""Compare the sites' summaries of the columns that a study uses, and find where they allow no comparison."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from fedbus.agents.core.studies.doubts import ColumnDoubt, DoubtKind, doubts_in_words
+from fedbus.agents.core.studies.plan import DeclaredColumn
+from fedbus.data.sites.codings import other_codings, report_reversed
+from fedbus.data.sites.column_types import with_common_type
+from fedbus.data.sites.merged_columns import report_spellings
+from fedbus.data.sites.merging import columns_by_name
+from fedbus.data.sites.noisy_merging import with_estimates
+from fedbus.data.sites.open_points import shown_codes
+from fedbus.data.sites.region_columns import has_region_name, names_regions
+from fedbus.data.sites.remarks import Remarks, sites_that
+from fedbus.data.sites.single_cells import word_key
+from fedbus.data.sites.summary import Summary
+from fedbus.data.sites.sums import BySite, by_value, numbers_among, sites_by_value
+from fedbus.data.sites.units import report_constants, without_other_units
+from fedbus.data.tables.spellings import folded
+from fedbus.data.wording import Note, listed, quoted
+from fedbus.tools.plans.values import code_text
+
+_SHOWN_SITES = 20
+
+
+class SiteComparison:
+    """The summaries of a run's sites. ``summaries`` can lack any of them."""
+
+    def __init__(self, summaries: Mapping[str, Summary], sites: Sequence[str]) -> None:
+        self._sites = sites
+        self._summaries = {site: summaries[site] for site in sites if site in summaries}
+        self._by_name = columns_by_name(self._summaries)
+        self._by_folded_name = {folded(name): by_site for name, by_site in self._by_name.items()}
+
+    def doubts(
+        self, columns: Sequence[DeclaredColumn], names: Mapping[str, Sequence[str]], *, has_outlines: bool
+    ) -> list[ColumnDoubt]:
+        """Return all doubts about these columns.
+
+        Args:
+            names: the printed names of a column's categories, if they are not its codes.
+            has_outlines: whether the sites will tell the size of their numbers when they join.
+        """
+        doubts = []
+        silent = tuple(site for site in self._sites if site not in self._summaries)
+        if silent and len(self._sites) > 1:
+            detail = f"no usable summary has come from {listed(silent, _SHOWN_SITES)}, so the sites are not compared"
+            doubts.append(ColumnDoubt("no_summary", detail=detail, sites=silent))
+        for column in columns:
+            if column.type != "id":
+                compared = _ComparedColumn(column, self.summaries_of(column.name), names.get(column.name))
+                doubts += compared.doubts(has_outlines=has_outlines)
+                doubts += self._where_not_shown(column, compared.shown)
+        return doubts
+
+    def summaries_of(self, name: str) -> BySite:
+        """Return each site's summary of a column."""
+        by_site = self._by_name.get(name) or self._by_folded_name.get(folded(name), {})
+        return with_common_type(with_estimates(by_site))
+
+    def _where_not_shown(self, column: DeclaredColumn, shown: BySite) -> Iterator[ColumnDoubt]:
+        # Dates have neither codes nor units.
+        if column.type == "date" or len(self._sites) == 1:
+            return
+        if sites := tuple(site for site in self._summaries if site not in shown):
+            yield ColumnDoubt("not_shown", column.name, sites=sites)
+
+
+class _ComparedColumn:
+    """One column at all sites. ``shown`` has the summaries that show its values."""
+
+    def __init__(self, column: DeclaredColumn, by_site: BySite, names: Sequence[str] | None) -> None:
+        self.shown = {site: summary for site, summary in by_site.items() if summary.shows_values}
+        self._column = column
+        self._name = column.name
+        self._names = names or column.categories
+        self._by_site = by_site
+        self._found: list[ColumnDoubt] = []
+
+    def doubts(self, *, has_outlines: bool) -> list[ColumnDoubt]:
+        self._check_withheld()
+        if self._column.type == "category":
+            self._check_listed()
+            self._compare_spellings()
+            return self._found
+        self._check_misfits()
+        if self._column.type == "date" or not self.shown:
+            return self._found
+        self._compare_single_values()
+        if not names_regions(self._name, self.shown):
+            report_reversed(self._name, self.shown, self._as("reversed"))
+            if self._column.type == "number":
+                self._compare_numbers(has_outlines=has_outlines)
+        return self._found
+
+    def _as(self, kind: DoubtKind) -> Note:
+        """Return a receiver of the sentences about one kind of doubt."""
+        return lambda detail: self._found.append(ColumnDoubt(kind, self._name, detail))
+
+    def _check_withheld(self) -> None:
+        if sites := [site for site, summary in self._by_site.items() if summary.type in ("id", "text")]:
+            self._as("withheld")(withheld_in_words(self._name, sites))
+
+    def _check_misfits(self) -> None:
+        column = self._column
+        sites = [site for site, summary in self._by_site.items() if summary.misfits]
+        if sites and column.misfits == "stop" and not column.missing:
+            self._as("misfits")(
+                f'{self._name} has cells at {listed(sites)} that do not fit the type "{column.type}"; an analysis that '
+                'meets one is refused, unless you declare misfits = "missing"'
+            )
+
+    def _check_listed(self) -> None:
+        column = self._column
+        known = {*map(word_key, [*column.categories, *self._names, *map(code_text, column.missing)])}
+        unlisted = [word for word in sites_by_value(self.shown, word_key) if word_key(word) not in known]
+        if not unlisted:
+            return
+        finding = unlisted_in_words(self._name, unlisted)
+        if may_be_labels(column.categories, unlisted):
+            kind: DoubtKind = "labels" if column.misfits == "missing" else "settled"
+            self._as(kind)(f"{finding}; that is right only if their files link these codes and labels")
+        elif column.misfits == "missing":
+            self._as("unlisted")(f"{finding}, so these cells count as missing")
+
+    def _compare_spellings(self) -> None:
+        codes = self._column.categories
+        if len({*self._names}) < len(codes):
+            # An analyst who merges codes has seen their spellings.
+            return
+        with_words = {site: summary for site, summary in self.shown.items() if summary.frequent}
+        if len(numbers_among(codes)) == len(codes):
+            # Words beside declared numbers are the labels of these codes.
+            with_words = {site: summary for site, summary in with_words.items() if summary.type == "number"}
+        report_spellings(self._name, with_words, Remarks(self._as("spellings"), self._as("spellings")))
+
+    def _compare_single_values(self) -> None:
+        """Doubt a rare event with other codes. Unlike a column that names the site, it has cells that are hidden."""
+        values = {site: numbers_among(summary.frequent or ()) for site, summary in self.shown.items()}
+        if has_region_name(self._name) or any(len(numbers) != 1 for numbers in values.values()):
+            return
+        usual = {site: code_text(number) for site, (number,) in values.items()}
+        if len({*usual.values()}) > 1 and all(summary.hidden for summary in self.shown.values()):
+            self._as("reversed")(f"{self._name} is mostly {by_value(usual)}; the codes may differ")
+
+    def _compare_numbers(self, *, has_outlines: bool) -> None:
+        name = self._name
+        if len({summary.unit for summary in self._by_site.values() if summary.unit}) > 1:
+            self._as("units")(f"{name} has different units; let the sites convert it")
+        if self._has_codes_in_sums():
+            if len(self.shown) > 1 and not has_outlines:
+                self._as("units_not_shown")(f"the sums of {name} include its missing codes, so no units are compared")
+            return
+        report_constants(name, self.shown, self._as("constant"))
+        without_other_units(name, self.shown, self._as("units"), advice="if so, convert it there and start again")
+        if codings := other_codings(self.shown):
+            self._as("codes")(codings_in_words(name, codings))
+        if codes := ", ".join(shown_codes(self._by_site)):
+            advice = f"if that is a code, declare missing = [{codes}]"
+            self._as("far_codes")(f"{name} has {codes}, far from its other values; {advice}")
+
+    def _has_codes_in_sums(self) -> bool:
+        """Return whether a number that stands for a missing value may distort a site's mean."""
+        codes = numbers_among(map(code_text, self._column.missing))
+        for summary in self.shown.values():
+            names_all_values = summary.frequent is not None and not summary.hidden
+            if codes and not (names_all_values and {*codes}.isdisjoint(numbers_among(summary.frequent or ()))):
+                return True
+        return False
+
+
+def details_of(doubts: Sequence[ColumnDoubt]) -> list[str]:
+    """Return the doubts in words for the analyst."""
+    without_detail = [doubt for doubt in doubts if not doubt.detail]
+    return [*doubts_in_words(without_detail), *(doubt.detail for doubt in doubts if doubt.detail)]
+
+
+def may_be_labels(codes: Sequence[str], unlisted: Sequence[str]) -> bool:
+    """Return whether one side may have the words of a labelled file, and the other its numbers."""
+    return bool(numbers_among(codes)) != bool(numbers_among(unlisted))
+
+
+def unlisted_in_words(name: str, unlisted: Sequence[str]) -> str:
+    """Say which words of the summaries a column's categories lack."""
+    return f"the sites have {listed(map(quoted, unlisted))} in {name}, which its categories lack"
+
+
+def codings_in_words(name: str, codings: str) -> str:
+    """Say that the sites' codes differ, given the result of ``other_codings``."""
+    return f"{name} has different codes ({codings}); let the sites agree with --map"
+
+
+def withheld_in_words(name: str, sites: Sequence[str]) -> str:
+    """Say that these sites do not describe a column, and how they can."""
+    return (
+        f"{sites_that(sites, 'takes', 'take')} {name} for an id or free text; to use it other than as a cluster, join "
+        f"there with --allow {quoted(name)}"
+    )
