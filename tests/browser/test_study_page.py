@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from pathlib import Path
 
@@ -10,7 +11,10 @@ import pytest
 from playwright.async_api import Browser, expect
 
 import fedbus
+from fedbus.tools.analysis.estimate_text import Interval
 from fedbus.tools.analysis.paper.document import Paper
+from fedbus.tools.analysis.paper.figures.forest import Forest, ForestRow
+from fedbus.tools.analysis.paper.figures.panel import ACCENT, NARROW, WIDE
 from tests.browser.test_dashboard import AXE, go, problems_of
 from tests.browser.test_sites_page import as_viewer
 from tests.browser.test_sites_page import shell as shell
@@ -41,6 +45,31 @@ CUT_TEXTS = """() => [...document.querySelectorAll('svg text')].filter((text) =>
     const card = text.closest('section').getBoundingClientRect();
     return own.width > 0 && (own.left < card.left || own.right > card.right);
 }).length"""
+COVERED_TEXTS = """(accent) => {
+    const texts = [...document.querySelectorAll('text')];
+    const others = [...texts, ...document.querySelectorAll(`[fill="${accent}"], [stroke="${accent}"]`)];
+    const overlap = (a, b) => a.left < b.right && b.left < a.right && a.top + 2 < b.bottom && b.top < a.bottom - 2;
+    const covers = (other, text) => overlap(text.getBoundingClientRect(), other.getBoundingClientRect());
+    const covered = texts.filter((text) => others.some((other) => other !== text && covers(other, text)));
+    return covered.map((text) => text.textContent);
+}"""
+
+
+async def test_nothing_covers_a_text_of_a_forest_plot(chromium: Browser) -> None:
+    def row(label: str, *ratios: float, is_pooled: bool = False) -> ForestRow:
+        return ForestRow(label, Interval(*map(math.log, ratios)), ["1,234,567", "100.0%"], 1, is_pooled)
+
+    usual = [row("usual", 1.2, 0.9, 1.5)] * 3
+    drawings = []
+    for ratios in (17.36, 2.72, 110.76), (0.2, 0.001, 3), (1000, 2e-6, 9e8):
+        for is_pooled in (False, True):
+            rows = [*usual, row("Women under 50 with one or more bone wounds " * 2, *ratios, is_pooled=is_pooled)]
+            forest = Forest("Site", ["Rows", "Weight"], "Hazard ratio", True, rows)
+            drawings += [panel.svg() for width in (WIDE, NARROW) for panel in forest.draw(width)]
+    page = await chromium.new_page()
+    await page.set_content("<br>".join(drawings))
+    assert await page.evaluate(COVERED_TEXTS, ACCENT) == []
+    await page.close()
 
 
 async def test_an_awkward_paper_fits_a_phone(chromium: Browser, tmp_path: Path) -> None:

@@ -11,6 +11,7 @@ from fedbus.tools.analysis.estimate_text import Interval, interval_text
 from fedbus.tools.analysis.paper.figures.axes import Axis, draw_bottom_axis, plain_ticks, ratio_ticks, spanning
 from fedbus.tools.analysis.paper.figures.panel import (
     ACCENT,
+    BOLDER,
     DASHES,
     GAP,
     GRID,
@@ -27,9 +28,15 @@ _FARTHEST = 2.5
 """Limits are cut this many times as far from 0 as those of the median row, so that one cannot squeeze the rest."""
 _LEAST_SIDE, _MOST_SIDE, _PLAIN_SIDE = 3, 13, 7
 _ARROW = 6
+_SHAFT = _MOST_SIDE / 2
+"""An arrow's head begins this far beyond the axis, so that a square at the end cannot cover it."""
+_CLEARANCE = _SHAFT + _ARROW + GAP
+"""The distance between an end of the axis and the texts beside it."""
 _PADDING = 1.5
 _LABEL_SHARE = 0.45
 """Labels wrap at this share of the room that the numbers leave."""
+_LEAST_LABEL_ROOM = 80
+"""If long numbers leave less on a phone, they stand below their labels."""
 
 
 class ForestRow(NamedTuple):
@@ -78,20 +85,24 @@ class _Layout:
         self._heading = f"{forest.measure} (95% CI)"
         self._largest_weight = max((row.weight for row in forest.rows if row.weight), default=1)
         self._cell_ends: list[float] = []
-        room = width - max(map(text_width, [self._heading, *map(self._effect_text, forest.rows)]))
+        effects = [_width_of(self._effect_text(row), is_bold=row.is_pooled) for row in forest.rows]
+        room = width - max(_width_of(self._heading, is_bold=True), *effects)
+        self._is_stacked = self._is_narrow and room < _LEAST_LABEL_ROOM
         if self._is_narrow:
-            self._label_room = room - GAP
+            self._label_room = width if self._is_stacked else room - GAP
             self.axis = spanning(_ticks(forest), 2 * GAP, width - 2 * GAP)
             return
         columns = zip(forest.headings, *(row.cells for row in forest.rows if row.cells), strict=True)
-        cell_widths = [max(map(text_width, column)) + 1.5 * GAP for column in columns]
-        labels = [forest.subject, *(row.label for row in forest.rows if row.interval)]
-        self._label_room = min(max(map(text_width, labels)), _LABEL_SHARE * (room - sum(cell_widths)))
+        cell_widths = [max(_width_of(head, is_bold=True), *map(text_width, cells)) + GAP for head, *cells in columns]
+        labels = [_width_of(row.label, is_bold=row.is_pooled) for row in forest.rows if row.interval]
+        longest = max(_width_of(forest.subject, is_bold=True), *labels)
+        # The added pixel keeps rounding from wrapping the longest label.
+        self._label_room = min(longest + 1, _LABEL_SHARE * (room - sum(cell_widths)))
         end = self._label_room
         for cell_width in cell_widths:
             end += cell_width
             self._cell_ends.append(end)
-        self.axis = spanning(_ticks(forest), end + 2 * GAP, room - GAP)
+        self.axis = spanning(_ticks(forest), end + _CLEARANCE, room - _CLEARANCE)
 
     def _effect_text(self, row: ForestRow) -> str:
         return interval_text(row.interval, is_ratio=self._forest.is_ratio) if row.interval else ""
@@ -100,8 +111,11 @@ class _Layout:
         y = panel.height + LINE / 2
         for end, cell in zip(self._cell_ends, cells, strict=False):
             panel.text(end, y, cell, "end", **style)
-        panel.text(self._width, y, effect, "end", **style)
         panel.paragraph(0, label, self._label_room, "start", **style)
+        if self._is_stacked:
+            panel.paragraph(self._width, effect, self._width, "end", **style)
+        else:
+            panel.text(self._width, y, effect, "end", **style)
 
     def new_panel(self) -> Panel:
         panel = Panel(self._width)
@@ -145,11 +159,17 @@ class _Layout:
         _draw_arrows(panel, self.axis, interval, y)
 
 
+def _width_of(text: str, *, is_bold: bool) -> float:
+    return text_width(text) * (BOLDER if is_bold else 1)
+
+
 def _draw_arrows(panel: Panel, axis: Axis, interval: Interval, y: float) -> None:
-    ends = (interval.low < axis.low, axis.start, -_ARROW), (interval.high > axis.high, axis.end, _ARROW)
-    for is_cut, x, length in ends:
+    ends = (interval.low < axis.low, axis.start, -1), (interval.high > axis.high, axis.end, 1)
+    for is_cut, end, direction in ends:
         if is_cut:
-            panel.area([(x + length, y), (x, y - _ARROW / 2), (x, y + _ARROW / 2)])
+            head = end + direction * _SHAFT
+            panel.line([(end, y), (head, y)], ACCENT, 1.5)
+            panel.area([(head + direction * _ARROW, y), (head, y - _ARROW / 2), (head, y + _ARROW / 2)])
 
 
 def _ticks(forest: Forest) -> dict[float, str]:

@@ -20,20 +20,26 @@ WIDE, NARROW = 760, 330
 """The widths for print and for a phone. Across a journal's page of 180 mm, the first has text of 8 points."""
 TALLEST = 880
 """A taller panel would not fit on a printed page with its caption."""
+BOLDER = 1.15
+"""Bold text is at most about this many times as wide."""
 _FONT = {"font_family": "Helvetica, Arial, sans-serif", "font_size": str(FONT_SIZE)}
 
 
 def text_width(text: str) -> float:
-    """Estimate a text's width in bold Helvetica, because no font is at hand."""
+    """Estimate a text's width in DejaVu Sans. Linux often takes that for Helvetica, and it is much wider."""
     return FONT_SIZE * sum(map(_letter_width, text))
 
 
 def _letter_width(letter: str) -> float:
-    if letter in " .,:;!'()[]/-fijltrI":
+    if letter in " .,:;'ijlI":
         return 0.32
-    if letter in "mwMW%@…" or unicodedata.east_asian_width(letter) in "WF":
+    if letter in "!()[]/-frt²³":
+        return 0.4
+    if letter in "+−×=≠<>≤≥~^#&w":
+        return 0.84
+    if letter in "mMW%@…" or unicodedata.east_asian_width(letter) in "WF":
         return 1.0
-    return 0.74 if letter.isupper() else 0.59
+    return 0.76 if letter.isupper() else 0.64
 
 
 def wrapped(text: str, room: float) -> list[str]:
@@ -64,7 +70,7 @@ class Panel:
 
     def paragraph(self, x: float, text: str, room: float, anchor: str = "start", **style: str | None) -> None:
         """Add a text at the bottom, in as many lines as it needs."""
-        for line in wrapped(text, room):
+        for line in wrapped(text, room / BOLDER if style.get("font_weight") else room):
             self.text(x, self.height + LINE / 2, line, anchor, **style)
             self.height += LINE
 
