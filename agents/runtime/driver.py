@@ -39,6 +39,7 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.strategies.strategy import StrategyBrokenError
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError
 from fedbus.bus.interface import DEFAULT_TYPE, Objects, put_document
+from fedbus.bus.process.installation import installed_version
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.schemas.envelope import Event
 from fedbus.bus.schemas.payload import Payload
@@ -265,17 +266,20 @@ class Driver(ABC):
         bucket = bucket_of_models(aggregation.config)
         model = await self.store(made.model, plan.base_model.media_type, bucket)
         self.reached("aggregator.model_put")
-        if isinstance(made, Solved):
-            return aggregation.published(model, None, fit=await self._store_progress(made, bucket))
         state = None
         if made.server_state is not None:
             state = await self.store(made.server_state, DEFAULT_TYPE, bucket_of_server_state(aggregation.config))
+        if isinstance(made, Solved):
+            return aggregation.published(model, state, fit=await self._store_progress(made, bucket))
         return aggregation.published(model, state, made.negative_variances, head=made.head)
 
     async def _store_progress(self, solved: Solved, bucket: str) -> FitProgress:
         if study := solved.study:
-            stored = await self.store_result(study.result, bucket)
-            end = StudyEnd(result=stored, analyses=study.analyses, refused=study.refused)
+            computed = study.result.with_version(installed_version())
+            in_first_format = computed.in_first_format()
+            first = await self.store_result(in_first_format, bucket)
+            whole = None if computed == in_first_format else await self.store_result(computed, bucket)
+            end = StudyEnd(result=first, whole=whole, analyses=study.analyses, refused=study.refused)
             return FitProgress(sums=0, study=end)
         result = await self.store_result(solved.result, bucket) if solved.result else None
         return FitProgress(sums=solved.sums, result=result, begins_again=solved.begins_again)

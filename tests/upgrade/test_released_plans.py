@@ -59,5 +59,14 @@ async def test_a_plan_keeps_its_results_and_a_waiting_one_ends_with_the_same(
         await shell.run("report", run, "-o", run)
         found = pd.read_csv(shell.folder / run / "coefficients.csv")
         assert found.estimate.tolist() == pytest.approx(expected.estimate.tolist(), rel=1e-9)
+    # The site that has not upgraded has its report, and its sums give the coordinator the later figures.
+    assert pd.read_csv(shell.folder / "waiting/levels.csv").query("model == 'main'").events.sum() > 0
+    assert pd.read_csv(shell.folder / "waiting/medians.csv").median_from.notna().all()
+    assert "computed with fedbus" in (next((shell.folder / "bern").rglob("waiting/report")) / "report.html").read_text()
+    earlier_page = (shell.folder / "finished/report.html").read_text()
+    assert "computed with fedbus" not in earlier_page
+    assert "No row left" not in earlier_page
+    await shell.run("verify", "finished")
+    await shell.run("verify", "waiting")
     assert "identical to the recorded one" in await shell.run("replay", "finished.jsonl")
     assert "finished" in await shell.run("site", "audit", "-o", "lyon")

@@ -58,8 +58,8 @@ def _shared(data: Payload, started: RunStarted, manifest: ManifestFiles | None) 
         case TaskAssigned():
             return {"outline": [data.spec], "examples": [data.shard]}
         case ModelPublished(fit=fit) if fit is not None:
-            study = fit.study.result if fit.study else None
-            return {"models": [data.model], _kind_of_scores(data, started): [fit.result], "plan results": [study]}
+            study = [fit.study.result, fit.study.whole] if fit.study else []
+            return {"models": [data.model], _kind_of_scores(data, started): [fit.result], "plan results": study}
         case ModelPublished():
             return {"models": [data.model]}
         case ModelEvaluated():

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import secrets
+from abc import abstractmethod
 from collections.abc import Sequence
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol, Self, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -45,10 +46,22 @@ class SumsTooLargeError(FedbusError):
     code = "sums_too_large"
 
 
+class StudyOutcome(Frozen):
+    """What an aggregator needs of a ``StudyResult`` to store it, without importing the code of studies."""
+
+    @abstractmethod
+    def with_version(self, version: str) -> Self:
+        """Return it with the version of the fedbus that has computed it."""
+
+    @abstractmethod
+    def in_first_format(self) -> Self:
+        """Return it without the fields that sites of c3590a83f would reject."""
+
+
 class SolvedStudy(NamedTuple):
     """A ``StudyEnd`` whose result is not stored yet."""
 
-    result: Frozen
+    result: StudyOutcome
     analyses: int
     refused: int
 
@@ -62,6 +75,7 @@ class Solved(NamedTuple):
         result: the final estimates, once the fit has ended.
         begins_again: whether the contributors' rows have changed, so that the earlier steps are void.
         study: the results of a plan, in place of ``result``.
+        server_state: what a plan keeps for its result, apart from the model.
     """
 
     model: bytes
@@ -69,6 +83,7 @@ class Solved(NamedTuple):
     result: FitResult | None = None
     begins_again: bool = False
     study: SolvedStudy | None = None
+    server_state: bytes | None = None
 
 
 class Fit(Protocol[Examples]):

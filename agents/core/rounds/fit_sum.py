@@ -22,25 +22,26 @@ class FitSum(IntegerSum):
 
         Args:
             parent: the serialised model that the round began with.
-            before: the server's state. It is unused, because a fit keeps all its state in the model.
+            before: the server's state. Only a study has one.
             helper_sums: the sums of the masks to subtract, if the sites have masked their updates.
         """
         total = self._integers(helper_sums) / UNIT
         absent = sorted(set(self._config.sites) - self._state.counted.keys())
-        solve = self._solve_study if self._config.is_study else self._solve_table
         try:
-            return solve(total, bytes(parent), absent)
+            if self._config.is_study:
+                return self._solve_study(total, bytes(parent), absent, None if before is None else bytes(before))
+            return self._solve_table(total, bytes(parent), absent)
         except (ArithmeticError, LookupError, ValidationError, ValueError) as error:
             # Impossible sums, such as a negative count, must fail the fit. As an unexpected error, they would stop the
             # aggregator at every retry.
             raise FitFailedError(f"{_NOT_FROM_ROWS} ({type(error).__name__})") from error
 
-    def _solve_study(self, total: Floats, parent: bytes, absent: Sequence[str]) -> Solved:
+    def _solve_study(self, total: Floats, parent: bytes, absent: Sequence[str], before: bytes | None) -> Solved:
         from fedbus.agents.core.studies.fit import StudyFit
 
         state = self._state
         fit = StudyFit(self._config, state.fit_answers, is_rehearsal=state.is_simulated, warnings=state.start_warnings)
-        return fit.solve(total, parent, absent)
+        return fit.solve(total, parent, absent, before)
 
     def _solve_table(self, total: Floats, parent: bytes, absent: Sequence[str]) -> Solved:
         # Imported here, because every agent imports this module, and only the aggregator of a fit solves.

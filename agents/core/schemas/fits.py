@@ -221,6 +221,7 @@ class StudyEnd(Frozen):
     """The outcome of a plan."""
 
     result: Ref = Field(description="JSON object (StudyResult): the result or the refusal of each analysis")
+    whole: Ref | None = optional(None, "the same with the figures that earlier sites cannot read, if it has any")
     analyses: Count = Field(description="number of the plan's analyses")
     refused: Count = Field(description="those without a result. If all are refused, the run fails")
 
@@ -238,4 +239,4 @@ class FitProgress(Frozen):
     @property
     def any_result(self) -> Ref | None:
         """The result of a fit or of a study."""
-        return self.study.result if self.study else self.result
+        return (self.study.whole or self.study.result) if self.study else self.result

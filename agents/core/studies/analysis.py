@@ -104,6 +104,10 @@ class Analysis(ABC, Generic[EntryT, State]):
     def advanced(self, state: State, total: Floats) -> State:
         """Return the next state, with the same bits on every processor. It can raise AnalysisRefusedError."""
 
+    def set_aside(self, state: State, total: Floats) -> tuple[float, ...]:
+        """Return the sums of this round that only the result needs. Unlike the next state, no site gets them."""
+        return ()
+
     @abstractmethod
     def result(self, state: State, minimum: int) -> AnalysisResult:
         """Return the result of the last state. Its tables of patients hide counts from 1 to below ``minimum``."""

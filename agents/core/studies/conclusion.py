@@ -7,7 +7,8 @@ from collections.abc import Iterator
 from fedbus.agents.core.fits.site_notes import remarked_columns
 from fedbus.agents.core.schemas.fits import Remark, RemarkKind
 from fedbus.agents.core.studies.method import method_sentences
-from fedbus.agents.core.studies.model import Cause, StudyModel
+from fedbus.agents.core.studies.model import Cause, SetAside, StudyModel
+from fedbus.agents.core.studies.models.level_counts import with_level_counts
 from fedbus.agents.core.studies.reasons import Circumstances, reasons_for
 from fedbus.agents.core.studies.refusals import WRONG_NUMBERS, AnalysisRefusedError
 from fedbus.agents.core.studies.results import AnalysisResult, RefusedResult, StudyResult
@@ -24,7 +25,7 @@ _WARNINGS: dict[RemarkKind, str] = {
 }
 
 
-def conclusion_of(study: StudyModel, run: Circumstances) -> StudyResult:
+def conclusion_of(study: StudyModel, aside: SetAside, run: Circumstances) -> StudyResult:
     """Return the result of a study whose analyses have all ended."""
     results = tuple(_result_of(study, index, run) for index in range(len(study.analyses)))
     names = {
@@ -34,7 +35,7 @@ def conclusion_of(study: StudyModel, run: Circumstances) -> StudyResult:
     }
     return StudyResult(
         plan=study.plan,
-        results=results,
+        results=tuple(with_level_counts(study.plan.entries, results, aside.sums, run.minimum)),
         rounds=study.progress.rounds,
         minimum=run.minimum,
         method=tuple(method_sentences(study, run)),

@@ -20,7 +20,7 @@ from fedbus.agents.core.studies.conclusion import conclusion_of
 from fedbus.agents.core.studies.contributor import StudyContributor
 from fedbus.agents.core.studies.layout import Layout
 from fedbus.agents.core.studies.limits import MAX_STUDY_ROUNDS
-from fedbus.agents.core.studies.model import AnalysisProgress, Cause, StudyModel, StudyProgress, read_study
+from fedbus.agents.core.studies.model import AnalysisProgress, Cause, SetAside, StudyModel, StudyProgress, read_study
 from fedbus.agents.core.studies.reasons import Circumstances
 from fedbus.agents.core.studies.refusals import WRONG_NUMBERS, AnalysisRefusedError, Refusal
 from fedbus.agents.core.studies.registry import AnyAnalysis
@@ -54,7 +54,7 @@ class StudyFit(Fit[StudyContributor]):
         return examples.sums_at(read_study(model), self._minimum)
 
     @one_thread()
-    def solve(self, total: Floats, model: bytes, absent: Sequence[str]) -> Solved:
+    def solve(self, total: Floats, model: bytes, absent: Sequence[str], server_state: bytes | None = None) -> Solved:
         """Return the next model. Raise FitFailedError if a site is absent, or has changed its rows."""
         parent = read_study(model)
         layout = self.layout_of(parent)
@@ -65,8 +65,12 @@ class StudyFit(Fit[StudyContributor]):
             raise FitFailedError("a site has changed its rows or lost its folder during the study; start it again")
 
         analyses = list(parent.progress.analyses)
+        aside = SetAside.model_validate_json(server_state or b"{}").sums.copy()
         for index, causes, sums in layout.blocks(total):
             analyses[index] = AnalysisProgress(causes=causes) if causes else self._advanced(parent, index, sums)
+            has_advanced = not (layout.is_first or analyses[index].causes)
+            if has_advanced and (for_result := parent.analyses[index].set_aside(parent.states[index], sums)):
+                aside[index] = for_result
         progress = StudyProgress(rounds=parent.progress.rounds + 1, stamps=stamps, analyses=tuple(analyses))
         study = replace(parent, progress=progress)
         if layout.is_first and self._minimum:
@@ -76,8 +80,9 @@ class StudyFit(Fit[StudyContributor]):
         study = self._within_limits(study)
 
         if study.open_lengths:
-            return Solved(study.to_bytes(), self.layout_of(study).length)
-        result = conclusion_of(study, self._circumstances)
+            next_state = SetAside(sums=aside).model_dump_json().encode() if aside else None
+            return Solved(study.to_bytes(), self.layout_of(study).length, server_state=next_state)
+        result = conclusion_of(study, SetAside(sums=aside), self._circumstances)
         return Solved(study.to_bytes(), study=SolvedStudy(result, len(result.results), len(result.refused)))
 
     def _advanced(self, parent: StudyModel, index: int, total: Floats) -> AnalysisProgress:

@@ -44,6 +44,15 @@ class StudyProgress(Frozen):
     analyses: tuple[AnalysisProgress, ...]
 
 
+class SetAside(Frozen):
+    """The server state of a study: what its analyses have set aside for the result, by their index.
+
+    It is no part of the model, because sites must not learn its small counts, and earlier ones would reject it.
+    """
+
+    sums: dict[int, tuple[float, ...]] = Field(default={})
+
+
 @dataclass(frozen=True)
 class StudyModel:
     """A plan with its progress. ``plan_json`` keeps the bytes that the sites have approved."""

@@ -163,8 +163,11 @@ def _criteria(where: Where, place: Place, scope: Scope, mistakes: Mistakes) -> t
     for label, text in labelled:
         own_place = (place / label if label else place)._replace(text=text)
         with mistakes.at(own_place):
-            value = scope.value(scope.parse(text, own_place))
-            criterion = scope.variable(replace(value, label=label or value.label), value.as_condition())
+            node = scope.parse(text, own_place)
+            value = scope.value(node)
+            # The table of the flow names a criterion as the plan writes it.
+            own_label = value.label if node.kind == "name" else ""
+            criterion = scope.variable(replace(value, label=label or own_label), value.as_condition())
             check_varies(criterion.text, criterion.expression)
             criteria.append(criterion)
     return tuple(criteria)

@@ -16,6 +16,7 @@ from fedbus.data.tables.spellings import plain
 from fedbus.data.wording import Note, listed, quoted
 from fedbus.tools.plans.columns import PlanColumn
 from fedbus.tools.plans.functions import value_of
+from fedbus.tools.plans.labels import Labeller
 from fedbus.tools.plans.mistakes import MistakeError, Mistakes, Place, located, nearest
 from fedbus.tools.plans.plan_file import Declaration, declared_names, read_section
 from fedbus.tools.plans.syntax import SITE, Node, parse
@@ -41,6 +42,7 @@ class Scope:
         self._values: dict[str, Value | None] = {}
         self.definitions: dict[str, str] = {}
         self._size = 0
+        self._labeller = Labeller(self.value)
 
     def declare(self, variables: Mapping[str, object], mistakes: Mistakes) -> None:
         """Resolve all entries of ``[variables]``, so that a misspelt one cannot go unnoticed."""
@@ -89,7 +91,7 @@ class Scope:
             elif node.kind == "name":
                 value = self._named(self._usual(node.word))
             else:
-                value = value_of(node, self)
+                value = replace(value_of(node, self), label=self._labeller.label(node))
         return replace(value, text=node.text)
 
     def variable(self, value: Value, expression: Expression, levels: tuple[str, ...] = ()) -> PlanVariable:

@@ -141,6 +141,7 @@ def _objects_in(data: Payload, config: RunConfig) -> Iterator[tuple[Ref | None, 
         case events.ModelPublished():
             yield data.model, bucket_of_models(config)
             yield data.fit.any_result if data.fit else None, bucket_of_models(config)
+            yield data.fit.study.result if data.fit and data.fit.study else None, bucket_of_models(config)
             yield data.server_state, bucket_of_server_state(config)
 
 

@@ -94,7 +94,12 @@ GROUP = fits.CalibrationGroup(outcome=49, rows=results.LARGEST_COUNT, predicted=
 HEAD = dict.fromkeys(("answers", "trusted", "doubted"), results.LARGEST_COUNT) | {"first_removable": 1_000_000}
 FIRST_HEAD = class_sums.FirstHead(**HEAD, classes=results.LARGEST_COUNT, features=results.LARGEST_COUNT)
 FIELDS: dict[str, Any] = {
-    "fit": fits.FitProgress(sums=fits.MAX_SUMS, result=REF, begins_again=True),
+    "fit": fits.FitProgress(
+        sums=fits.MAX_SUMS,
+        result=REF,
+        begins_again=True,
+        study=fits.StudyEnd(result=REF, whole=REF, analyses=100, refused=100),
+    ),
     "sums": fits.MAX_SUMS,
     "head": class_sums.HeadCounts(**HEAD),
     "while_labelling": True,

@@ -28,7 +28,7 @@ from tests.support.builders import ANY_REF, START
 
 M = TypeVar("M", bound=BaseModel)
 SCORE = Score(accuracy=0.5, loss=1.0)
-FIT = FitProgress(sums=0, study=StudyEnd(result=ANY_REF, analyses=1, refused=0))
+FIT = FitProgress(sums=0, study=StudyEnd(result=ANY_REF, whole=ANY_REF, analyses=1, refused=0))
 REASON = "a reason that quotes a site"
 
 

@@ -44,6 +44,7 @@ UNLISTED_OBJECTS = {
     "run.started:forked_from.server_state",
     "run.started:fit.result",
     "run.started:fit.study.result",
+    "run.started:fit.study.whole",
     "run.started:dataset.users.shard",
     "run.started:dataset.users.clean",
     "run.started:dataset.users.state",
@@ -323,7 +324,7 @@ def kind_of_object(path: str, run: FullRun) -> str:
     """Return the kind in the manual's table, with the two exceptions that its text makes."""
     if path == "run.started:dataset" and not run.config.sites:
         return "secrets"
-    if path == "round.planned:server_state" and run.config.has_class_sums:
+    if path == "round.planned:server_state" and (run.config.has_class_sums or run.config.is_study):
         return "administration"
     return "administration" if path in UNLISTED_OBJECTS else KIND_OF[path]
 

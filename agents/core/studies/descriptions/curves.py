@@ -27,11 +27,12 @@ from fedbus.agents.core.studies.descriptions.counting import (
 from fedbus.agents.core.studies.descriptions.grid import NEARLY_ONE, grid_times, placed, step_count
 from fedbus.agents.core.studies.descriptions.life_table import LifeTable, survival_estimates
 from fedbus.agents.core.studies.descriptions.log_rank import exact_counts, log_rank_length, log_rank_sums, log_rank_test
+from fedbus.agents.core.studies.descriptions.medians import Grid, medians_of
 from fedbus.agents.core.studies.expressions import Frame, Mask, values_of
 from fedbus.agents.core.studies.limits import MAX_OPEN_STEPS
 from fedbus.agents.core.studies.plan import CurvesEntry
 from fedbus.agents.core.studies.refusals import AnalysisRefusedError
-from fedbus.agents.core.studies.results.descriptions import CurvePoint, CurvesResult, SurvivalCurve
+from fedbus.agents.core.studies.results.descriptions import CurvePoint, CurvesResult, Medians, SurvivalCurve
 from fedbus.agents.core.studies.results.inference import Significance
 from fedbus.bus.schemas.values import Frozen
 from fedbus.data.wording import listed, number_of
@@ -49,6 +50,7 @@ _LIFE_TABLE = (
     "Life-table (actuarial) curves count a row as half in the interval inside which it was censored, "
     "and have log-log intervals from Greenwood's variance."
 )
+_MEDIANS = "Median survival has Brookmeyer and Crowley's interval, and median follow-up is by reverse Kaplan-Meier."
 _LOG_RANK = "Log-rank tests used the exact times."
 
 
@@ -191,12 +193,13 @@ class CurvesAnalysis(Analysis[CurvesEntry, CurvesState]):
         """Return a curve for each group that has rows. Its counts would follow from it, so none is hidden."""
         table = LifeTable(*np.array(state.table))
         totals = state.totals
+        medians = list(self._medians(table, totals))
         if not totals.with_inner_events:
             # Each event lies on the grid, where the rows at risk are known.
             table = table._replace(halves=2 * table.at_risk)
         is_order_unknown = totals.with_inner_events and totals.with_inner_censoring
         distance = table.largest_distance if is_order_unknown else 0.0
-        curves = tuple(self._curves(table))
+        curves = tuple(self._curves(table, medians))
         tests = tuple(filter(None, self._tests(state, table)))
         estimator = _LIFE_TABLE if distance else _KAPLAN_MEIER
         return CurvesResult(
@@ -204,12 +207,21 @@ class CurvesAnalysis(Analysis[CurvesEntry, CurvesState]):
             incomplete=totals.incomplete,
             curves=curves,
             tests=tests,
-            method=(estimator, _LOG_RANK) if tests else (estimator,),
+            method=(estimator, _MEDIANS, _LOG_RANK) if tests else (estimator, _MEDIANS),
             notes=tuple(self._notes(curves, distance, is_tested=bool(tests))),
         )
 
-    def _curves(self, table: LifeTable) -> Iterator[SurvivalCurve]:
-        for name, events, at_risk, halves in zip(group_names(self.entry.by), *table, strict=True):
+    def _medians(self, table: LifeTable, totals: _Totals) -> Iterator[Medians | None]:
+        is_cut = self.entry.until is not None
+        grid = Grid(self._grid, bool(totals.with_inner_events), bool(totals.with_inner_censoring), is_cut)
+        for events, at_risk, halves in zip(*table, strict=True):
+            has_rows = halves > 0
+            of_group = LifeTable(events[has_rows], at_risk[has_rows], halves[has_rows])
+            yield medians_of(of_group, grid) if has_rows.any() else None
+
+    def _curves(self, table: LifeTable, all_medians: list[Medians | None]) -> Iterator[SurvivalCurve]:
+        names = group_names(self.entry.by)
+        for name, medians, events, at_risk, halves in zip(names, all_medians, *table, strict=True):
             has_rows = halves > 0
             estimates = survival_estimates(events[has_rows], halves[has_rows] / 2)
             points = tuple(
@@ -217,7 +229,7 @@ class CurvesAnalysis(Analysis[CurvesEntry, CurvesState]):
                 for step, estimate in enumerate(estimates)
             )
             if points:
-                yield SurvivalCurve(group=name, rows=at_risk[0], events=events.sum(), points=points)
+                yield SurvivalCurve(group=name, rows=at_risk[0], events=events.sum(), points=points, medians=medians)
 
     def _tests(self, state: CurvesState, table: LifeTable) -> Iterator[Significance | None]:
         if by := self.entry.by:

@@ -69,7 +69,7 @@ def from_here_on(counts: Integers) -> Integers:
 def survival_estimates(events: Integers, exposed: Floats) -> list[Estimate]:
     """Return one group's survival after each step, with Greenwood's error and the log-log interval."""
     survival = _survival(events, exposed)
-    errors_of_log = np.sqrt(np.cumsum(_shares(events, exposed * (exposed - events))))
+    errors_of_log = np.sqrt(np.cumsum(shares(events, exposed * (exposed - events))))
     return list(map(_estimate, survival, errors_of_log))
 
 
@@ -83,8 +83,9 @@ def _estimate(survival: float, error_of_log: float) -> Estimate:
 
 
 def _survival(events: Integers, exposed: Floats) -> Floats:
-    return np.asarray(np.cumprod(1 - _shares(events, exposed), axis=-1), np.float64)
+    return np.asarray(np.cumprod(1 - shares(events, exposed), axis=-1), np.float64)
 
 
-def _shares(events: Integers, wholes: Floats) -> Floats:
+def shares(events: Integers, wholes: Floats) -> Floats:
+    """Return each count's share of its whole, and 0 where that is empty."""
     return np.asarray(events / np.where(wholes > 0, wholes, np.inf), np.float64)

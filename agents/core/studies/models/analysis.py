@@ -103,6 +103,10 @@ class ModelAnalysis(Analysis[ModelEntry, ModelState]):
         next_states = _all_stepped(self._layout_of(state.pooled), state, narrowed(total))
         return ModelState(pooled=state.pooled, variants=tuple(next_states))
 
+    def set_aside(self, state: ModelState, total: Floats) -> tuple[float, ...]:
+        """Keep the rows and events of each level, which come with the moments."""
+        return () if state.pooled else tuple(self._moments.of_levels(narrowed(total)).tolist())
+
     def result(self, state: ModelState, minimum: int) -> ModelResult:
         """Return the estimates and tests."""
         assert state.pooled is not None

@@ -93,6 +93,11 @@ class Moments:
             return rows.outcome - rows.offset
         return rows.outcome[rows.events > 0] if self._regression.event else np.zeros(0)
 
+    def of_levels(self, total: Floats) -> Floats:
+        """Return for each factor in turn the rows of its levels, and then their events."""
+        start = sum(self._lengths[:2])
+        return total[start : start + sum(2 * len(factor.levels) for factor in self._factors)]
+
     def pooled(self, total: Floats) -> tuple[Pooled, float]:
         """Return the description of all rows, and the first intercept. Raise AnalysisRefusedError if no model fits."""
         of_all, of_columns, *of_tables = np.split(total, np.cumsum(self._lengths)[:-1])

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 from pydantic import Field
 
+from fedbus.agents.core.fits.interface import StudyOutcome
 from fedbus.agents.core.studies.plan import StudyPlan
 from fedbus.agents.core.studies.results.comparisons import CalibrationResult, SiteEffectsResult, ValidationResult
 from fedbus.agents.core.studies.results.descriptions import BaselineResult, CurvesResult, FlowResult
@@ -26,7 +27,7 @@ class RefusedResult(Frozen):
     reasons: tuple[str, ...]
 
 
-class StudyResult(Frozen):
+class StudyResult(StudyOutcome):
     """A result for each entry of the plan, in its order.
 
     Attributes:
@@ -41,6 +42,16 @@ class StudyResult(Frozen):
     minimum: int
     method: tuple[str, ...]
     warnings: tuple[str, ...] = ()
+
+    def with_version(self, version: str) -> StudyResult:
+        """Name the version after the first sentence of the methods. A replay does not compare sentences."""
+        method = *self.method[:1], f"The results were computed with fedbus {version}.", *self.method[1:]
+        return self.model_copy(update={"method": method})
+
+    def in_first_format(self) -> StudyResult:
+        """Leave out the medians of curves, and the counts of levels."""
+        later: dict[str, Any] = {"levels": True, "curves": {"__all__": {"medians"}}}
+        return StudyResult.model_validate(self.model_dump(exclude={"results": {"__all__": later}}))
 
     @property
     def refused(self) -> dict[str, RefusedResult]:

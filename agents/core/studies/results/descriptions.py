@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Literal
 
 from fedbus.agents.core.studies.results.inference import Described, Estimate, Significance
-from fedbus.bus.schemas.values import Frozen
+from fedbus.bus.schemas.values import Frozen, optional
 
 
 class FlowStep(Frozen):
@@ -67,6 +67,32 @@ class CurvePoint(Frozen):
     survival: Estimate
 
 
+class KnownTime(Frozen):
+    """What is known of a time. It is exact if both limits are equal, and not reached if it has neither.
+
+    Attributes:
+        is_later: whether a time without a ``latest`` limit cannot be ``earliest`` itself.
+    """
+
+    earliest: float | None = None
+    latest: float | None = None
+    is_later: bool = False
+
+    @property
+    def exact(self) -> float | None:
+        """The time itself, if it is known."""
+        return self.earliest if self.earliest == self.latest else None
+
+
+class Medians(Frozen):
+    """The median survival with the limits of its 95 % interval, and the median follow-up by reverse Kaplan-Meier."""
+
+    survival: KnownTime
+    low: KnownTime
+    high: KnownTime
+    follow_up: KnownTime
+
+
 class SurvivalCurve(Frozen):
     """The curve of one group, from the time 0."""
 
@@ -74,6 +100,7 @@ class SurvivalCurve(Frozen):
     rows: int
     events: int
     points: tuple[CurvePoint, ...]
+    medians: Medians | None = optional(None, "results of earlier versions have none")
 
 
 class CurvesResult(Described):

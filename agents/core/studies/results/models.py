@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Literal
 
 from fedbus.agents.core.studies.results.inference import Described, Estimate, Significance
-from fedbus.bus.schemas.values import Frozen
+from fedbus.bus.schemas.values import Frozen, optional
 
 
 class Coefficient(Frozen):
@@ -26,6 +26,22 @@ class Coefficient(Frozen):
     usual_step: float = 1.0
     estimate: Estimate
     crude: Estimate | None = None
+
+
+class ShownCount(Frozen):
+    """A count, or None if it is hidden. ``is_small`` says whether it may then be printed as below the minimum."""
+
+    value: int | None = None
+    is_small: bool = False
+
+
+class LevelCount(Frozen):
+    """A model's rows with one level of a factor, and their events if the model has any."""
+
+    variable: str
+    level: str
+    rows: ShownCount
+    events: ShownCount | None = None
 
 
 class ModelResult(Described):
@@ -51,3 +67,4 @@ class ModelResult(Described):
     aic: float | None
     term_tests: tuple[Significance, ...]
     hazard_tests: tuple[Significance, ...] = ()
+    levels: tuple[LevelCount, ...] = optional((), "each level that has rows; results of earlier versions have none")

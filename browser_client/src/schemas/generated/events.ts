@@ -229,7 +229,7 @@ export const RoundPrivacy = record({
 export type RoundPrivacy = Checked<typeof RoundPrivacy>;
 
 /** The outcome of a plan. */
-export const StudyEnd = record({ result: Ref, analyses: integer(0), refused: integer(0) });
+export const StudyEnd = record({ result: Ref, whole: optional(Ref), analyses: integer(0), refused: integer(0) });
 export type StudyEnd = Checked<typeof StudyEnd>;
 
 /** What a fit needs after a model, or its result. */

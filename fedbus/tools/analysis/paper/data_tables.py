@@ -8,20 +8,24 @@ from typing import Any, Literal, NamedTuple
 from fedbus.agents.core.studies import plan
 from fedbus.agents.core.studies.results import StudyResult
 from fedbus.agents.core.studies.results.comparisons import CalibrationResult, SiteEffectsResult, ValidationResult
-from fedbus.agents.core.studies.results.descriptions import BaselineCell, BaselineResult, CurvesResult, FlowResult
+from fedbus.agents.core.studies.results.descriptions import BaselineResult, CurvesResult, FlowResult
 from fedbus.agents.core.studies.results.inference import Described, Estimate
-from fedbus.agents.core.studies.results.models import ModelResult
+from fedbus.agents.core.studies.results.models import ModelResult, ShownCount
 from fedbus.tools.analysis.estimate_text import interval_of, ratio_of
 from fedbus.tools.analysis.paper.entries import criteria_text, sentences, short_name
+from fedbus.tools.analysis.paper.medians import survival_text, time_text
+from fedbus.tools.analysis.paper.names import group_names, level_names
 from fedbus.tools.analysis.result_table import ResultTable
 
 StudyTableName = Literal[
     "flow",
     "baseline",
     "coefficients",
+    "levels",
     "models",
     "tests",
     "curves",
+    "medians",
     "site_effects",
     "heterogeneity",
     "validation",
@@ -31,6 +35,7 @@ StudyTableName = Literal[
 _Rows = Iterator[tuple[Any, ...]]
 _LIMITS: dict[str, type] = {"standard_error": float, "ci_low": float, "ci_high": float}
 _ESTIMATE: dict[str, type] = {"estimate": float, **_LIMITS, "p_value": float}
+_TIMES = "median", "ci_low", "ci_high", "follow_up"
 _RATIO: dict[str, type] = {"ratio_name": str, "ratio": float, "ratio_low": float, "ratio_high": float}
 
 
@@ -54,17 +59,17 @@ def _flow(entry: plan.FlowEntry, result: FlowResult) -> _Rows:
         before = step.left
 
 
-def _why_hidden(cell: BaselineCell) -> str:
-    if cell.rows is not None:
+def _why_hidden(count: int | None, is_small: bool) -> str:
+    if count is not None:
         return ""
-    return "small" if cell.is_small else "would reveal a small count"
+    return "small" if is_small else "would reveal a small count"
 
 
 def _baseline(entry: plan.BaselineEntry, result: BaselineResult) -> _Rows:
     for line in result.lines:
         for group, cell in zip(result.groups, line.cells, strict=True):
             names = line.kind, line.variable, line.label, line.level, group
-            yield *names, cell.rows, _why_hidden(cell), cell.percent, cell.mean, cell.deviation
+            yield *names, cell.rows, _why_hidden(cell.rows, cell.is_small), cell.percent, cell.mean, cell.deviation
 
 
 def _coefficients(entry: plan.ModelEntry, result: ModelResult) -> _Rows:
@@ -75,6 +80,22 @@ def _coefficients(entry: plan.ModelEntry, result: ModelResult) -> _Rows:
             *_ratio(result.ratio, coefficient.estimate),
             *_estimate(coefficient.crude),
             *(coefficient.label, entry.regression.modelled, entry.regression.family),
+        )
+
+
+def _with_reason(count: ShownCount | None) -> tuple[int | None, str]:
+    return (count.value, _why_hidden(count.value, count.is_small)) if count else (None, "")
+
+
+def _levels(entry: plan.ModelEntry, result: ModelResult) -> _Rows:
+    variables = {variable.text: variable for term in entry.regression.terms for variable in term.variables}
+    names = {text: level_names(variable) for text, variable in variables.items()}
+    for counted in result.levels:
+        yield (
+            *(short_name(entry), counted.variable + counted.level, counted.variable, counted.level),
+            *_with_reason(counted.rows),
+            *_with_reason(counted.events),
+            *(variables[counted.variable].label, names[counted.variable][counted.level]),
         )
 
 
@@ -101,6 +122,19 @@ def _curves(entry: plan.CurvesEntry, result: CurvesResult) -> _Rows:
     for curve in result.curves:
         for point in curve.points:
             yield entry.name, curve.group, point.time, point.at_risk, point.events, *_with_limits(point.survival)
+
+
+def _medians(entry: plan.CurvesEntry, result: CurvesResult) -> _Rows:
+    names = group_names(entry.by)
+    for curve in result.curves:
+        if medians := curve.medians:
+            times = medians.survival, medians.low, medians.high, medians.follow_up
+            yield (
+                *(entry.name, curve.group, curve.rows, curve.events),
+                *(time.exact for time in times),
+                *(limit for time in times for limit in (time.earliest, time.latest)),
+                *(names.get(curve.group, curve.group), survival_text(medians), time_text(medians.follow_up)),
+            )
 
 
 def _site_effects(entry: plan.SiteEffectsEntry, result: SiteEffectsResult) -> _Rows:
@@ -175,6 +209,13 @@ _LAYOUTS = {
         | _estimate_named("crude")
         | _texts("label", "outcome", "family"),
     ),
+    "levels": _Layout(
+        ModelResult,
+        _levels,
+        _texts("model", "name", "variable", "level")
+        | {"rows": int, "rows_hidden": str, "events": int, "events_hidden": str}
+        | _texts("label", "level_label"),
+    ),
     "models": _Layout(
         ModelResult,
         _models,
@@ -192,6 +233,15 @@ _LAYOUTS = {
         CurvesResult,
         _curves,
         _texts("analysis", "group") | {"time": float, "at_risk": int, "events": int, "survival": float} | _LIMITS,
+    ),
+    "medians": _Layout(
+        CurvesResult,
+        _medians,
+        _texts("analysis", "group")
+        | _counts("rows", "events")
+        | _numbers(*_TIMES)
+        | _numbers(*(f"{time}_{limit}" for time in _TIMES for limit in ("from", "to")))
+        | _texts("group_label", "median_text", "follow_up_text"),
     ),
     "site_effects": _Layout(
         SiteEffectsResult,

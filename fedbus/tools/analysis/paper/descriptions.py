@@ -20,6 +20,7 @@ from fedbus.tools.analysis.paper.blocks import Block, Figure, Grid, Row, Table
 from fedbus.tools.analysis.paper.entries import finished, sentences, size_text, subgroup_text
 from fedbus.tools.analysis.paper.figures.flow import draw_flow
 from fedbus.tools.analysis.paper.figures.survival import draw_curves, survival_ticks
+from fedbus.tools.analysis.paper.medians import medians_tables
 from fedbus.tools.analysis.text_tables import NONE
 
 _GROUPS_ACROSS = 6
@@ -37,6 +38,7 @@ def description_blocks(study: StudyResult) -> Iterator[Block]:
         yield _baseline_table(*baseline, study.minimum)
     for curves in finished(study, CurvesEntry, CurvesResult):
         yield _curves_figure(*curves)
+        yield from medians_tables(*curves)
 
 
 def _baseline_table(entry: BaselineEntry, result: BaselineResult, minimum: int) -> Table:

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
+from fedbus.agents.core.studies.method import without_false_claim
 from fedbus.agents.core.studies.plan import ModelEntry
 from fedbus.agents.core.studies.results import StudyResult
 from fedbus.agents.core.studies.results.inference import Described
@@ -20,6 +21,7 @@ from fedbus.tools.analysis.paper.descriptions import description_blocks
 from fedbus.tools.analysis.paper.entries import finished, sentences, tally
 from fedbus.tools.analysis.paper.markup import Markup, element
 from fedbus.tools.analysis.paper.models import model_table
+from fedbus.tools.analysis.paper.names import with_readable_names
 
 _TOPICS = (("flow", "baseline", "curves"), ("model",), ("site_effects",), ("validation", "calibration"))
 """The kinds of results in each paragraph of the methods. The first begins with the run itself."""
@@ -44,7 +46,7 @@ class Paper:
 
     def __init__(self, study: StudyResult, run: str, *, is_rehearsal: bool = False) -> None:
         self.study = study
-        self.blocks = list(_numbered(_blocks(study)))
+        self.blocks = list(_numbered(_blocks(with_readable_names(study))))
         self._title = study.plan.title or run
         sites = number_of(len(study.plan.sites), "sites")
         self._source = f"Rehearsal “{run}” on the local files of {sites}" if is_rehearsal else f"Run “{run}” at {sites}"
@@ -85,14 +87,14 @@ def methods_of(study: StudyResult) -> list[str]:
     for kinds in _TOPICS:
         in_order = [result for kind in kinds for result in results if result.kind == kind]
         topics.append([sentence for result in in_order for sentence in result.method])
-    topics[0] = [*study.method, *topics[0]]
+    topics[0] = [*without_false_claim(study.method, study.minimum), *topics[0]]
     return [sentences(*topic) for topic in topics if topic]
 
 
 def _blocks(study: StudyResult) -> Iterator[Block]:
     yield from description_blocks(study)
     for model in finished(study, ModelEntry, ModelResult):
-        yield model_table(*model)
+        yield model_table(*model, study.minimum)
     yield from exposure_figures(study)
     yield from site_figures(study)
     yield from validation_blocks(study)

@@ -7,7 +7,7 @@ from itertools import groupby
 
 from fedbus.agents.core.studies.plan import CalibrationEntry, ModelEntry, PlanVariable, Regression, ValidationEntry
 from fedbus.agents.core.studies.results.inference import Estimate, Significance
-from fedbus.agents.core.studies.results.models import Coefficient, ModelResult
+from fedbus.agents.core.studies.results.models import Coefficient, ModelResult, ShownCount
 from fedbus.data.wording import number_of
 from fedbus.tools.analysis.estimate_text import (
     decimals_for,
@@ -96,24 +96,47 @@ def shown_coefficients(result: ModelResult) -> Sequence[Coefficient]:
     return effects if result.ratio else result.coefficients
 
 
-def model_table(entry: ModelEntry, result: ModelResult) -> Table:
+def count_headings(result: ModelResult) -> list[str]:
+    """Name the counts that a model has for its levels."""
+    if not result.levels:
+        return []
+    return ["Rows"] if result.events is None else ["Rows", "Events"]
+
+
+def level_cells(result: ModelResult, variable: str, level: str, minimum: int) -> list[str]:
+    """Return the cells below ``count_headings``. They are empty for a slope or an interaction."""
+    for counted in result.levels:
+        if (counted.variable, counted.level) == (variable, level):
+            return [_count_text(count, minimum) for count in (counted.rows, counted.events) if count]
+    return [""] * len(count_headings(result))
+
+
+def _count_text(count: ShownCount, minimum: int) -> str:
+    if count.value is None:
+        return f"< {minimum}" if count.is_small else "hidden"
+    return f"{count.value:,}"
+
+
+def model_table(entry: ModelEntry, result: ModelResult, minimum: int) -> Table:
     """Return the estimates, the tests of whole terms, and those of proportional hazards."""
     labels = {"site": "Site", "GLOBAL": "All terms"}
     labels |= {coefficient.term: coefficient.label for coefficient in result.coefficients}
     of_terms = [_test_row(test, labels, capital(test.name)) for test in result.term_tests]
     of_hazards = [_test_row(test, labels) for test in result.hazard_tests]
     grids = [
-        _estimates(entry.regression, result),
+        _estimates(entry.regression, result, minimum),
+        _other_levels(entry.regression, result, minimum),
         Grid(["Whole term", "Test", "Statistic", "p"], of_terms),
         Grid(["Proportional hazards", "Statistic", "p"], of_hazards),
     ]
     lead = sentences(
         entry.regression.text, subgroup_text(entry), size_text(result.rows, result.events, result.incomplete)
     )
-    return Table(model_title(entry), lead, grids, sentences(*_about_fit(entry.regression, result), *result.notes))
+    notes = sentences(*_about_fit(entry.regression, result), *_on_counts(result, minimum), *result.notes)
+    return Table(model_title(entry), lead, grids, notes)
 
 
-def _estimates(regression: Regression, result: ModelResult) -> Grid:
+def _estimates(regression: Regression, result: ModelResult, minimum: int) -> Grid:
     coefficients = shown_coefficients(result)
     has_crude = any(coefficient.crude not in (None, coefficient.estimate) for coefficient in coefficients)
     measure = measure_of(result.ratio)
@@ -122,7 +145,8 @@ def _estimates(regression: Regression, result: ModelResult) -> Grid:
 
     def cells(coefficient: Coefficient) -> list[str]:
         crude = effect_cells(coefficient.crude, coefficient.usual_step, result.ratio) if has_crude else []
-        return crude + effect_cells(coefficient.estimate, coefficient.usual_step, result.ratio)
+        counts = level_cells(result, coefficient.term, coefficient.level, minimum)
+        return counts + crude + effect_cells(coefficient.estimate, coefficient.usual_step, result.ratio)
 
     rows = []
     for term, group in groupby(coefficients, lambda coefficient: coefficient.term):
@@ -134,13 +158,37 @@ def _estimates(regression: Regression, result: ModelResult) -> Grid:
             continue
         if term in factors and first.reference:
             of_crude = ["Reference" if first.crude else NONE, ""] if has_crude else []
-            rows += [Row(label, kind="heading"), Row(first.reference, [*of_crude, "Reference"], "level")]
+            counts = level_cells(result, term, first.reference, minimum)
+            rows += [Row(label, kind="heading"), Row(first.reference, [*counts, *of_crude, "Reference"], "level")]
             rows += [Row(level.level, cells(level), "level") for level in levels]
         else:
             rows.append(Row(f"{label} (reference: {first.reference})" if first.reference else label, kind="heading"))
             rows += [Row(contrast_text(level), cells(level), "level") for level in levels]
     headings = [heading for name in names for heading in (f"{name} (95% CI)", "p")]
-    return Grid(["Term", *headings], rows)
+    return Grid(["Term", *count_headings(result), *headings], rows)
+
+
+def _other_levels(regression: Regression, result: ModelResult, minimum: int) -> Grid:
+    """Return the counts of the factors that are only in interactions, and so have no lines among the estimates."""
+    labels = {variable.text: variable.label for term in regression.terms for variable in term.variables}
+    terms = {coefficient.term for coefficient in result.coefficients}
+    rows = []
+    for variable, levels in groupby(result.levels, lambda counted: counted.variable):
+        if variable not in terms:
+            rows.append(Row(labels[variable], kind="heading"))
+            rows += [Row(one.level, level_cells(result, variable, one.level, minimum), "level") for one in levels]
+    return Grid(["Factor in an interaction", *count_headings(result)], rows)
+
+
+def _on_counts(result: ModelResult, minimum: int) -> Iterator[str]:
+    counts = [count for level in result.levels for count in (level.rows, level.events) if count]
+    if any(count.value is None for count in counts):
+        yield (
+            f"This table hides counts below {minimum}, and those that would give them away here or in another table. "
+            "They may still follow from other results, such as crude estimates or the events of a curve"
+        )
+    if counts and result.clusters is not None:
+        yield "The counts are of rows, and a patient can have several"
 
 
 def _test_row(test: Significance, labels: dict[str, str], *first_cells: str) -> Row:

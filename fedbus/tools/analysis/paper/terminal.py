@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import groupby
 
 from rich.table import Table
 
@@ -11,29 +12,36 @@ from fedbus.agents.core.studies.results import StudyResult
 from fedbus.agents.core.studies.results.comparisons import SiteEffectsResult, ValidationResult
 from fedbus.agents.core.studies.results.descriptions import CurvesResult
 from fedbus.agents.core.studies.results.models import ModelResult
-from fedbus.data.wording import one_line
+from fedbus.data.wording import number_of, one_line
 from fedbus.tools.analysis.estimate_text import interval_of, interval_text, significance_text
 from fedbus.tools.analysis.paper.entries import finished, sentences, size_text, subgroup_text, tally
+from fedbus.tools.analysis.paper.medians import survival_text, time_text
 from fedbus.tools.analysis.paper.models import (
     condition_text,
     contrast_text,
+    count_headings,
     effect_cells,
+    level_cells,
     measure_of,
     model_title,
     shown_coefficients,
 )
+from fedbus.tools.analysis.paper.names import with_readable_names
 from fedbus.tools.analysis.terminal_tables import plain_table
 
 _SHOWN_EFFECTS = 12
 """Most effects of one model. A formula usually begins with those that matter."""
+_SHOWN_LEVELS = 2 * _SHOWN_EFFECTS
 
 
 def study_summary(study: StudyResult) -> Iterator[str | Table]:
     """Yield the main estimates. Refusals and warnings come last, where they do not scroll away."""
+    study = with_readable_names(study)
     for entry, result in finished(study, ModelEntry, ModelResult):
         yield ""
         yield one_line(sentences(model_title(entry), size_text(result.rows, result.events), subgroup_text(entry)))
         yield _effects(entry, result)
+        yield from map(one_line, _level_lines(entry, result, study.minimum))
         yield from map(one_line, result.notes)
     yield ""
     yield from map(one_line, _other_lines(study))
@@ -52,8 +60,24 @@ def _effects(entry: ModelEntry, result: ModelResult) -> Table:
     return table
 
 
+def _level_lines(entry: ModelEntry, result: ModelResult, minimum: int) -> Iterator[str]:
+    labels = {variable.text: variable.label for term in entry.regression.terms for variable in term.variables}
+    heading = "/".join(reversed(count_headings(result))).lower()
+    for variable, levels in groupby(result.levels[:_SHOWN_LEVELS], lambda counted: counted.variable):
+        texts = [
+            f"{one.level}: {'/'.join(reversed(level_cells(result, variable, one.level, minimum)))}" for one in levels
+        ]
+        yield f"{labels[variable]} ({heading}) – {'; '.join(texts)}"
+    if (more := len(result.levels) - _SHOWN_LEVELS) > 0:
+        yield f"the report has {number_of(more, 'more levels')}"
+
+
 def _other_lines(study: StudyResult) -> Iterator[str]:
     for curves, survival in finished(study, CurvesEntry, CurvesResult):
+        for curve in survival.curves:
+            if medians := curve.medians:
+                times = f"median survival {survival_text(medians)}, median follow-up {time_text(medians.follow_up)}"
+                yield f"{curves.name}, {curve.group}: {times}"
         for test in survival.tests:
             yield f"{curves.name}: {test.name}, {significance_text(test)}"
     for by_site, pooled in finished(study, SiteEffectsEntry, SiteEffectsResult):

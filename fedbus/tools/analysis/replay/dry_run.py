@@ -9,7 +9,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
-from fedbus.agents.core.schemas.fits import FitProgress, FitResult
+from fedbus.agents.core.schemas.events import ModelPublished
+from fedbus.agents.core.schemas.fits import FitProgress, FitResult, StudyEnd
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.studies.results import StudyResult
 from fedbus.agents.runtime.driver import Driver, bytes_of
@@ -87,16 +88,26 @@ class DryRun(Driver):
                 result = FitResult.model_validate_json(await self.objects.get(recorded.result))
                 return result.numbers() == self.result.numbers()
             if recorded.study and isinstance(self.result, StudyResult):
-                study = StudyResult.model_validate_json(await self.objects.get(recorded.study.result))
-                counts = recorded.study.analyses, recorded.study.refused
-                return counts == (len(study.results), len(study.refused)) and have_same_numbers(study, self.result)
+                return await self._agrees_with_study(recorded.study, self.result)
         except (FedbusError, ValueError):
             return False
         return recorded == made
 
+    async def _agrees_with_study(self, recorded: StudyEnd, made: StudyResult) -> bool:
+        # An earlier version has recorded only the first format.
+        for ref, expected in (recorded.result, made.in_first_format()), (recorded.whole, made):
+            if ref and not have_same_numbers(StudyResult.model_validate_json(await self.objects.get(ref)), expected):
+                return False
+        return (recorded.analyses, recorded.refused) == (len(made.results), len(made.refused))
+
     async def store(self, content: NDArray[np.float32] | bytes, media_type: str, bucket: str) -> Ref:
         """Return the reference that a model or a server state would have."""
         return await self._compute(_reference, bytes_of(content), media_type)
+
+
+def as_in_version_of(recorded: ModelPublished, made: ModelPublished) -> ModelPublished:
+    """Return a recomputed event without the server state of a study, if the recorded version has kept none."""
+    return made.model_copy(update={"server_state": None}) if recorded.fit and not recorded.server_state else made
 
 
 def _reference(data: memoryview, media_type: str) -> Ref:

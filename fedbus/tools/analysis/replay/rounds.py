@@ -28,7 +28,7 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
-from fedbus.tools.analysis.replay.dry_run import DryRun
+from fedbus.tools.analysis.replay.dry_run import DryRun, as_in_version_of
 from fedbus.tools.analysis.replay.outcome import EventOrReason, Replay
 from fedbus.tools.analysis.replay.recorded import Objects
 from fedbus.tools.analysis.replay.recorded_store import RecordedStore
@@ -221,7 +221,7 @@ class AggregatorReplay:
         if isinstance(made, ModelPublished):
             outcome.models[data.round] = made.model.sha256
             compare("the model", data.model.sha256, made.model.sha256)
-            compare("the server state", state_digest(data), state_digest(made))
+            compare("the server state", state_digest(data), state_digest(as_in_version_of(data, made)))
             compare("the privacy", data.privacy, made.privacy)
             compare("the counts of answers", data.head, made.head)
             compare("the negative variances", data.negative_variances, made.negative_variances)
