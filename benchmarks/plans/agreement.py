@@ -23,6 +23,7 @@ import fedbus
 from benchmarks.common import write
 from benchmarks.fits.studies import sites_in
 from fedbus.agents.core.schemas.protection import FEWEST_MASKED_SITES
+from fedbus.agents.core.schemas.site_limits import MIN_COUNT
 
 PLANS = Path(__file__).with_name("studies")
 STUDIES = ("opt", "ist_country", "lung", "cgd", "heart", "cnsim", "pda_cs")
@@ -34,11 +35,14 @@ TINY_P = 2.2e-16
 
 
 class Figure(NamedTuple):
-    """Values that R expects in one row of a table. Estimates have the standard error in which they are compared."""
+    """Values that R expects in one row of a table. Estimates have the standard error in which they are compared.
+
+    None is a median that is not reached.
+    """
 
     table: str
     row: dict[str, Any]
-    values: dict[str, float]
+    values: dict[str, float | None]
     error: float | None
 
 
@@ -65,12 +69,28 @@ def figures_of_r(plan: Path, folder: Path) -> list[Figure]:
     return [Figure(**json.loads(line)) for line in output.splitlines()]
 
 
+def _is_hidden(row: pd.DataFrame, column: str) -> bool:
+    return bool(row[f"{column}_hidden"].fillna("").any()) if f"{column}_hidden" in row else False
+
+
+def _wrongly_shown(figure: Figure, column: str, *, is_shown: bool) -> float:
+    """Return the difference for a value that must be empty."""
+    if is_shown:
+        print(f"  {figure.table} {figure.row} {column}: should be empty")
+    return math.inf if is_shown else 0.0
+
+
 def _differences(figure: Figure, table: pd.DataFrame) -> Iterator[float]:
     """Yield the difference of each value, which is infinite if the table lacks it. Print those beyond the goal."""
     for column, value in figure.row.items():
         table = table[table[column] == value]
     for column, expected in figure.values.items():
         found = table[column].dropna()
+        if expected is None or _is_hidden(table, column):
+            yield _wrongly_shown(figure, column, is_shown=len(found) > 0 or len(table) != 1)
+            continue
+        if figure.table == "levels" and 0 < expected < MIN_COUNT:
+            yield _wrongly_shown(figure, column, is_shown=True)
         ours = found.item() if len(found) == 1 else math.inf
         difference = abs(ours - expected) / (figure.error or abs(expected) or 1)
         if column.endswith("p_value") and 0 < expected < TINY_P:

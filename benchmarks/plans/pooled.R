@@ -111,10 +111,26 @@ emit_site_effects <- function(name, entry, formula, model, rows) {
   emit("heterogeneity", row, with(random, list(sites = k, q = QE, p_value = QEp, i_squared = I2 / 100, tau_squared = tau2)))
 }
 
+emit_levels <- function(name, entry, formula, rows) {
+  frame <- model.frame(formula, rows)
+  outcome <- frame[[1]]
+  events <- if (is_cox(entry)) outcome[, "status"] else if (is.factor(outcome)) as.numeric(outcome) - 1 else outcome
+  for (variable in grep("^site$|^strata", names(frame)[-1], value = TRUE, invert = TRUE)) {
+    if (is.numeric(frame[[variable]])) next
+    by_level <- split(events, frame[[variable]], drop = TRUE)
+    for (level in names(by_level)) {
+      counts <- list(rows = length(by_level[[level]]))
+      if (!identical(entry$family, "gaussian")) counts$events <- sum(by_level[[level]])
+      emit("levels", list(model = name, name = paste0(variable, level)), counts)
+    }
+  }
+}
+
 emit_model <- function(name, entry, rows) {
   formula <- as.formula(entry$formula)
   model <- fitted_model(entry, formula, rows)
   emit_coefficients(name, entry, model, rows)
+  emit_levels(name, entry, formula, rows)
   emit("models", list(model = name), list(rows = nrow(rows), log_likelihood = logLik(model), aic = AIC(model)))
   if (!is_cox(entry)) emit("models", list(model = name), list(deviance = deviance(model)))
   all_terms <- labels(terms(formula))
@@ -130,14 +146,24 @@ emit_model <- function(name, entry, rows) {
   if (!is.null(entry$by_site)) emit_site_effects(name, entry, formula, model, rows)
 }
 
+# `outcome` is censored at `until`. A median that is not reached before then must be empty.
+emit_medians <- function(row, outcome, until) {
+  survival <- unlist(quantile(survfit(outcome ~ 1, conf.type = "log-log"), 0.5))
+  follow_up <- quantile(survfit(Surv(outcome[, "time"], 1 - outcome[, "status"]) ~ 1), 0.5, conf.int = FALSE)
+  values <- list(median = survival[1], ci_low = survival[2], ci_high = survival[3], follow_up = follow_up)
+  if (isTRUE(follow_up == until)) values <- modifyList(values, list(follow_up = NA, follow_up_from = until))
+  emit("medians", row, values)
+}
+
 emit_curves <- function(name, entry, rows) {
   frame <- model.frame(as.formula(entry$formula), rows)
   until <- min(entry$until, Inf)
   time <- frame[[1]][, "time"]
   outcome <- Surv(pmin(time, until), frame[[1]][, "status"] & time <= until)
-  arm <- frame[[2]]
+  arm <- as.factor(frame[[2]])
   analysis <- paste0("curves.", name)
   for (group in levels(arm)) {
+    emit_medians(list(analysis = analysis, group = group), outcome[arm == group], until)
     curve <- summary(survfit(outcome[arm == group] ~ 1, conf.type = "log-log"))
     for (at in seq_along(curve$time)) {
       row <- list(analysis = analysis, group = group, time = curve$time[at])
