@@ -18,6 +18,7 @@ import random
 import re
 import signal
 import struct
+import subprocess
 import sys
 import tempfile
 import termios
@@ -55,6 +56,13 @@ WIDTH = 1200
 HEIGHT = 800
 COLUMNS = 112
 LINES = 26
+STUDY_SIDE_BY_SIDE = """
+main { max-width: none !important }
+article { display: grid !important; grid-template-columns: 1fr 1fr; gap: 12px; max-width: none !important }
+section { margin: 0 !important }
+section:nth-child(4) { grid-row: span 2 }
+section:nth-child(-n + 3), section:nth-child(n + 7) { display: none }
+"""
 SHOP = ("--name", "shop", "--users", "40", "--rounds", "6", "--seed", "7")
 BAZAAR = ("--name", "bazaar", "--users", "40", "--rounds", "6", "--seed", "7", "--augmentations", "0")
 CLINICS = ("--name", "clinics", "--users", "100", "--examples", "5", "--rounds", "6", "--train-on", "all")
@@ -516,6 +524,28 @@ async def fit() -> None:
         await browser.close()
 
 
+def rehearse_study(folder: Path) -> None:
+    """Run the example of the manual's page on studies, which writes its report into ``rehearsal``."""
+    page = (FOLDER.parent / "sites" / "studies.md").read_text()
+    (folder / "plan.toml").write_text(re.findall("```toml\n(.*?)```", page, re.DOTALL)[0])
+    program = "\n".join(re.findall("```python\n(.*?)```", page, re.DOTALL))
+    subprocess.run([sys.executable, "-c", program], cwd=folder, check=True, stdout=subprocess.DEVNULL)
+
+
+async def study() -> None:
+    """Take a screenshot of a study's survival curves, beside their medians and a model."""
+    async with contextlib.AsyncExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        await asyncio.to_thread(rehearse_study, folder)
+        playwright = await stack.enter_async_context(async_playwright())
+        browser = await playwright.chromium.launch(executable_path=find_chromium(), args=["--no-sandbox"])
+        page = await browser.new_page(viewport={"width": 1700, "height": HEIGHT})
+        await page.goto((folder / "rehearsal" / "report.html").as_uri())
+        await page.add_style_tag(content=STUDY_SIDE_BY_SIDE)
+        keep("study", await page.locator("article").screenshot())
+        await browser.close()
+
+
 async def stop(process: asyncio.subprocess.Process) -> None:
     """End a process unless it has ended."""
     with contextlib.suppress(ProcessLookupError):
@@ -558,10 +588,10 @@ async def main(names: list[str]) -> None:
     for name in LEAKS:
         if not names or name in names:
             await leak(name)
-    for take in (element, lesson, sites, fit):
+    for take in (element, lesson, sites, fit, study):
         if not names or take.__name__ in names:
             await take()
-    if names and {*LEAKS, "element", "lesson", "sites", "fit"} >= set(names):
+    if names and {*LEAKS, "element", "lesson", "sites", "fit", "study"} >= set(names):
         return
     async with contextlib.AsyncExitStack() as stack:
         fedbus, address = await stack.enter_async_context(running())
