@@ -70,7 +70,7 @@ def figures_of_r(plan: Path, folder: Path) -> list[Figure]:
 
 
 def _is_hidden(row: pd.DataFrame, column: str) -> bool:
-    return bool(row[f"{column}_hidden"].fillna("").any()) if f"{column}_hidden" in row else False
+    return f"{column}_hidden" in row and any(row[f"{column}_hidden"].dropna())
 
 
 def _wrongly_shown(figure: Figure, column: str, *, is_shown: bool) -> float:
