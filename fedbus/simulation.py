@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
@@ -12,6 +13,7 @@ from typing import TYPE_CHECKING, Unpack
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.driver import without_waiting
+from fedbus.bus.errors import FedbusError
 from fedbus.bus.recording import files
 from fedbus.bus.recording.lines import Include
 from fedbus.bus.schemas.envelope import Stored
@@ -25,6 +27,7 @@ from fedbus.tools.analysis.summary_recording import RecordedObjects, record_run
 from fedbus.tools.analysis.tables import TableName, results_table
 from fedbus.tools.analysis.users import measure_users
 from fedbus.tools.run_control.data_notices import DataNotice
+from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_commands import new_run_name
 from fedbus.tools.run_control.run_models import find_models
 from fedbus.tools.run_control.run_sources import SiteSources
@@ -242,8 +245,9 @@ def simulate(
         warn_of(notices)
         if sites and isinstance(prepared.sources, SiteSources):
             paths = {site: Path(path) for site, path in sites.items()}
+            sources = _compared(prepared, paths) if prepared.config.table_fit else prepared.sources
             simulated = rehearse(
-                run, prepared.config, prepared.sources, paths, options, approves_small_cells=approve_small_cells
+                run, prepared.config, sources, paths, options, approves_small_cells=approve_small_cells
             )
         else:
             simulated = simulate_run(run, prepared.config, prepared.sources, options)
@@ -263,6 +267,21 @@ def simulate(
         models = run_to_end(find_models(simulated.bus, simulated.started))
         judged_round = models.result_round or simulated.finished.rounds
         fitted = simulation.recording.view.fit_result if prepared.config.learning.converges else None
-        log_doubts(fitted.warnings if fitted else ())
-        log_doubts(run_to_end(find_doubts(simulated.bus, simulated.started, judged_round)))
+        doubts = run_to_end(find_doubts(simulated.bus, simulated.started, judged_round))
+        log_doubts(dict.fromkeys((*(fitted.warnings if fitted else ()), *doubts)))
     return simulation
+
+
+def _compared(fit: PreparedRun, paths: Mapping[str, Path]) -> SiteSources:
+    """Return the sources of a fit with the warnings of a live start, and log these."""
+    from fedbus.tools.run_control.fit_comparison import compared_rehearsal
+
+    summaries: dict[str, bytes] = {}
+    for site, path in paths.items():
+        # A site can take part without a summary. If its data are unusable, the rehearsal will say why.
+        with suppress(FedbusError):
+            summaries |= summaries_of({site: path})
+    compared, notices = compared_rehearsal(fit, summaries)
+    warn_of(notices)
+    assert isinstance(compared.sources, SiteSources)
+    return compared.sources

@@ -13,7 +13,7 @@ from tests.commands.conftest import Shell
 from tests.commands.conftest import shell as shell
 from tests.commands.federation import Federation
 from tests.conftest import BuiltOnce
-from tests.support.planned_trial import WHOLE, write_trial
+from tests.support.planned_trial import MAIN, VARIABLES, WHOLE, trial_rows, write_trial
 from tests.upgrade.releases import released
 
 pytestmark = [pytest.mark.upgrade, pytest.mark.timeout(400)]
@@ -70,3 +70,16 @@ async def test_a_plan_keeps_its_results_and_a_waiting_one_ends_with_the_same(
     await shell.run("verify", "waiting")
     assert "identical to the recorded one" in await shell.run("replay", "finished.jsonl")
     assert "finished" in await shell.run("site", "audit", "-o", "lyon")
+
+
+async def test_released_sites_get_the_warnings_of_the_start(shell: Shell, built_once: BuiltOnce) -> None:
+    old = released("c3590a83f", built_once)
+    federation = await Federation.of(shell, "bern", "lyon")
+    write_trial(shell.folder, VARIABLES + MAIN)
+    trial_rows("lyon").eval("age = age * 12").to_csv(shell.folder / "lyon.csv", index=False)
+    bern, _ = await asyncio.gather(federation.join("bern", version=old), federation.join("lyon"))
+
+    await shell.run(*PLAN.split(), "months")
+    await bern.says("months/report")
+    (page,) = shell.folder.glob("bern/**/months/report/report.html")
+    assert "may use other units" in page.read_text()

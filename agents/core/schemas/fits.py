@@ -49,6 +49,10 @@ MAX_REMARKS = 60
 MAX_REMARKED_ANALYSES = 100
 REMARKED_NAME = 50
 """Most characters of an analysis's name in a join."""
+MAX_OUTLINES = 200
+"""Most outlines in a join. Together they take less than half of it."""
+LARGEST_CODE = 9
+"""Larger numbers that differ between sites are more likely their doses or years."""
 WARNING = "Warning: "
 """Begins a note that readers must see before the estimates. Released sites would reject a field for such notes."""
 ON_RULES = "The sites' rules"
@@ -158,6 +162,21 @@ class Remark(Frozen):
     )
 
 
+Code = Annotated[int, Field(ge=-LARGEST_CODE, le=LARGEST_CODE)]
+
+
+class ColumnOutline(Frozen):
+    """Enough about a site's column to notice other codes or units. Under masks, it has only the codes."""
+
+    column: int = Field(ge=0, lt=10_000, description="index among the plan's columns")
+    codes: tuple[Code, ...] = optional((), "its frequent values, if all are small", max_length=2 * LARGEST_CODE + 1)
+    spread: Literal["constant", "uneven", "even"] | None = optional(
+        None, "whether one value has nearly all rows, three quarters, or fewer"
+    )
+    usual: Code | None = optional(None, "the usual one of two uneven codes")
+    size: int | None = optional(None, "log2 of the median, rounded down", ge=-2_000, le=2_000)
+
+
 class FitAnswer(Frozen):
     """A site's answer to a fit without noise. Sites of earlier versions do not send it."""
 
@@ -167,6 +186,7 @@ class FitAnswer(Frozen):
         (), "while the site waits: the names of the plan's analyses", max_length=MAX_REMARKED_ANALYSES
     )
     has_approved_small_cells: bool = optional(False, "for a plan: true if its operator has approved small cells")
+    outlines: tuple[ColumnOutline, ...] = optional((), "for a plan: its columns", max_length=MAX_OUTLINES)
     guards_label: bool = optional(False, "with a shared minimum: true if the total's label must not be nearly constant")
 
 

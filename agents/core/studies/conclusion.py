@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from fedbus.agents.core.fits.site_notes import remarked_columns
 from fedbus.agents.core.schemas.fits import Remark, RemarkKind
+from fedbus.agents.core.studies.differences import differences_in
+from fedbus.agents.core.studies.doubts import doubts_in_words, is_among
 from fedbus.agents.core.studies.method import method_sentences
 from fedbus.agents.core.studies.model import Cause, SetAside, StudyModel
 from fedbus.agents.core.studies.models.level_counts import with_level_counts
+from fedbus.agents.core.studies.plan_checks import columns_used
 from fedbus.agents.core.studies.reasons import Circumstances, reasons_for
 from fedbus.agents.core.studies.refusals import WRONG_NUMBERS, AnalysisRefusedError
 from fedbus.agents.core.studies.results import AnalysisResult, RefusedResult, StudyResult
@@ -39,7 +42,7 @@ def conclusion_of(study: StudyModel, aside: SetAside, run: Circumstances) -> Stu
         rounds=study.progress.rounds,
         minimum=run.minimum,
         method=tuple(method_sentences(study, run)),
-        warnings=(*run.warnings, *_warnings(names, run)),
+        warnings=(*_differences(study, names, run), *run.warnings, *_warnings(names, run)),
     )
 
 
@@ -54,6 +57,13 @@ def _result_of(study: StudyModel, index: int, run: Circumstances) -> AnalysisRes
     except WRONG_NUMBERS:
         causes = (Cause(kind="wrong_numbers"),)
     return RefusedResult(reasons=reasons_for(analysis, index, causes, run))
+
+
+def _differences(study: StudyModel, indices: Iterable[int], run: Circumstances) -> Iterator[str]:
+    """Yield the differences between the sites in the analyses with these indices, unless the start has found them."""
+    used = {name for index in indices for name in columns_used(study.plan.entries[index], study.plan)}
+    doubts = differences_in(study.plan, run.answers.values(), used)
+    return doubts_in_words([doubt for doubt in doubts if not is_among(doubt, run.warnings)])
 
 
 def _warnings(names: dict[int, str], run: Circumstances) -> Iterator[str]:

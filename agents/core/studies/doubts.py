@@ -39,16 +39,16 @@ _SENTENCES: dict[DoubtKind, str] = {
     "wrong.",
     "reversed": "The codes of {columns} may be reversed or different at one site, whose usual value is uncommon at the "
     "others.",
-    "constant": "At some site, all or nearly all rows have the same value in {columns}, unlike at other sites. That "
-    "value may stand for 'not recorded'.",
+    "constant": "At some site, all or nearly all rows have the same value in {columns}, unlike at other sites. It "
+    "may have other patients, or use that value for 'not recorded'.",
     "spellings": "The sites may use other spellings or codes for the categories of {columns}, so that one category "
     "counts as several.",
     "no_summary": "The sites were not compared before the analysis, because no usable summary came from {sites}. "
     f"{_UNCHECKED}",
     "earlier_summary": "The present data of {sites} were not compared with those of the other sites, because only an "
     f"earlier summary was available. {_UNCHECKED}",
-    "not_shown": "The sites were not compared in {columns} at {sites}, where a summary shows no values. "
-    f"{_UNCHECKED}",
+    "not_shown": "Some sites were not compared with the others, because their summaries show no values of a column. "
+    f"This concerns {{columns}} at {{sites}}. {_UNCHECKED}",
     "units_not_shown": "The units of {columns} were not compared between the sites, because the sums in their "
     "summaries include the codes for missing values.",
     "far_codes": "A frequent number in {columns} is far from the other values, and may be a code for a missing value. "
@@ -86,6 +86,12 @@ def doubts_in_words(doubts: Sequence[ColumnDoubt]) -> Iterator[str]:
             columns = names_in_words(quoted(doubt.column) for doubt in of_kind)
             sites = names_in_words(sorted(site for doubt in of_kind for site in doubt.sites))
             yield one_line(sentence.format(columns=columns, sites=sites))
+
+
+def is_among(doubt: ColumnDoubt, warnings: Iterable[str]) -> bool:
+    """Return whether one of these warnings states the doubt already."""
+    beginning, _, _ = _SENTENCES[doubt.kind].partition("{")
+    return any(warning.startswith(beginning) and quoted(doubt.column) in warning for warning in warnings)
 
 
 def names_in_words(names: Iterable[str]) -> str:

@@ -46,7 +46,9 @@ def describe_result(model: RunModel) -> str:
 def introduction(model: RunModel) -> str:
     """Return the first paragraphs of the README as Markdown: warnings, the model's origin, score and privacy."""
     name = f"global model after round {model.round}" if model.round else "base model"
-    doubts = map(with_package_pages, model.doubts)
+    # The README of a fit begins with its result, which repeats the findings of the start.
+    in_result = model.fitted.warnings if model.fitted else []
+    doubts = [with_package_pages(doubt) for doubt in model.doubts if doubt not in in_result]
     text = "".join(f"**Warning:** {markdown_text(line)}\n\n" for line in doubts)
     text += (
         f"{EXPORT_MARK} this is the {name} of the fedbus run {markdown_text(model.run)}. "

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
+from fedbus.agents.core.schemas.fits import LARGEST_CODE
 from fedbus.agents.core.studies.doubts import ColumnDoubt, DoubtKind, doubts_in_words
 from fedbus.agents.core.studies.plan import DeclaredColumn
 from fedbus.data.sites.codings import other_codings, report_reversed
@@ -84,6 +85,8 @@ class _ComparedColumn:
         if self._column.type == "category":
             self._check_listed()
             self._compare_spellings()
+            if numbers_among(self._column.categories) and not names_regions(self._name, self.shown):
+                report_reversed(self._name, self.shown, self._as("reversed"))
             return self._found
         self._check_misfits()
         if self._column.type == "date" or not self.shown:
@@ -149,17 +152,25 @@ class _ComparedColumn:
         name = self._name
         if len({summary.unit for summary in self._by_site.values() if summary.unit}) > 1:
             self._as("units")(f"{name} has different units; let the sites convert it")
+        if codings := other_codings(self.shown):
+            self._as("codes")(codings_in_words(name, codings))
         if self._has_codes_in_sums():
-            if len(self.shown) > 1 and not has_outlines:
+            if len(self.shown) > 1 and self._may_have_unit() and not has_outlines:
                 self._as("units_not_shown")(f"the sums of {name} include its missing codes, so no units are compared")
             return
         report_constants(name, self.shown, self._as("constant"))
         without_other_units(name, self.shown, self._as("units"), advice="if so, convert it there and start again")
-        if codings := other_codings(self.shown):
-            self._as("codes")(codings_in_words(name, codings))
         if codes := ", ".join(shown_codes(self._by_site)):
             advice = f"if that is a code, declare missing = [{codes}]"
             self._as("far_codes")(f"{name} has {codes}, far from its other values; {advice}")
+
+    def _may_have_unit(self) -> bool:
+        """Return whether some site has other numbers than a few small codes."""
+        if any(summary.frequent is None for summary in self.shown.values()):
+            return True
+        numbers = {*numbers_among(sites_by_value(self.shown, word_key))}
+        numbers -= {*numbers_among(map(code_text, self._column.missing))}
+        return any(abs(number) > LARGEST_CODE or not number.is_integer() for number in numbers)
 
     def _has_codes_in_sums(self) -> bool:
         """Return whether a number that stands for a missing value may distort a site's mean."""

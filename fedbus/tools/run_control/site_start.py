@@ -1,4 +1,4 @@
-"""Adapt a new run to its sites: add the noise that their privacy budgets need, and say what a fit is about."""
+"""Adapt a new run to its sites: add the noise that their budgets need, compare them, and say what a fit is about."""
 
 from __future__ import annotations
 
@@ -27,8 +27,10 @@ async def adapted_to_sites(bus: EventBus, run: PreparedRun) -> tuple[PreparedRun
     if not (run.config.fit or any(state.budget for state in states)):
         return run, []
     # Imported here, because other runs need no solver and no reader of summaries.
+    from fedbus.tools.run_control.fit_comparison import compared_fit
     from fedbus.tools.run_control.site_budgets import within_budgets
     from fedbus.tools.run_control.site_outcome import outcome_notices
 
     run, on_noise = await within_budgets(run, states, bus.objects)
-    return run, [*await outcome_notices(run, states, bus.objects), *on_noise]
+    run, doubts = await compared_fit(run, states, bus.objects) if run.config.table_fit else (run, [])
+    return run, [*await outcome_notices(run, states, bus.objects), *on_noise, *doubts]

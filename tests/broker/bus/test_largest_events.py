@@ -193,6 +193,10 @@ FIELDS: dict[str, Any] = {
     "inputs": "f" * 64,
     "privacy": protection.RoundPrivacy(**dict.fromkeys(protection.RoundPrivacy.model_fields, SCORE.accuracy)),
 }
+OUTLINE = fits.ColumnOutline(column=9_999, codes=(-9,) * 19, spread="constant", usual=-9, size=-2_000)
+FIT_ANSWER = fits.FitAnswer(
+    min_count=results.LARGEST_COUNT, remarks=(REMARK,) * fits.MAX_REMARKS, outlines=(OUTLINE,) * fits.MAX_OUTLINES
+)
 REAL_USER = {"examples": results.LARGEST_COUNT, "problem": "unreadable_column"}
 SPECIAL: dict[str, dict[str, Any]] = {
     "run.started": {"base_model": REF, "head": FIRST_HEAD},
@@ -203,7 +207,7 @@ SPECIAL: dict[str, dict[str, Any]] = {
     "model.evaluated": {"model": "f" * 64, "users": (NAME,) * events.MAX_SITES},
     "user.joined": REAL_USER
     | {"attempt": events.MAX_JOINS, "held_out": results.LARGEST_COUNT, "column": TEXT[:200], "doubts": tuple(DOUBTS)}
-    | {"fit": fits.FitAnswer(min_count=results.LARGEST_COUNT, remarks=(REMARK,) * fits.MAX_REMARKS)},
+    | {"fit": FIT_ANSWER},
     "user.evaluated": REAL_USER | {"model": "f" * 64, "score": SCORE, "alone": SCORE, "sums": REF},
     "evaluation.failed": {"model": "f" * 64},
     "round.closed": {"reason": "deadline"},

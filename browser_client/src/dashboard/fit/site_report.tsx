@@ -7,15 +7,13 @@ import { doubtsOfUsers } from '../../runs/site_joins';
 import { RunName } from '../context';
 import type { OpenRun } from '../model';
 import { Warning } from '../parts/elements';
-import { runStartOf } from '../run_objects';
 import { visibleSites } from './paper';
 import { FitReport } from './report';
 
 export function SiteReport({ run, site }: { run: OpenRun; site: string }): JSX.Element {
   const { playback } = run;
-  const findings = runStartOf(run)?.findings ?? [];
   const doubts = doubtsOfUsers(visibleSites(playback, site));
-  const warnings = [...findings, ...doubts].map((text) => <Warning key={text} text={text} />);
+  const warnings = doubts.map((text) => <Warning key={text} text={text} />);
   return (
     <RunName.Provider value={playback.run}>
       <main class="fit-page">

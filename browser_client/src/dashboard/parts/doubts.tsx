@@ -25,7 +25,8 @@ export function Doubts({ run, details }: { run: OpenRun; details: ClassResults |
   const started = run.playback.latestData('fedbus.run.started');
   // Estimates are right even if their inputs predict nothing, as in a trial of a useless drug.
   const ofModel = started && estimatesFromAllRows(started) ? [] : doubtsOfModel(view, details);
-  const findings = runStartOf(run)?.findings ?? [];
+  // The result of a fit at sites repeats the findings of its start.
+  const findings = view.has.coefficients && view.real_users.size > 0 ? [] : (runStartOf(run)?.findings ?? []);
   const ofSites = doubtsOfUsers(view.real_users.values());
   const ofLabels = doubtsOfLabels(run, details);
   return [...ofModel, ...findings, ...ofLabels, ...ofSites].map((text) => <Warning key={text} text={text} />);

@@ -548,12 +548,23 @@ export const Remark = record({
 });
 export type Remark = Checked<typeof Remark>;
 
+/** Enough about a site's column to notice other codes or units. */
+export const ColumnOutline = record({
+  column: integer(0),
+  codes: withDefault(list(integer(-9)), []),
+  spread: optional(literal('constant', 'uneven', 'even')),
+  usual: optional(integer(-9)),
+  size: optional(integer(-2000)),
+});
+export type ColumnOutline = Checked<typeof ColumnOutline>;
+
 /** A site's answer to a fit without noise. */
 export const FitAnswer = record({
   min_count: integer(0),
   remarks: withDefault(list(Remark), []),
   analyses: withDefault(list(text()), []),
   has_approved_small_cells: withDefault(flag, false),
+  outlines: withDefault(list(ColumnOutline), []),
   guards_label: withDefault(flag, false),
 });
 export type FitAnswer = Checked<typeof FitAnswer>;

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
+from itertools import islice
 
 import numpy as np
 
 from fedbus.agents.core.fits.description import LONGEST_NAME
 from fedbus.agents.core.schemas.fits import (
     BEYOND_APPROVAL,
+    MAX_OUTLINES,
     MAX_REMARKS,
     OBSTACLES,
     REMARKED_NAME,
@@ -22,6 +24,7 @@ from fedbus.data.wording import quoted, short
 from fedbus.tools.sites.participant import OwnCells
 from fedbus.tools.sites.studies.admission import StudyAdmission
 from fedbus.tools.sites.studies.numbering import numbered
+from fedbus.tools.sites.studies.outlines import outlines_of
 
 MAX_ANSWER_BYTES = 60_000
 """The gateway takes a join of 64 KiB."""
@@ -38,6 +41,7 @@ def answer_of(admission: StudyAdmission) -> FitAnswer:
     found = sorted(_remarks(admission), key=lambda pair: pair[0].kind not in OBSTACLES)
     names = tuple(short(entry.name, REMARKED_NAME) for entry in admission.plan.entries) if admission.waits else ()
     in_full = [*dict.fromkeys(remark for remark, _ in found)][:MAX_REMARKS]
+    outlines = tuple(islice(outlines_of(admission), MAX_OUTLINES))
     while True:
         kept = {*in_full}
         indices = defaultdict[Remark, set[int]](set)
@@ -48,6 +52,7 @@ def answer_of(admission: StudyAdmission) -> FitAnswer:
             min_count=admission.setup.min_count,
             remarks=tuple(remarks[:MAX_REMARKS]),
             analyses=names,
+            outlines=outlines,
             has_approved_small_cells=admission.run.has_approved_small_cells,
         )
         if len(remarks) <= MAX_REMARKS and len(answer.model_dump_json().encode()) <= MAX_ANSWER_BYTES:

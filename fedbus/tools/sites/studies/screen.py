@@ -36,6 +36,8 @@ from fedbus.tools.sites.studies.plain_words import PlainWords, cell_in_words, na
 
 _TYPES = {"number": "numbers", "yes-no": "yes or no", "date": "dates", "id": "only groups the rows, and never leaves"}
 _FAMILIES: dict[ModelFamily, str] = {"gaussian": "linear", "binomial": "logistic", "poisson": "Poisson", "cox": "Cox"}
+_OUTLINES = "sends to compare codes and units, for each column of numbers: its frequent codes, such as 0/1 or 1/2"
+_UNMASKED_OUTLINES = "; whether one value has most or nearly all rows, and which code; the median, within a factor of 2"
 
 
 def checked_study(content: bytes) -> StudyModel:
@@ -81,6 +83,7 @@ def sent_lines(plan: StudyPlan, setup: SiteSetup) -> Iterator[str]:
         "sends on joining: which analyses it refuses, why, and for which column; which columns are mostly empty, seem "
         "to have a code such as 999, or have cells that do not fit (how many, unless few); whether persons recur"
     )
+    yield _OUTLINES if plan.is_masked else _OUTLINES + _UNMASKED_OUTLINES
     reworded = PlainWords(plan).reworded_plan()
     releases_by_kind = defaultdict[str, dict[int, str]](dict)
     for index, entry in enumerate(reworded.entries):

@@ -1,0 +1,193 @@
+"""The doubts about a study's sites reach every output of its numbers, with or without summaries."""
+
+import json
+
+import numpy as np
+import pandas as pd
+import pytest
+from typer.testing import CliRunner
+
+import fedbus
+from fedbus.agents.core.schemas.run_dataset import MAX_FINDING_LENGTH, lines_of
+from fedbus.agents.core.studies.doubts import ColumnDoubt
+from fedbus.data.findings import MAX_FINDINGS
+from fedbus.tools.cli.main import app
+from fedbus.tools.run_control.start_warnings import as_findings
+from fedbus.tools.sites.common_schema import merged_schema
+from fedbus.tools.sites.learner import SiteSetup
+from fedbus.tools.sites.rehearsal import summaries_of
+from tests.support.planned_site import PlannedSite
+
+SITES = ("bern", "lyon", "oslo")
+UNITS = "may use other units for 'chol'"
+VARIABLES = """[variables]
+chol = { type = "number" }
+t = { type = "number" }
+e = { type = "number" }
+stage = { type = "number" }
+smokes = { type = "number" }
+"""
+COX = '[models.cox]\nformula = "Surv(t, e == 1) ~ chol + stage + smokes"\n'
+
+
+def rows_of(site, count=200):
+    random = np.random.default_rng(SITES.index(site))
+    rows = pd.DataFrame({"chol": random.normal(5, 1, count).round(2), "t": random.integers(1, 400, count)})
+    rows["e"] = random.integers(0, 2, count)
+    rows["stage"] = random.integers(0, 4, count)
+    rows["smokes"] = (random.random(count) < 0.12).astype(int)
+    rows["y"] = (2 * rows.chol + random.normal(0, 1, count)).round(2)
+    return rows
+
+
+def write_sites(folder, **at_oslo):
+    for site in SITES:
+        rows_of(site).assign(**(at_oslo if site == "oslo" else {})).to_csv(folder / f"{site}.csv", index=False)
+    return {site: folder / f"{site}.csv" for site in SITES}
+
+
+def rehearsed(folder, plan, settings=None, **at_oslo):
+    (folder / "plan.toml").write_text(plan)
+    sites = write_sites(folder, **at_oslo)
+    return fedbus.simulate(sites=sites, plan=folder / "plan.toml", approve_small_cells=True, **settings or {})
+
+
+def warnings_of(run):
+    return " ".join(run.report().warnings)
+
+
+def in_milligrams(rows):
+    return (rows.chol * 38.67).round()
+
+
+@pytest.fixture
+def without_summaries(monkeypatch):
+    monkeypatch.setattr("fedbus.simulation.summaries_of", lambda sites: {})
+
+
+def test_a_warning_of_the_start_reaches_every_output_once_and_without_a_mean(tmp_path, caplog):
+    plan = '[baseline]\ncolumns = ["chol"]\n[models.main]\nformula = "y ~ chol"\n'
+    run = rehearsed(tmp_path, plan, {"updates": True}, chol=in_milligrams)
+
+    assert "at oslo; they may use other units" in caplog.text
+    (warning,) = run.report().warnings
+    assert UNITS in warning
+    assert not any(map(str.isdigit, warning))
+    assert "oslo" not in warning
+    for name in ("coefficients", "baseline", "curves", "refusals", "rounds"):
+        assert run.table(name).attrs["notes"] == [warning]
+    assert run.record(tmp_path / "run.jsonl").replay().warnings == (warning,)
+
+    recording = str(tmp_path / "run.jsonl")
+    for command in (["replay", recording], ["report", recording, "-o", str(tmp_path / "report")]):
+        assert CliRunner().invoke(app, command).output.count(UNITS) == 1
+    assert "may use other units" in (tmp_path / "report/report.html").read_text()
+    report = json.loads((tmp_path / "report/report.json").read_text())
+    assert report["warnings"] == report["study"]["warnings"] == [warning]
+    for name in ("coefficients", "models", "baseline"):
+        assert pd.read_csv(tmp_path / f"report/{name}.csv").notes.str.contains(UNITS).all()
+
+
+@pytest.mark.parametrize("masked", [False, True])
+def test_equal_sites_get_no_warning_and_an_unused_column_does_not_count(tmp_path, masked):
+    plan = f'{VARIABLES}y = {{ type = "number" }}\n{COX}'
+    run = rehearsed(tmp_path, plan, {"masked": masked}, y=lambda rows: rows.y * 100)
+    assert run.table("coefficients").attrs["notes"] == run.table("users").attrs["notes"] == []
+
+
+def test_a_constant_and_a_note_on_the_plan_travel_too(tmp_path):
+    plan = '[variables]\ne = { categories = [1, 0] }\n[models.main]\nformula = "e ~ y"\nfamily = "binomial"\n'
+    warnings = warnings_of(rehearsed(tmp_path, plan, y=0))
+    assert warnings.count("the same value in 'y'") == 1
+    assert "About the plan: e = 0 is modelled" in warnings
+
+
+def test_a_site_that_shows_no_values_is_named(tmp_path):
+    run = rehearsed(tmp_path, VARIABLES + COX, chol=lambda rows: rows.chol.where(rows.index < 8))
+    assert "not compared with the others" in warnings_of(run)
+    assert "'chol' at oslo" in warnings_of(run)
+
+
+def test_masked_sites_say_that_missing_codes_hide_the_units(tmp_path):
+    plan = VARIABLES.replace('chol = { type = "number"', "chol = { missing = [999]") + COX
+    assert "units of 'chol' were not compared" in warnings_of(rehearsed(tmp_path, plan, {"masked": True}))
+    assert UNITS in warnings_of(rehearsed(tmp_path, plan, chol=in_milligrams))
+
+
+@pytest.mark.usefixtures("without_summaries")
+@pytest.mark.parametrize(
+    ("at_oslo", "masked", "found"),
+    [
+        ({}, False, None),
+        ({"e": lambda rows: rows.e + 1}, False, "different codes for 'e'"),
+        ({"e": lambda rows: rows.e + 1}, True, "different codes for 'e'"),
+        ({"e": lambda rows: 2 * rows.e - 1}, True, "different codes for 'e'"),
+        ({"stage": lambda rows: rows.stage + 1}, True, "different codes for 'stage'"),
+        ({"smokes": lambda rows: 1 - rows.smokes}, False, "codes of 'smokes' may be reversed"),
+        ({"smokes": lambda rows: 1 + (rows.index < 3)}, False, "codes of 'smokes' may be reversed"),
+        ({"chol": in_milligrams}, False, UNITS),
+        ({"chol": 0}, False, "the same value in 'chol'"),
+        ({"chol": in_milligrams}, True, None),
+    ],
+)
+def test_without_summaries_the_report_says_so_and_the_joins_show_differences(tmp_path, at_oslo, masked, found):
+    *differences, not_compared = rehearsed(tmp_path, VARIABLES + COX, {"masked": masked}, **at_oslo).report().warnings
+    assert "not compared before the analysis, because no usable summary came from bern, lyon, oslo" in not_compared
+    assert [found in warning for warning in differences] == ([True] if found else [])
+
+
+def outlines_at(folder, rows, plan=VARIABLES + COX, **decision):
+    rows.to_csv(folder / "lyon.csv", index=False)
+    site = PlannedSite(SiteSetup(folder / "lyon.csv"), plan, is_approved=True, **decision)
+    outlines = site.site.joined.fit.outlines
+    return {site.base.plan.columns[outline.column].name: outline for outline in outlines}
+
+
+def test_an_outline_does_not_depend_on_a_rare_value(tmp_path):
+    plan = f'where = "e < 5"\n{VARIABLES}[baseline]\ncolumns = ["chol"]\n'
+    found = [
+        outlines_at(tmp_path, rows_of("lyon").assign(e=[rare] * count + [0] * (200 - count)), plan)
+        for rare, count in ((1, 0), (1, 9), (2, 1), (-1, 4))
+    ]
+    assert found[0]["e"].codes == (0, 1)
+    assert all(outlines == found[0] for outlines in found)
+
+
+def test_a_refused_analysis_has_no_outlines(tmp_path):
+    assert not outlines_at(tmp_path, rows_of("lyon").assign(e=[1] * 3 + [0] * 197))
+
+
+def test_masked_sites_outline_only_their_codes(tmp_path):
+    run = rehearsed(tmp_path, VARIABLES + COX, {"masked": True})
+    joins = [event.data for event in run.events() if event.type.endswith("user.joined")]
+    outlines = [outline.model_dump() for joined in joins for outline in joined.fit.outlines]
+    assert {key for outline in outlines for key in outline} == {"column", "codes"}
+
+    shared = fedbus.simulate(sites=write_sites(tmp_path), plan=tmp_path / "plan.toml", masked=True, share_min_count=10)
+    assert not any(event.data.fit.outlines for event in shared.events() if event.type.endswith("user.joined"))
+
+
+@pytest.mark.parametrize("model", ["linear", "additive"])
+def test_a_single_model_repeats_the_warnings_of_its_schema(tmp_path, model):
+    sites = write_sites(tmp_path, smokes=lambda rows: 1 - rows.smokes)
+    schema, conflicts = merged_schema(summaries_of(sites), "y")
+    assert "may be reversed" in " ".join(conflicts)
+    (tmp_path / "schema.json").write_bytes(schema)
+    run = fedbus.simulate(sites=sites, like=tmp_path / "schema.json", model=model, approve_small_cells=True)
+
+    assert warnings_of(run).count("codes of 'smokes' may be reversed") == 1
+    table = run.table("coefficients")
+    assert "may be reversed" in table.attrs["notes"][0]
+    assert table.warning.str.contains("may be reversed").all()
+
+
+def test_the_findings_hold_many_warnings_and_count_those_without_room():
+    doubts = [ColumnDoubt("units", f"column {index}") for index in range(500)]
+    findings = as_findings(doubts, [f"Note {index} {'x' * 300}" for index in range(40)])
+
+    assert len(findings) == MAX_FINDINGS
+    assert max(map(len, findings)) <= MAX_FINDING_LENGTH
+    on_units, *notes, rest = lines_of(findings)
+    assert "'column 0'" in on_units
+    assert " more, " in on_units
+    assert f"{40 - len(notes)} further warnings" in rest
