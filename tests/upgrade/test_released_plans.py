@@ -83,3 +83,21 @@ async def test_released_sites_get_the_warnings_of_the_start(shell: Shell, built_
     await bern.says("months/report")
     (page,) = shell.folder.glob("bern/**/months/report/report.html")
     assert "may use other units" in page.read_text()
+
+
+async def test_todays_sites_take_part_in_the_plan_of_a_released_coordinator(
+    shell: Shell, built_once: BuiltOnce
+) -> None:
+    old = released("c3590a83f", built_once)
+    write_trial(shell.folder, VARIABLES + MAIN)
+    coordinator = await old.start(shell, "up", "--port", "0", "--nats-port", "0")
+    await coordinator.says("Start a run")
+    federation = Federation(shell, coordinator)
+    invitations = await old.run(shell, "site invite bern lyon")
+    for name, (url, token) in zip(("bern", "lyon"), re.findall(r"join (\S+) --token (\S+)", invitations), strict=True):
+        federation.url, federation.tokens[name] = url, token
+    bern, _ = await asyncio.gather(federation.join("bern"), federation.join("lyon"))
+
+    await old.run(shell, f"{PLAN} trial")
+    await bern.says("trial/report")
+    assert "1 of 1 analysis completed" in await old.run(shell, "report trial -o trial")

@@ -35,10 +35,12 @@ from fedbus.agents.core.schemas.real_users import SiteRuns
 from fedbus.bus.schemas.envelope import TYPE_PREFIX
 from fedbus.bus.schemas.payload import payloads
 
-REVISION = 2
+REVISION = 3
 """The revision of this version. A site or helper names it in the query of each GET request, as ``revision``."""
 FIRST_REVISION = 1
 """The revision of a site, helper or gateway that names none."""
+SECOND_REVISION = 2
+"""The revision of the commit c3590a83f. Its sites skip unknown fields, but its gateway refuses them in a join."""
 STAND_INS = ("failed", "metrics", "strategy_failed", "quorum")
 """Codes that replace an unknown value of an enum. The first one that the enum allows is used.
 

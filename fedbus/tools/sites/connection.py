@@ -14,6 +14,7 @@ import contextlib
 import json
 from collections.abc import Callable, Mapping
 from http import HTTPStatus
+from typing import Any
 
 import httpx2
 from pydantic import BaseModel
@@ -24,6 +25,7 @@ from fedbus.agents.core.client_protocol.messages import WholeUpdate
 from fedbus.agents.core.client_protocol.vocabulary import (
     FIRST_REVISION,
     REVISION,
+    SECOND_REVISION,
     first_vocabulary,
     name_of,
     own_vocabulary,
@@ -38,6 +40,15 @@ from fedbus.tools.sites.full_disk import DiskFullError
 
 Check = Callable[[], None]
 """Raises PausedError if a message must not leave any more."""
+_SECOND_ANSWER: dict[str, Any] = {
+    **dict.fromkeys(("min_count", "analyses", "has_approved_small_cells", "guards_label"), True),
+    "remarks": {"__all__": {"kind", "column", "rows", "analyses"}},
+}
+_SECOND_JOIN: dict[str, Any] = {
+    **dict.fromkeys(("run", "user", "attempt", "examples", "held_out", "problem", "column", "doubts"), True),
+    "fit": _SECOND_ANSWER,
+}
+"""The fields of a join that a gateway of the second revision knows."""
 
 
 class SiteGateway(GatewayConnection):
@@ -105,6 +116,8 @@ class SiteGateway(GatewayConnection):
 
     def readable(self, message: BaseModel) -> str:
         """Return the JSON of a message, without the fields that the gateway would refuse."""
+        if self._revision == SECOND_REVISION and isinstance(message, UserJoined):
+            return message.model_dump_json(include=_SECOND_JOIN)
         if self._revision != FIRST_REVISION:
             return message.model_dump_json()
         if isinstance(message, SiteEvaluation):
