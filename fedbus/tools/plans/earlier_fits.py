@@ -33,6 +33,7 @@ def read_coefficients(path: Path, model: str | None, formula: ModelFormula, scop
     header = {*rows[0]} if rows else set()
     if header >= _OF_A_PLAN:
         rows = _of_model(rows, model)
+        _pass_on_warnings(rows[0].get("notes"), formula, scope)
         _check_same("family", rows[0]["family"], formula.regression.family)
         if _in_one_spelling(rows[0]["outcome"]) != _in_one_spelling(formula.regression.modelled):
             _check_same("outcome", rows[0]["outcome"], formula.regression.modelled)
@@ -44,7 +45,14 @@ def read_coefficients(path: Path, model: str | None, formula: ModelFormula, scop
     if model is not None:
         raise MistakeError(f"{path} has only one model; delete the key model")
     _check_linear_outcome(rows, formula, scope)
+    _pass_on_warnings(rows[0].get("warning"), formula, scope)
     return each(lambda row: _of_linear_fit(row, formula, scope), rows)
+
+
+def _pass_on_warnings(warnings: str | None, formula: ModelFormula, scope: Scope) -> None:
+    # The text itself stays in the file, because it is about the sites of another study.
+    if warnings:
+        scope.note(f"the given coefficients for {formula.regression.modelled} have warnings or notes in their file")
 
 
 def _read_rows(path: Path) -> list[Row]:

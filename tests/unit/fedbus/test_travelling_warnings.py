@@ -102,6 +102,12 @@ def test_a_constant_and_a_note_on_the_plan_travel_too(tmp_path):
     assert "About the plan: e = 0 is modelled" in warnings
 
 
+def test_a_validation_says_that_its_coefficients_had_a_warning(tmp_path):
+    rehearsed(tmp_path, '[models.main]\nformula = "y ~ chol"\n', chol=in_milligrams).save_report(tmp_path / "earlier")
+    plan = '[validations.again]\nformula = "y ~ chol"\ncoefficients = "earlier/coefficients.csv"\n'
+    assert "coefficients for y have warnings" in warnings_of(rehearsed(tmp_path, plan))
+
+
 def test_a_site_that_shows_no_values_is_named(tmp_path):
     run = rehearsed(tmp_path, VARIABLES + COX, chol=lambda rows: rows.chol.where(rows.index < 8))
     assert "not compared with the others" in warnings_of(run)
