@@ -83,8 +83,8 @@ def _entry(fields: object, entries: Entries, role: str) -> BaseModel:
     try:
         _check_keys(fields, model)
         names = {key: _names(fields[key], key) for key in _LISTS_OF_NAMES if isinstance(fields.get(key), list)}
-        if model is DateColumn and "first" in fields:
-            _check_day(fields["first"])
+        for key in fields.keys() & {"first", "last"}:
+            _check_day(key, fields[key])
         return model.model_validate(fields | names)
     except ValueError as error:
         reason = describe_error(error) if isinstance(error, ValidationError) else error
@@ -100,13 +100,13 @@ def _check_keys(fields: dict[str, Any], model: type[BaseModel]) -> None:
             raise ValueError(f"there is no field {quoted(key)}; {advice}")
 
 
-def _check_day(day: object) -> None:
+def _check_day(key: str, day: object) -> None:
     try:
         is_plain = str(np.datetime64(str(day), "D")) == day
     except ValueError:
         is_plain = False
     if not is_plain:
-        raise ValueError('"first" must be a day in the form 2020-12-31')
+        raise ValueError(f'"{key}" must be a day in the form 2020-12-31')
 
 
 def _names(items: list[Any], key: str) -> list[Any]:

@@ -85,6 +85,7 @@ from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_CLASSES, Name, ShortTe
 from fedbus.data.image_format import Resizing
 from fedbus.data.tables.columns import NOT_WANTED
 from fedbus.data.tables.marks import GAPS, NO, NONE, YES
+from fedbus.data.tables.questions import WORDINGS
 from fedbus.data.tables.schema import FamilyName
 from fedbus.data.tokens import BYTES, PADDING
 from fedbus.tools.analysis.report.class_text import UNEVEN_RATIO
@@ -210,6 +211,7 @@ MODULES = {
             "WITHHELD": ("Why a site does not send its summary.", WITHHELD),
             "PROBLEMS": ("Why a real user does not train, or sends no scores.", PROBLEMS),
             "OBSTACLES": ("The remarks of a site that stop a linear fit.", OBSTACLES),
+            "QUESTIONS": ("Why cells allow two readings.", {name: text.cause for name, text in WORDINGS.items()}),
             "LEFT_OUT": ("What a site can leave out of its scores to hide small cells.", LEFT_OUT),
             "MIN_COUNT": ("The default minimum of rows at a site.", MIN_COUNT),
             "DOUBTS": ("Why a real user's scores may mean little.", DOUBTS),
@@ -386,20 +388,22 @@ ONLY = {
 
 UNUSED = {
     "AugmentationSpec": "per_image",
-    "ClassLabel": "misfits",
-    "DateColumn": "misfits",
+    "CategoryColumn": "accept",
+    "ClassLabel": "misfits accept",
+    "DateColumn": "misfits accept",
     "ErrorMessage": "lease upload",
     "Details": "report_half",
     "EvaluationFailed": "model",
     "Finding": "column",
+    "FitAnswer": "asks labels",
     "ImagesLabelled": "shard dropped prompt_version prompt_tokens completion_tokens",
     "Manifest": "mode build",
     "MasksSummed": "sum inputs",
     "ModelEvaluated": "model",
     "ModelPublished": "parent inputs_digest strategy examples server_state clip_norm negative_variances",
-    "NumberColumn": "misfits",
+    "NumberColumn": "misfits accept",
     "Obstacle": "who",
-    "QuantityLabel": "misfits",
+    "QuantityLabel": "misfits accept",
     "ReportedMetrics": "fetch_s platform",
     "RoundClosed": "accepted rejected",
     "RoundExtended": "deadline progress",
@@ -421,7 +425,7 @@ UNUSED = {
     "UserAccuracy": "alone",
     "UserEvaluated": "model sums",
     "UserJoined": "attempt",
-    "YesNoColumn": "misfits",
+    "YesNoColumn": "misfits accept",
     "UserSummary": "alone better_than_alone worse_than_alone",
 }
 """The fields that the page neither checks nor keeps, of the other classes. A new field is read unless it is here."""

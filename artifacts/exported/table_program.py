@@ -41,6 +41,13 @@ except UnicodeDecodeError:
 """The lines that read the rows into `text`. Western versions of Excel write CP1252, and Windows PowerShell UTF-16."""
 
 
+_CENTURY_CODE = """
+        if "last" in column and str(date.year) not in cell:  # a two-digit year
+            date = date.replace(year=int(column["last"][:2]) * 100 + date.year % 100)
+            if f"{date:%Y-%m-%d}" > column["last"]:
+                date = date.replace(year=date.year - 100)"""
+
+
 def has_plain_cells(schema: TableSchema) -> bool:
     """Return whether a CSV file can have the columns. It cannot if a cell has several numbers, as in NPZ files."""
     return all(column.width == 1 for column in schema.columns if isinstance(column, NumberColumn))
@@ -161,9 +168,10 @@ def _encoding_code(schema: TableSchema) -> str:
     if _has(schema, DateColumn):
         # A date becomes the days since the column's first date. Dates with dots, as 05.01.2024, begin with the day.
         day_first = "" if schema.day_first else ' and "." in cell'
+        has_last = any(isinstance(column, DateColumn) and column.last for column in schema.columns)
         encode += f"""
     if column["type"] == "date":
-        date = pandas.to_datetime(cell, dayfirst=not cell[:4].isdigit(){day_first})
+        date = pandas.to_datetime(cell, dayfirst=not cell[:4].isdigit(){day_first}){_CENTURY_CODE if has_last else ""}
         return [(date - pandas.Timestamp(column["first"])) / pandas.Timedelta(days=1)]"""
     if _has(schema, NumberColumn):
         encode += _number_code(schema)

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from typing import Any
+from functools import reduce
+from typing import Any, get_args
 
 import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.errors import incomplete_table_error
 from fedbus.data.formats.layout import TableLayout
-from fedbus.data.tables.table import Table
+from fedbus.data.tables.marks import is_value
+from fedbus.data.tables.notation import Decimal, numbers_in
+from fedbus.data.tables.table import Doubt, Table, distinct_cells
 from fedbus.data.wording import number_of, quoted
 
 _TOTAL = re.compile(
@@ -19,6 +22,8 @@ _TOTAL = re.compile(
 )
 _LAST_ROWS = 3
 """Number of rows at the end of a table in which totals are looked for. Averages may follow the sum."""
+_ROUNDING = 1e-4
+"""Relative error of a sum of rounded numbers."""
 
 
 def tidy_table(source: str, columns: Sequence[NDArray[Any]], layout: TableLayout, *, commas: bool = False) -> Table:
@@ -28,7 +33,7 @@ def tidy_table(source: str, columns: Sequence[NDArray[Any]], layout: TableLayout
 
     Raises TableError if no row is left.
     """
-    notes = [*layout.notes, *(f"warning: {doubt.message}; {doubt.hint}" for doubt in layout.doubts)]
+    notes = [*layout.notes, *(doubt.warning for doubt in layout.doubts)]
     empty = np.arange(len(columns[0]))
     # Only rows that are empty so far need to be looked at in the next column. Typed columns are the fastest.
     for column in sorted(columns, key=lambda column: column.dtype == object):
@@ -85,6 +90,7 @@ def _without_totals(table: Table) -> Table:
     """Return the table without rows at its end that sum up the others, such as `Total;4531,84;`."""
     kept = np.ones(len(table), bool)
     notes = []
+    doubts = []
     # A total has at least two rows above it.
     last_rows = range(max(2, len(table) - _LAST_ROWS), len(table))
     for row in reversed(last_rows):
@@ -94,7 +100,27 @@ def _without_totals(table: Table) -> Table:
             if isinstance(cell, str) and _TOTAL.fullmatch(cell.strip(" :")) and np.count_nonzero(column == cell) == 1:
                 kept[row] = False
                 notes.append(f"{table.row(row)} sums up the others and was skipped: {quoted(cell)}")
+                if _has_categories(column) and not _has_sum(table, row):
+                    message = f"{table.row(row)} may sum up the others, or have the category {quoted(cell)}"
+                    doubts.append(Doubt(message, "delete it if it is a total, and otherwise move it to the top"))
                 break
     if kept.all():
         return table
-    return table.at(kept).noting(*notes)
+    return reduce(Table.doubting, doubts, table.at(kept).noting(*notes))
+
+
+def _has_categories(column: NDArray[Any]) -> bool:
+    """Return whether a column has recurring words, among which "total" may be a kind of surgery."""
+    cells = distinct_cells(column)
+    words = sum(not is_value(str(cell)) for cell in cells.values)
+    return len(cells.values) < 2 * words and 2 * len(cells.values) <= cells.filled
+
+
+def _has_sum(table: Table, row: int) -> bool:
+    """Return whether a number of a row is the sum of those above it, or their count."""
+    for column in table.columns.values():
+        for decimal in get_args(Decimal):
+            *above, own = numbers_in(column[: row + 1].tolist(), decimal)
+            if own > 1 and np.isclose(own, [np.nansum(above), len(above)], rtol=_ROUNDING).any():
+                return True
+    return False

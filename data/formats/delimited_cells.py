@@ -16,7 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.formats.dialects import BLANKS, Dialect
-from fedbus.data.tables.marks import GAPS
+from fedbus.data.tables.marks import DASHES, GAPS
 from fedbus.data.tables.notation import Decimal, is_code
 from fedbus.data.tables.table import Cells
 
@@ -25,7 +25,8 @@ _PEEKED_ROWS = 1_000
 _MANY_NUMBERS = 50
 """A column with fewer different numbers may have categories or classes, whose spelling matters."""
 _PLAIN_NUMBERS = {sign: re.compile(rf"[-+]?(?:0|[1-9]\d*)(?:[{sign}]\d+)?(?:[eE][-+]?\d+)?") for sign in ".,"}
-_GAP_SPELLINGS = sorted({*GAPS, *map(str.upper, GAPS), "NaN"})
+_GAP_SPELLINGS = sorted({*GAPS, *map(str.upper, GAPS), "NaN"} - DASHES)
+"""A dash may mean 0, so a site has to see it."""
 _CODE_STARTS = [b"0%d" % digit for digit in range(10)]
 
 
@@ -75,8 +76,13 @@ def parse_texts(body: Body, rows: int | None = None) -> Columns:
 
 
 def has_plain_numbers(cells: Cells, decimal: Decimal) -> bool:
-    """Return whether cells are many different numbers without units or separators of thousands."""
-    return len(cells.values) >= _MANY_NUMBERS and all(map(_PLAIN_NUMBERS[decimal].fullmatch, cells.values))
+    """Return whether cells are many different numbers without units or separators of thousands.
+
+    Each must have one spelling, because the diagnoses 250.1 and 250.10 differ.
+    """
+    if len(cells.values) < _MANY_NUMBERS or not all(map(_PLAIN_NUMBERS[decimal].fullmatch, cells.values)):
+        return False
+    return len({float(cell.replace(",", ".")) for cell in cells.values}) == len(cells.values)
 
 
 def parse_typed(body: Body, numbers: NumberColumns) -> Columns:

@@ -15,8 +15,9 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.data.tables.days import is_date
 from fedbus.data.tables.marks import is_gap, is_index, is_value
-from fedbus.data.tables.notation import has_unit, is_date, numbers_in
+from fedbus.data.tables.notation import has_unit, numbers_in
 from fedbus.data.tables.spellings import plain
 from fedbus.data.tables.table import Doubt, as_text
 from fedbus.data.wording import quoted

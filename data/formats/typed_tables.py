@@ -27,7 +27,7 @@ from fedbus.data.formats.part_names import WHOLE, group_by_part
 from fedbus.data.tables.column_arrays import as_column, object_column
 from fedbus.data.tables.marks import is_index
 from fedbus.data.tables.size_limits import check_shape
-from fedbus.data.tables.table import Table
+from fedbus.data.tables.table import Doubt, Table
 from fedbus.data.wording import some_of
 
 _STATE = "state.json"
@@ -86,7 +86,18 @@ def _load_spreadsheet(path: Path, sheet: str | None) -> Table:
             f"{path.name} has {len(sheets)} sheets, and the longest was read: {chosen!r} (--sheet NAME reads another)"
         )
         table = replace(table, notes=(note, *table.notes))
+    if twins := [name for name, rows in sheets.items() if name != chosen and _has_same_columns(rows, table)]:
+        message = f"the sheets {chosen!r} and {twins[0]!r} have the same columns, and only the first was read"
+        doubt = Doubt(message, "put all rows that belong to the table into one sheet, and delete or hide the other")
+        table = table.doubting(doubt)
     return table
+
+
+def _has_same_columns(rows: list[list[Any]], table: Table) -> bool:
+    layout = layout_of_cells(rows)
+    return (
+        layout is not None and bool(layout.header) and len(rows) > layout.first and {*layout.names} == {*table.columns}
+    )
 
 
 def _sheet_table(source: str, rows: list[list[Any]]) -> Table:

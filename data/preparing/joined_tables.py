@@ -25,7 +25,8 @@ from fedbus.data.preparing.named_arrays import arranged
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.tables.column_arrays import join_columns
 from fedbus.data.tables.content import Contents
-from fedbus.data.tables.notation import Decimal, Notation, days_as_dates, find_notation
+from fedbus.data.tables.days import days_as_dates
+from fedbus.data.tables.notation import Decimal, Notation, find_notation
 from fedbus.data.tables.table import Table
 from fedbus.data.tables.value_labels import ValueLabels
 from fedbus.data.wording import some_of

@@ -21,9 +21,10 @@ from fedbus.data.errors import ImageFileError
 from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.sites.column_kinds import is_counter, is_id_column, whole_numbers
 from fedbus.data.tables.content import Contents
+from fedbus.data.tables.days import any_days_in, days_of, is_compact_date, is_date
 from fedbus.data.tables.labelled_cells import compared_cells
 from fedbus.data.tables.marks import NO, NONE, YES
-from fedbus.data.tables.notation import Notation, any_days_in, days_of, is_date, numbers_in, without_unit
+from fedbus.data.tables.notation import Notation, numbers_in, without_unit
 from fedbus.data.tables.spellings import category_key, folded
 from fedbus.data.tables.table import Cells, as_text
 
@@ -161,7 +162,8 @@ def _text_cell_keys(cells: Cells, notation: Notation) -> Keys:
     # Read each distinct value as a number, else as a date, else as yes or no. NaN marks those that are still unread.
     numbers = numbers_in(cells.values, notation.decimal)
     words = {index: as_text(cells.values[index]) or "" for index in np.flatnonzero(np.isnan(numbers)).tolist()}
-    dates = [index for index, word in words.items() if is_date(word)]
+    # Released sites have hashed 12jun2019 as a text.
+    dates = [index for index, word in words.items() if is_date(word) and not is_compact_date(word)]
     numbers[dates] = any_days_in([words[index] for index in dates], day_first=notation.day_first)
     for index, word in words.items():
         if word.lower() in YES or word.lower() in NO:

@@ -18,11 +18,13 @@ from fedbus.data.examples import MAX_RANGE_RATIO
 from fedbus.data.sites.codings import other_codings, report_reversed
 from fedbus.data.sites.column_kinds import ANY_WORD, has_id_name
 from fedbus.data.sites.column_types import guessed_type
+from fedbus.data.sites.merged_spellings import distinct_spellings
 from fedbus.data.sites.region_columns import names_regions
 from fedbus.data.sites.remarks import Remarks, entry_of, sites_that
 from fedbus.data.sites.summary import Sums
 from fedbus.data.sites.sums import YES_OR_NO, BySite, SiteColumn, difference, moments, number_in, sites_by_value
 from fedbus.data.sites.units import in_usual_unit
+from fedbus.data.tables.marks import DASHES
 from fedbus.data.tables.schema import (
     MAX_CATEGORIES,
     SPREAD,
@@ -36,7 +38,7 @@ from fedbus.data.tables.schema import (
     names_of,
 )
 from fedbus.data.tables.series import series_of
-from fedbus.data.tables.spellings import category_key
+from fedbus.data.tables.spellings import category_key, word_key
 from fedbus.data.tables.useless_columns import CONSTANT, ID, MANY_ROWS, PERSON_COLUMN, is_id
 from fedbus.data.wording import Note, listed, quoted
 
@@ -198,7 +200,16 @@ def _numbers_or_dates(name: str, shown: BySite, *, are_dates: bool) -> Input | N
 def _categories(name: str, columns: BySite, remarks: Remarks) -> CategoryColumn:
     """Unite the sites' frequent words, and keep the most frequent ones as categories."""
     report_spellings(name, columns, remarks)
-    words = [*sites_by_value(columns, category_key)]
+    words = [*sites_by_value(columns, word_key)]
+    if distinct := distinct_spellings(columns):
+        merged = {*map(word_key, distinct)}
+        words = [*distinct, *(word for word in words if word_key(word) not in merged)]
+        remarks.check(
+            f"{name} has {listed(map(quoted, distinct))} as separate categories; if some mean the same, list only one "
+            'of them, and add "accept": ["spellings"] to its entry'
+        )
+    if dashes := [word for word in words if word in DASHES]:
+        remarks.check(f"{name} has the category {quoted(dashes[0])}; if it means a missing value, delete it there")
     return CategoryColumn(name=name, categories=tuple(sorted(words[:MAX_CATEGORIES])))
 
 

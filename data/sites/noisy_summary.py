@@ -21,9 +21,9 @@ import numpy as np
 from fedbus.bus.schemas.values import MAX_CLASS_NAME
 from fedbus.data.sites.magnitudes import Floats, magnitudes_of
 from fedbus.data.sites.single_cells import cells_of, is_named_id, numbers_of, words_of
-from fedbus.data.sites.summary import ColumnSummary, Summary, check_header
+from fedbus.data.sites.summary import SHORT_YEARS, ColumnSummary, Summary, check_header, lacks_centuries
 from fedbus.data.tables.content import CellKind
-from fedbus.data.tables.marks import NONE
+from fedbus.data.tables.marks import DASHES, NONE
 from fedbus.data.tables.notation import Notation, unit_of
 from fedbus.data.tables.table import Cells, Table
 
@@ -68,7 +68,7 @@ def noisy_summary(table: Table, notation: Notation, noise: Noise, allowed: Colle
     check_header(table)
     restricted = [name for name in table.columns if name not in allowed]
     ids = [name for name in restricted if is_named_id(table, name)]
-    columns = [_column(name, cells_of(table, name), notation) for name in table.columns if name not in ids]
+    columns = [_column(name, table, notation) for name in table.columns if name not in ids]
     # The number of rows weighs as much as a column.
     weights = 1 + sum(column.weight for column in columns)
     rows = _part_of(noise, 1 / weights).add(np.array([len(table)], np.float64))[0]
@@ -86,8 +86,9 @@ def _part_of(noise: Noise, share: float) -> Noise:
     return Noise(lambda counts: noise.add(counts * scale) / scale, noise.deviation / scale, noise.delta * share)
 
 
-def _column(name: str, cells: Cells, notation: Notation) -> _Column:
+def _column(name: str, table: Table, notation: Notation) -> _Column:
     """Choose a column's type and unit by majority. They are reported without noise, so one odd cell must not decide."""
+    cells = cells_of(table, name)
     present = cells.without(NONE)
     majority = max(_DECIDING_CELLS, present.filled / 2)
 
@@ -102,8 +103,12 @@ def _column(name: str, cells: Cells, notation: Notation) -> _Column:
     ((unit, count),) = units.most_common(1)
     if unit and count >= majority:
         return _Column(name, cells, "number", unit)
-    kinds: tuple[CellKind, ...] = ("yes-no", "date")
-    return _Column(name, cells, next(filter(fits, kinds), "words"), "")
+    if fits("yes-no"):
+        return _Column(name, cells, "yes-no", "")
+    if fits("date"):
+        return _Column(name, cells, "date", SHORT_YEARS if lacks_centuries(present) else "")
+    # A site with a budget cannot ask whether a dash is a value, so the analyst gets to see it.
+    return _Column(name, cells_of(table, name, with_marks=DASHES), "words", "")
 
 
 def _word_counts(cells: Cells) -> Counter[str]:

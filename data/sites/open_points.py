@@ -11,8 +11,10 @@ import numpy as np
 from fedbus.data.checks.far_codes import far_codes
 from fedbus.data.sites.column_kinds import is_bound
 from fedbus.data.sites.remarks import entry_of
+from fedbus.data.sites.summary import SHORT_YEARS
 from fedbus.data.sites.sums import BySite, moments, number_in, sites_by_value
-from fedbus.data.tables.schema import CategoryColumn, Column, NumberColumn
+from fedbus.data.tables.questions import WORDINGS
+from fedbus.data.tables.schema import CategoryColumn, Column, DateColumn, NumberColumn
 from fedbus.data.tables.spellings import category_key
 from fedbus.data.wording import Note, listed, number_of
 
@@ -24,6 +26,8 @@ def check_inputs(inputs: Sequence[tuple[Column, BySite]], check: Note) -> None:
     for column, by_site in inputs:
         if not isinstance(column, CategoryColumn):
             check_misfits(column.name, by_site, check, last_way="delete its entry")
+        if isinstance(column, DateColumn) and (question := on_centuries(column, by_site)):
+            check(question)
         if isinstance(column, NumberColumn) and (codes := shown_codes(by_site)):
             check(
                 f"{column.name} has {' and '.join(codes)}, far from its other values; if that means a missing value, "
@@ -36,6 +40,12 @@ def check_inputs(inputs: Sequence[tuple[Column, BySite]], check: Note) -> None:
             "entry of a column that never differs"
         )
     _check_categories([(column, by_site) for column, by_site in inputs if isinstance(column, CategoryColumn)], check)
+
+
+def on_centuries(column: DateColumn, by_site: BySite) -> str:
+    """Return the question about a column's two-digit years, or an empty text if there is none."""
+    sites = [site for site, summary in by_site.items() if summary.unit == SHORT_YEARS]
+    return "" if column.last or not sites else WORDINGS["years"].in_full(column.name, listed(sites), in_plan=False)
 
 
 def _shows_one_number(columns: BySite) -> bool:

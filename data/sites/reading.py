@@ -26,6 +26,7 @@ from fedbus.data.preparing.row_files import read_beside
 from fedbus.data.preparing.sources import read_sources
 from fedbus.data.preparing.table_use import TEXT_COLUMN, find_use, likely_notation
 from fedbus.data.preparing.text_examples import LabelledTexts
+from fedbus.data.sites.column_kinds import is_bound
 from fedbus.data.sites.source import SitePart, SiteSource
 from fedbus.data.sites.split import FIFTH
 from fedbus.data.tables.column_arrays import object_column
@@ -147,9 +148,12 @@ def _without_unit_row(part: Part, note: Note) -> Part:
             continue
         content = contents[name]
         if content.kind not in ("number", "date"):
+            if content.cells and content.cells.codes[0] >= 0 and not _begins_with_lone_word(part, name):
+                # A word that recurs in its own column is data.
+                return part
             continue
-        first_unreadable_row, _ = content.example
-        if content.unreadable == 1 and first_unreadable_row == 0:
+        first_unreadable_row, cell = content.example
+        if content.unreadable == 1 and first_unreadable_row == 0 and not is_bound(str(cell)):
             with_word += 1
         elif not np.isnan(content.numbers[0]).all():
             with_number += 1

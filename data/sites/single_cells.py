@@ -18,10 +18,13 @@ from numpy.typing import NDArray
 
 from fedbus.data.sites.column_kinds import has_id_name
 from fedbus.data.tables.content import CellKind, read_as
+from fedbus.data.tables.days import days_in, has_short_year, in_century_until, is_date
+from fedbus.data.tables.few_bits import as_typed
 from fedbus.data.tables.labelled_cells import Declared as Declared
 from fedbus.data.tables.labelled_cells import declared_cells
-from fedbus.data.tables.marks import NO, NONE, YES, is_gap
-from fedbus.data.tables.notation import Notation, days_in, is_date, numbers_in, without_unit
+from fedbus.data.tables.labelled_cells import names_listed as names_listed
+from fedbus.data.tables.marks import NO, NONE, YES
+from fedbus.data.tables.notation import Notation, numbers_in, without_unit
 from fedbus.data.tables.schema import (
     CategoryColumn,
     ClassLabel,
@@ -30,7 +33,8 @@ from fedbus.data.tables.schema import (
     QuantityLabel,
     YesNoColumn,
 )
-from fedbus.data.tables.spellings import category_key, folded, plain, plain_label, without_stop
+from fedbus.data.tables.spellings import folded, plain_label, spelling, without_stop
+from fedbus.data.tables.spellings import word_key as word_key
 from fedbus.data.tables.table import Cells, Table, as_text, distinct_cells
 
 Floats = NDArray[np.float64]
@@ -51,7 +55,7 @@ class ReadColumn:
             index after the last one. A date is the days since the column's `first`. Gaps and misfits are NaN.
         is_misfit: whether each row has a filled cell that does not fit.
         words: for categories and classes, an index of each row's own word, and -1 for a gap. Rows with one index get
-            the same value under any schema.
+            the same value under any schema that lists one spelling of each word.
     """
 
     source: Source
@@ -83,15 +87,16 @@ class ReadColumn:
 
 def read_column(column: Declared, table: Table, notation: Notation) -> ReadColumn:
     """Read a column of a table. Its cells must have as many numbers as the schema declares, which is usually one."""
-    source = declared_cells(table, column)
-    is_labelled = column.name in table.value_labels
-    if isinstance(column, ClassLabel) and any(map(is_gap, column.classes)) and not is_labelled:
-        source = _with_marks(table, column)
-    return _read(column, source, notation)
+    return _read(column, declared_cells(table, column), notation)
 
 
-def are_among(table: Table, name: str, listed: Sequence[float | str], notation: Notation) -> Mask:
-    """Return which cells of a column have one of some words or numbers, or a value label or code among them."""
+def are_among(
+    table: Table, name: str, listed: Sequence[float | str], notation: Notation, besides: Sequence[str] = ()
+) -> Mask:
+    """Return which cells of a column have one of some words or numbers, or a value label or code among them.
+
+    `besides` are other spellings of these words, which do not count.
+    """
     is_listed = np.zeros(len(table), bool)
     numbers = [value for value in listed if not isinstance(value, str)]
     if numbers:
@@ -99,7 +104,7 @@ def are_among(table: Table, name: str, listed: Sequence[float | str], notation: 
     if listed:
         words = tuple(as_text(value) or "" for value in listed)
         # The limits of a schema's categories do not apply here.
-        as_categories = CategoryColumn.model_construct(name=name, categories=words)
+        as_categories = CategoryColumn.model_construct(name=name, categories=(*words, *besides))
         is_listed |= read_column(as_categories, table, notation).values < len(words)
     return is_listed
 
@@ -121,7 +126,7 @@ def _read(column: Declared, source: Source, notation: Notation) -> ReadColumn:
             values = numbers_of("yes-no", source, notation)
         case DateColumn():
             first_day = float(np.datetime64(column.first, "D").astype(np.int64))
-            values = numbers_of("date", source, notation) - first_day
+            values = days_since_1970(source, notation, column.last) - first_day
         case NumberColumn() | QuantityLabel():
             values = numbers_of("number", source, notation, column.unit)
     is_misfit = _in_any_position(np.isnan(values) & _are_filled(source))
@@ -159,9 +164,9 @@ def is_named_id(table: Table, name: str) -> bool:
     return name in table.nameless or has_id_name(name)
 
 
-def cells_of(table: Table, name: str) -> Cells:
+def cells_of(table: Table, name: str, with_marks: frozenset[str] = frozenset()) -> Cells:
     """Return the distinct cells of a column, whichever type the reader of the file has given the column."""
-    return _as_cells(table.cells(name))
+    return _as_cells(table.cells_with(name, with_marks))
 
 
 def _as_cells(source: Source) -> Cells:
@@ -171,18 +176,7 @@ def _as_cells(source: Source) -> Cells:
         # Typed dates become text, so that they are read like the dates of a CSV file.
         texts = np.char.replace(source.astype("datetime64[s]").astype(str), "T00:00:00", "")
         source = np.where(np.isnat(source), "", np.char.replace(texts, "T", " ")).astype(object)
-    return distinct_cells(source)
-
-
-def _with_marks(table: Table, label: ClassLabel) -> Cells:
-    """Return the cells of a label with a class such as "NA" or "-", which would otherwise mark a gap."""
-    index: dict[str, int] = {}
-    codes = []
-    for text in table.texts(label.name, "--label"):
-        word = plain(text or "")
-        is_filled = word in label.classes or not is_gap(word)
-        codes.append(index.setdefault(word, len(index)) if is_filled else -1)
-    return Cells(list(index), np.array(codes, np.int64))
+    return distinct_cells(as_typed(source))
 
 
 def words_of(cells: Cells) -> list[str]:
@@ -192,14 +186,14 @@ def words_of(cells: Cells) -> list[str]:
 
 def numbers_of(kind: CellKind, cells: Source, notation: Notation, unit: str = "") -> Floats:
     """Return a number for each row: the number itself, the days since 1970, or 1 for yes. Other cells are NaN."""
-    if not isinstance(cells, Cells):
-        return np.asarray(_flat(read_as(kind, cells, notation).numbers), np.float64)
     if kind == "date":
-        return cells.spread(_days(cells, notation))
+        return days_since_1970(cells, notation)
+    if not isinstance(cells, Cells):
+        return np.asarray(as_typed(_flat(read_as(kind, cells, notation).numbers)), np.float64)
     # One cell such as "1.5-" makes `numbers_in` read every "2-" as negative. Always adding such a cell keeps the
     # result independent of the other rows. The added cell's number is dropped again.
     values = [*without_unit(cells, unit).values, f"1{notation.decimal}5-"]
-    numbers = numbers_in(values, notation.decimal)[:-1]
+    numbers = as_typed(numbers_in(values, notation.decimal)[:-1])
     if kind == "yes-no":
         words = [word.lower() for word in words_of(cells)]
         is_yes = (numbers == 1) | np.array([word in YES for word in words], bool)
@@ -208,30 +202,39 @@ def numbers_of(kind: CellKind, cells: Source, notation: Notation, unit: str = ""
     return cells.spread(numbers)
 
 
-def _days(cells: Cells, notation: Notation) -> Floats:
-    """Return each distinct cell as days since 1970, or NaN.
-
-    `days_in` takes the format from its first dates, so dates of each shape, such as 00.00.0000, are read separately.
-    """
-    texts = [as_text(value) or "" for value in cells.values]
-    by_shape = defaultdict[str, list[int]](list)
-    for index, text in enumerate(texts):
-        by_shape[text.translate(_ZEROS)].append(index)
-    days = np.full(len(texts), np.nan)
-    for shape, indices in by_shape.items():
+def days_since_1970(cells: Source, notation: Notation, last: str = "") -> Floats:
+    """Return the date of each row, or NaN. Two-digit years lie in the 100 years up to any day `last`."""
+    if not isinstance(cells, Cells):
+        return np.asarray(_flat(read_as("date", cells, notation).numbers), np.float64)
+    days = np.full(len(cells.values), np.nan)
+    # `days_in` takes the format from its first dates, so each shape is read separately.
+    for shape, indices in _by_shape(cells).items():
         if is_date(shape):
-            days[indices] = days_in([texts[index] for index in indices], day_first=notation.day_first)
-    return days
+            days[indices] = days_in([as_text(cells.values[index]) for index in indices], day_first=notation.day_first)
+        if last and has_short_year(shape):
+            days[indices] = in_century_until(days[indices], last)
+    return cells.spread(days)
 
 
-def word_key(word: str) -> str:
-    """Return a key that is equal for the spellings of one category: in any case, with a final stop, 1 or 1.0."""
-    return category_key(plain_label(word))
+def have_short_year(cells: Source) -> Mask:
+    """Return which rows have a date with a two-digit year."""
+    if not isinstance(cells, Cells):
+        return np.zeros(len(cells), bool)
+    short = [index for shape, indices in _by_shape(cells).items() if has_short_year(shape) for index in indices]
+    return np.isin(cells.codes, short)
+
+
+def _by_shape(cells: Cells) -> dict[str, list[int]]:
+    """Return the indices of the distinct cells by their shape, such as 00.00.0000."""
+    by_shape = defaultdict[str, list[int]](list)
+    for index, value in enumerate(cells.values):
+        by_shape[(as_text(value) or "").translate(_ZEROS)].append(index)
+    return by_shape
 
 
 def class_key(word: str) -> str:
     """Return a key that is equal for the spellings of one class. Blanks do not count, and a and A may be two."""
-    bare = without_stop(plain_label(word))
+    bare = without_stop(plain_label(spelling(word)))
     return bare if len(bare) == 1 else folded(bare)
 
 
@@ -243,21 +246,39 @@ def _in_notation(key_of: KeyOf, notation: Notation) -> KeyOf:
 
 
 def _read_categories(cells: Cells, categories: Sequence[str], key_of: KeyOf) -> ReadColumn:
-    # Only keys are compared. Otherwise a schema could list two spellings, to single out the row that has the rare one.
-    listed = _first_indices(categories, key_of)
-    keys, words = _keyed(cells, key_of)
-    indices = [listed.get(key, len(categories)) for key in keys]
-    values = np.array([*indices, np.nan])[words]
+    values, words = _indices(cells, categories, key_of, other_case=str)
+    values[np.isnan(values) & (words >= 0)] = len(categories)
     return ReadColumn(cells, values, np.zeros(len(values), bool), words)
 
 
 def _read_classes(cells: Cells, classes: Sequence[str], key_of: KeyOf) -> ReadColumn:
-    listed = _first_indices(classes, key_of)
-    keys, words = _keyed(cells, key_of)
     # A single letter also matches the other case, unless both are classes.
-    indices = [listed.get(key, listed.get(key.swapcase(), np.nan)) for key in keys]
-    values = np.array([*indices, np.nan])[words]
+    values, words = _indices(cells, classes, key_of, other_case=str.swapcase)
     return ReadColumn(cells, values, np.isnan(values) & (words >= 0), words)
+
+
+def _indices(cells: Cells, names: Sequence[str], key_of: KeyOf, other_case: KeyOf) -> tuple[Floats, NDArray[np.int32]]:
+    """Return each row's index among the listed names, or NaN, and its `ReadColumn.words`."""
+    spellings = _first_indices(names, spelling)
+    listings = Counter(map(key_of, spellings))
+    # A word with several listed spellings must match one of them exactly.
+    keys = {key: index for key, index in _first_indices(names, key_of).items() if listings[key] == 1}
+    own_key = own_word_key(names, key_of)
+    own, words = _keyed(cells, own_key)
+    if own_key is spelling:
+        indices = [spellings.get(word, keys.get(key_of(word), np.nan)) for word in own]
+    else:
+        indices = [keys.get(key, keys.get(other_case(key), np.nan)) for key in own]
+    return np.array([*indices, np.nan])[words], words
+
+
+def own_word_key(names: Sequence[str], key_of: KeyOf) -> KeyOf:
+    """Return the key that tells a site's words apart.
+
+    If any two listed names differ only in spelling, so do all words. A rare spelling then counts as rare, whether or
+    not the analyst has guessed it.
+    """
+    return spelling if len({*map(key_of, names)}) < len({*map(spelling, names)}) else key_of
 
 
 def _first_indices(names: Sequence[str], key_of: KeyOf) -> dict[str, int]:

@@ -20,14 +20,17 @@ from fedbus.data.image_format import ImageFormat, as_size
 from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.sites.column_kinds import as_measurements, is_free_text, is_id_column
+from fedbus.data.sites.single_cells import have_short_year
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.sites.split import Rows
 from fedbus.data.sites.split_rule import Split
 from fedbus.data.tables.content import Content, Contents
+from fedbus.data.tables.days import is_date
+from fedbus.data.tables.few_bits import as_typed
 from fedbus.data.tables.label import usual_label
 from fedbus.data.tables.levels import is_quantity
 from fedbus.data.tables.marks import NONE
-from fedbus.data.tables.notation import Decimal, has_unit, is_date, numbers_in
+from fedbus.data.tables.notation import Decimal, has_unit, numbers_in
 from fedbus.data.tables.spellings import plain_label
 from fedbus.data.tables.table import Cells, Table, as_text
 from fedbus.data.tables.useless_columns import has_sentences
@@ -36,6 +39,8 @@ from fedbus.data.wording import quoted
 
 FEW_VALUES = 20
 """Most distinct numbers in a column whose frequent values are listed, because they may be classes."""
+SHORT_YEARS = "two-digit years"
+"""The `unit` of such dates. Released coordinators would reject a field of its own."""
 _PEEKED_ROWS = 1_000
 _MAX_NAME = 200
 """Most characters in the name of a column, or in a unit."""
@@ -212,7 +217,14 @@ def _column(contents: Contents, name: str, rows: Rows, min_count: int, *, is_all
         )
     if content.unit:
         fields["unit"] = content.unit
+    if content.kind == "date" and content.cells and lacks_centuries(content.cells):
+        fields["unit"] = SHORT_YEARS
     return ColumnSummary(**fields)
+
+
+def lacks_centuries(cells: Cells) -> bool:
+    """Return whether most dates of a column have two-digit years. One odd cell does not decide."""
+    return 2 * int(np.count_nonzero(have_short_year(cells))) > cells.filled
 
 
 def _shown_misfits(content: Content, unread_rows: Rows, min_count: int) -> int:
@@ -257,7 +269,7 @@ def _count_words(
     is_filled = ~np.isnan(values)
     words = Counter[str]()
     for row, count in zip(rows[first_indices[is_filled]], counts[is_filled].tolist(), strict=True):
-        cell = cells.values[cells.codes[row]] if isinstance(cells, Cells) else cells[row].item()
+        cell = cells.values[cells.codes[row]] if isinstance(cells, Cells) else as_typed(cells[row : row + 1]).item()
         word = as_text(cell) or ""
         if content.kind != "words":
             word = plain_label(word)

@@ -10,8 +10,9 @@ from typing import Any, Literal
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.data.tables.days import are_open_dates, days_in, days_of
 from fedbus.data.tables.marks import NO, NO_CELLS, NONE, YES, YES_CELLS
-from fedbus.data.tables.notation import Notation, are_open_dates, days_in, days_of, is_code, numbers_in, without_unit
+from fedbus.data.tables.notation import Notation, is_code, numbers_in, without_unit
 from fedbus.data.tables.table import Cells, Table, distinct_cells
 
 CellKind = Literal["number", "date", "yes-no", "words"]

@@ -15,7 +15,8 @@ from numpy.typing import NDArray
 from fedbus.data.errors import TableError
 from fedbus.data.tables.columns import width_of
 from fedbus.data.tables.content import READABLE_SHARE, CellKind, Content, Contents, read_as
-from fedbus.data.tables.labelled_cells import declared_cells
+from fedbus.data.tables.days import has_short_year, in_century_until
+from fedbus.data.tables.labelled_cells import declared_cells, listed_marks
 from fedbus.data.tables.schema import CategoryColumn, Column, DateColumn, NumberColumn, TableSchema, names_of
 from fedbus.data.tables.spellings import category_key
 from fedbus.data.tables.table import Table, as_text
@@ -57,7 +58,8 @@ def encode(table: Table, columns: Sequence[Column], contents: Contents, *, known
         kind: CellKind = "words" if isinstance(column, CategoryColumn) else column.type
         content = contents[column.name]
         unit = column.unit if isinstance(column, NumberColumn) else ""
-        if content.kind != kind or content.unit != unit or column.name in table.value_labels:
+        has_own_cells = column.name in table.value_labels or listed_marks(column)
+        if content.kind != kind or content.unit != unit or has_own_cells:
             # The cells suggest another type or unit than the schema has. The schema decides, so parse them again.
             content = read_as(kind, declared_cells(table, column), contents.notation, unit=unit)
         if isinstance(column, CategoryColumn):
@@ -70,7 +72,7 @@ def encode(table: Table, columns: Sequence[Column], contents: Contents, *, known
             raise TableError(
                 f"{table.source}: {column.name} has {numbers.shape[1]} values in each row, not {target.shape[1]}"
             )
-        target[:] = numbers - _day(column.first) if isinstance(column, DateColumn) else numbers
+        target[:] = _days(column, content)[:, None] if isinstance(column, DateColumn) else numbers
         if isinstance(column, NumberColumn) and not known:
             outside += _range_notes(column, numbers)
     notes = (
@@ -143,5 +145,10 @@ def _range_notes(column: NumberColumn, numbers: NDArray[Any]) -> list[str]:
     return [f"{column.name}: {number_of(count, 'values')} outside {column.low:g} to {column.high:g}"] if count else []
 
 
-def _day(date: str) -> int:
-    return int(np.datetime64(date, "D").astype(int))
+def _days(column: DateColumn, content: Content) -> NDArray[np.float64]:
+    """Return the days since the column's first one."""
+    days = content.numbers.ravel()
+    if column.last and content.cells:
+        is_short = content.cells.spread(np.array([has_short_year(str(cell)) for cell in content.cells.values])) == 1
+        days = np.where(is_short, in_century_until(days, column.last), days)
+    return np.asarray(days - np.datetime64(column.first, "D").astype(int))

@@ -8,7 +8,7 @@ from typing import Any
 
 from numpy.typing import NDArray
 
-from fedbus.data.tables.marks import NONE
+from fedbus.data.tables.marks import DASHES, NONE, is_gap
 from fedbus.data.tables.notation import unit_of
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, NumberColumn, QuantityLabel, YesNoColumn
 from fedbus.data.tables.table import Cells, Table, distinct_cells
@@ -19,8 +19,23 @@ _Forms = dict[ValueLabel, str | float]
 
 
 def declared_cells(table: Table, column: Declared) -> Cells | NDArray[Any]:
-    """Return `Table.cells`, with each labelled cell in the form that the declaration asks for."""
+    """Return `Table.cells`, with labelled cells as the declaration asks for them, and with the marks that it lists."""
+    if column.name not in table.value_labels:
+        return table.cells_with(column.name, listed_marks(column))
     return _rewritten(table, column.name, lambda labels: _forms(labels, column))
+
+
+def names_listed(column: Declared) -> tuple[str, ...]:
+    """Return the categories or the classes of a column. Other types have none."""
+    if isinstance(column, CategoryColumn):
+        return column.categories
+    return column.classes if isinstance(column, ClassLabel) else ()
+
+
+def listed_marks(column: Declared) -> frozenset[str]:
+    """Return the marks such as `NA` that are categories, in lower case. Beside a listed `-`, `--` is a word too."""
+    marks = frozenset(name.strip().lower() for name in names_listed(column) if name.strip() and is_gap(name))
+    return marks | DASHES if marks & DASHES else marks
 
 
 def compared_cells(table: Table, name: str) -> Cells | NDArray[Any]:

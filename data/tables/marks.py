@@ -13,8 +13,10 @@ def _words(text: str) -> frozenset[str]:
     return frozenset(text.split())
 
 
+DASHES = _words("- -- – —")
 GAPS = (
-    _words(r"na n/a n.a. #na <na> nan nat null \n ? - -- – — .")
+    DASHES
+    | _words(r"na n/a n.a. #na <na> nan nat null \n ? .")
     # Spreadsheets show these for formulas without a result.
     | _words("#n/a #nv #null! #div/0! #value! #wert! #ref! #bezug! #name? #num! #zahl!")
     | {""}
@@ -25,6 +27,11 @@ NONE = _words("none nil k.a. missing unknown")
 YES = _words("yes true y t ja j wahr oui vrai sí si sì sim verdadero tak ano")
 NO = _words("no false n f nein nei nej nee falsch non faux não nao falso nie ne")
 """Words for yes and no, in lower case."""
+SEXES = {
+    **dict.fromkeys(_words("m male males man men männlich mann homme masculin masculino hombre"), "male"),
+    **dict.fromkeys(_words("f w female females woman women weiblich frau femme féminin femenino mujer"), "female"),
+}
+"""The sex that each word means, in lower case."""
 YES_CELLS = YES | {"1", "1.0"}
 NO_CELLS = NO | {"0", "0.0"}
 """All cells that a column of yes and no accepts. pandas writes 1.0 and 0.0 if the column has gaps."""

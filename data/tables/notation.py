@@ -1,4 +1,4 @@
-"""Read numbers, dates and amounts with a unit, such as `80 MB`, in the notations that people and programs use.
+"""Read numbers and amounts with a unit, such as `80 MB`, in the notations that people and programs use.
 
 The decimal sign and the order of day and month are settled once for a whole table.
 """
@@ -7,9 +7,7 @@ from __future__ import annotations
 
 import re
 import sys
-from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from datetime import date
 from itertools import islice
 from typing import Any, Literal, NamedTuple
 
@@ -17,6 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.errors import QuestionError
+from fedbus.data.tables.days import find_day_first
 from fedbus.data.tables.marks import NONE
 from fedbus.data.tables.table import Cells, Table
 from fedbus.data.wording import quoted
@@ -26,30 +25,9 @@ _DECIDING_CELLS = 100
 """Cells of a column that suffice to settle its decimal sign. Their majority decides, because a few may be misspelt."""
 _STRAY_SHARE = 0.05
 """A decimal sign that a smaller share of a column's cells shows may be a typing error."""
-_PEEKED_DATES = 20
-"""Distinct cells that show whether a column has dates. Some may be words such as "unknown"."""
-_OPEN_DAYS = (-718_797, 2_932_532)
-"""The beginnings of the years 2 and 9999 in days since 1970. Databases write dates beyond them for "open"."""
 _CURRENCY = r"(?:[€$£¥]|EUR|USD|GBP|CHF)"
 _BLANKS = " \u00a0\u2009\u202f"
 _AMBIGUOUS_NUMBER = re.compile(rf"[-+−]?\s*{_CURRENCY}?\s*[1-9]\d{{0,2}}[.,]\d{{3}}\s*(?:%|{_CURRENCY})?")
-"""Matches a number such as 1.234, whose point or comma may be a decimal sign or may separate thousands."""
-DAY_FIRST = "day-first"
-MONTH_FIRST = "month-first"
-"""Values of the option that settles the order of day and month."""
-_DATE = re.compile(
-    r"(?P<first>\d{1,4}|[A-Za-z]{3,9})(?P<sign>[-/.]|\.? )(?P<second>\d{1,2}|[A-Za-z]{3,9})(?P<next>[-/.]|,? )"
-    r"(?P<third>\d{2,4})(?P<time>(?:T|,? )\d.*)?"
-)
-"""Matches dates such as 2024-05-31, 31.05.24 and May 31, 2024. `sign` and `next` are the two separators."""
-_MONTH = re.compile(r"\d{4}-\d{2}")
-_TIME = re.compile(
-    r"(?P<gap>T|,? )\d{1,2}:\d{2}(?P<seconds>:\d{2})?(?P<fraction>\.\d+)?(?P<half> ?[AaPp][Mm])?"
-    r"(?P<zone> ?(?:Z|[-+]\d{2}:?\d{2}))?"
-)
-"""Matches the time after a date. `gap` separates it from the date, and `half` is AM or PM."""
-_MAX_DATE_FORMATS = 5
-"""Maximum number of notations of dates in a column. Files that were edited by hand have some."""
 _MAX_UNITS = 5
 """Maximum number of units in a column. With more of them, the cells are codes such as the seats 12A and 14F."""
 _AMOUNT = re.compile(
@@ -98,6 +76,11 @@ def _signed(text: str, *, whole: bool = False) -> str:
 def is_code(text: str) -> bool:
     """Return whether a text has digits that begin with 0, as in the postcode 01234."""
     return text[:1] == "0" and len(text) > 1 and text.isdigit()
+
+
+def is_ambiguous(text: str) -> bool:
+    """Return whether a number's point or comma may be a decimal sign, or may separate thousands."""
+    return _AMBIGUOUS_NUMBER.fullmatch(text) is not None
 
 
 def numbers_in(values: Sequence[Any], decimal: Decimal) -> NDArray[np.float64]:
@@ -170,7 +153,7 @@ def find_notation(
         elif decimal == ",":
             # Countries with decimal commas write the day first.
             usual_order = True
-        day_first = _find_day_first(texts, usual=usual_order)
+        day_first = find_day_first(texts, usual=usual_order)
     return Notation(decimal, day_first)
 
 
@@ -198,7 +181,7 @@ def _find_decimal(columns: Mapping[str, Cells], *, usual: Decimal | None, commas
             if not is_stray:
                 continue
         others = [text for index, text in enumerate(texts) if text and index not in shown]
-        if any(map(_AMBIGUOUS_NUMBER.fullmatch, others)):
+        if any(map(is_ambiguous, others)):
             doubts.append((name, others))
     if not proofs and not _would_multiply(strays, doubts):
         proofs = strays
@@ -219,7 +202,7 @@ def _find_decimal(columns: Mapping[str, Cells], *, usual: Decimal | None, commas
 
 def _would_multiply(signs: Iterable[Decimal], doubts: Sequence[tuple[str, Sequence[str]]]) -> bool:
     """Return whether one of these decimal signs would read cells as thousands, as the comma does with 1.018."""
-    ambiguous = [text for _, texts in doubts for text in filter(_AMBIGUOUS_NUMBER.fullmatch, texts)]
+    ambiguous = [text for _, texts in doubts for text in filter(is_ambiguous, texts)]
     return any(sign not in text for sign in signs for text in ambiguous)
 
 
@@ -239,10 +222,10 @@ def _shown_decimal(texts: Sequence[str]) -> tuple[Decimal, list[int]]:
 
 def _guess_decimal(name: str, cells_in_doubt: Sequence[str], *, commas: bool) -> Decimal:
     """Return the decimal sign of a column with numbers such as 1.234 if that is safe, or raise QuestionError."""
-    example = next(text for text in cells_in_doubt if _AMBIGUOUS_NUMBER.fullmatch(text))
+    example = next(text for text in cells_in_doubt if is_ambiguous(text))
     # Words such as "pending" do not count as evidence.
     numbers = filter(_is_number, cells_in_doubt)
-    beside = next((text for text in numbers if not _AMBIGUOUS_NUMBER.fullmatch(text)), None)
+    beside = next((text for text in numbers if not is_ambiguous(text)), None)
     if commas and (beside is None or "," in example):
         # In a comma-separated file, two cases are safe. If all cells look like 1.234, they are measurements with three
         # decimals, because among amounts in thousands, some would be below 1.000. And the comma of a quoted "1,234"
@@ -265,140 +248,6 @@ def _question(message: str) -> QuestionError:
     return QuestionError(
         message, hint="add --decimal . or --decimal , to the command", option="decimal", choices=(".", ",")
     )
-
-
-def days_in(values: Sequence[Any], *, day_first: bool) -> NDArray[np.float64]:
-    """Return dates as days since 1970, with the time as a fraction, float64 [n]. Other cells are NaN."""
-    days = any_days_in(values, day_first=day_first)
-    return np.where(are_open_dates(days), np.nan, days)
-
-
-def any_days_in(values: Sequence[Any], *, day_first: bool) -> NDArray[np.float64]:
-    """Return what `days_in` does, but also the days of placeholders such as 9999-12-31."""
-    import pandas
-
-    days = np.full(len(values), np.nan)
-    # A spreadsheet's column can have typed dates beside words.
-    texts = pandas.Series([str(value) if isinstance(value, str | date) else None for value in values], dtype=object)
-    left = np.flatnonzero(texts.notna())
-    # Each pass takes a format from the first cells that are still unread (`left`), and reads all cells that have it.
-    for _ in range(_MAX_DATE_FORMATS):
-        formats = (_date_format(texts[index], day_first) for index in left[:_MAX_DATE_FORMATS].tolist())
-        format_ = next(filter(None, formats), None)
-        if format_ is None:
-            break
-        found = pandas.to_datetime(texts[left], format=format_, errors="coerce", utc=True)
-        days[left] = days_of(found.to_numpy("datetime64[us]"))
-        left = left[np.isnan(days[left])]
-    return days
-
-
-def days_of(dates: NDArray[np.datetime64]) -> NDArray[np.float64]:
-    """Return typed dates as days since 1970, with NaN for NaT."""
-    return np.asarray((dates - np.datetime64(0, "us")) / np.timedelta64(1, "D"))
-
-
-def are_open_dates(days: NDArray[np.float64]) -> NDArray[np.bool]:
-    """Return which days are placeholders such as 9999-12-31 and 0001-01-01, and no real dates."""
-    first, end = _OPEN_DAYS
-    return (days < first) | (days >= end)
-
-
-def is_date(text: str) -> bool:
-    """Return whether a text is written like a date, with or without a time."""
-    return _date_format(text, day_first=False) is not None
-
-
-def days_as_dates(days: NDArray[np.float64]) -> NDArray[np.datetime64]:
-    """Return days since 1970 as datetime64 [n], with NaT for NaN."""
-    microseconds = np.where(np.isnan(days), 0, np.rint(days * 86_400e6)).astype("datetime64[us]")
-    microseconds[np.isnan(days)] = "NaT"
-    return microseconds
-
-
-def _find_day_first(columns: Mapping[str, Cells], *, usual: bool | None) -> bool:
-    """Return whether the day comes first in dates such as 13/05/2024.
-
-    `usual` decides if no date shows it. Without it, raise QuestionError if there are such dates.
-    """
-    doubt = None
-    votes = Counter[bool]()
-    for name, cells in columns.items():
-        if not any(map(_day_and_month, cells.values[:_PEEKED_DATES])):
-            continue
-        for value in cells.values:
-            numbers = _day_and_month(value)
-            if numbers is None:
-                continue
-            if max(numbers) <= 12:
-                doubt = doubt or (name, value)
-            elif min(numbers) <= 12:
-                votes[numbers[0] > 12] += 1
-                if votes.total() >= _DECIDING_CELLS:
-                    break
-    if votes:
-        # The majority decides, because a few dates may be typed the other way round.
-        return votes.most_common(1)[0][0]
-    if doubt is None or usual is not None:
-        return bool(usual)
-    column, example = doubt
-    raise QuestionError(
-        f"{column} has {quoted(example)}, and no date of the table shows whether the day or the month comes first",
-        hint=f"add --dates {DAY_FIRST} or --dates {MONTH_FIRST} to the command",
-        option="dates",
-        choices=(DAY_FIRST, MONTH_FIRST),
-    )
-
-
-def _day_and_month(cell: Any) -> tuple[int, int] | None:
-    """Return the first two numbers of a date whose order may be in doubt, unlike 31.05.2024, May 31 or 2024-05-31."""
-    match = _DATE.fullmatch(cell) if isinstance(cell, str) else None
-    if match is None or match["sign"] not in "-/" or len(match["first"]) > 2 or not match["second"].isdigit():
-        return None
-    return int(match["first"]), int(match["second"])
-
-
-def _date_format(text: str, day_first: bool) -> str | None:
-    """Return the notation of a date for `strptime`, or None for other text."""
-    if _MONTH.fullmatch(text):
-        return "%Y-%m"
-    match = _DATE.fullmatch(text)
-    if match is None:
-        return None
-    first = match["first"]
-    second = match["second"]
-    third = match["third"]
-    year = "%Y" if len(third) == 4 else "%y"
-    if len(first) == 4 and first.isdigit():
-        parts = "%Y", "%m", "%d"
-    elif first.isalpha():
-        parts = "%b" if len(first) == 3 else "%B", "%d", year
-    elif second.isalpha():
-        parts = "%d", "%b" if len(second) == 3 else "%B", year
-    elif day_first or match["sign"] == ".":
-        parts = "%d", "%m", year
-    else:
-        parts = "%m", "%d", year
-    time = _time_format(match["time"]) if match["time"] else ""
-    return None if time is None else f"{parts[0]}{match['sign']}{parts[1]}{match['next']}{parts[2]}{time}"
-
-
-def _time_format(text: str) -> str | None:
-    """Return the notation of a time for `strptime`, including the separator before it, or None for other text."""
-    match = _TIME.fullmatch(text)
-    if match is None:
-        return None
-    am_or_pm = match["half"]
-    notation = match["gap"] + ("%I:%M" if am_or_pm else "%H:%M")
-    if match["seconds"]:
-        notation += ":%S"
-    if match["fraction"]:
-        notation += ".%f"
-    if am_or_pm:
-        notation += " %p" if am_or_pm.startswith(" ") else "%p"
-    if zone := match["zone"]:
-        notation += " %z" if zone.startswith(" ") else "%z"
-    return notation
 
 
 def has_unit(text: str) -> bool:

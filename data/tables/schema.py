@@ -12,6 +12,7 @@ from typing import Annotated, Literal, Self
 from pydantic import Field, model_validator
 
 from fedbus.bus.schemas.values import ClassName, Frozen
+from fedbus.data.tables.questions import Acceptable
 
 MAX_CATEGORIES = 50
 """Largest number of categories of a column. Each becomes a value of the example; rarer ones share the value "other"."""
@@ -32,6 +33,8 @@ Misfits = Annotated[Literal["stop", "missing"], Field(exclude_if=lambda choice: 
 
 A linear fit stops for them, unless they count as "missing". The choice of a survival label also covers its event.
 """
+Accept = Annotated[tuple[Acceptable, ...], Field(exclude_if=lambda questions: not questions)]
+"""The questions of sites for which the analyst accepts the usual reading, such as a dash for a missing value."""
 FamilyName = Literal["classes", "quantity", "survival"]
 """What a fit predicts: a class, a number, or the time until an event."""
 EVENT = "event"
@@ -72,6 +75,7 @@ class NumberColumn(Frozen):
     unit: Unit = ""
     gap_codes: tuple[float, ...] = Field(default=(), exclude_if=lambda codes: not codes)
     misfits: Misfits = "stop"
+    accept: Accept = ()
 
 
 class YesNoColumn(Frozen):
@@ -84,20 +88,23 @@ class YesNoColumn(Frozen):
     name: str
     gap: float | None = None
     misfits: Misfits = "stop"
+    accept: Accept = ()
 
 
 class DateColumn(Frozen):
     """A column of dates. A date becomes the number of days since `first`, with the time as a fraction.
 
     `first` is the earliest date in the rows that made the schema, such as 2024-05-31. `gap` is a number of days that
-    replaces missing dates, as in `NumberColumn`.
+    replaces missing dates, as in `NumberColumn`. A two-digit year lies in the 100 years that end with `last`.
     """
 
     type: Literal["date"] = "date"
     name: str
     first: Annotated[str, Field(pattern=r"^-?[0-9]{4,6}-[0-9]{2}-[0-9]{2}$")]
+    last: Annotated[str, Field(pattern=r"^([0-9]{4}-[0-9]{2}-[0-9]{2})?$", exclude_if=lambda day: not day)] = ""
     gap: float | None = None
     misfits: Misfits = "stop"
+    accept: Accept = ()
 
 
 class CategoryColumn(Frozen):
@@ -109,6 +116,7 @@ class CategoryColumn(Frozen):
     type: Literal["category"] = "category"
     name: str
     categories: tuple[str, ...]
+    accept: Accept = ()
 
 
 Column = Annotated[NumberColumn | YesNoColumn | DateColumn | CategoryColumn, Field(discriminator="type")]
@@ -128,6 +136,7 @@ class ClassLabel(Frozen):
     name: str
     classes: tuple[ClassName, ...]
     misfits: Misfits = "stop"
+    accept: Accept = ()
 
 
 class QuantityLabel(Frozen):
@@ -147,6 +156,7 @@ class QuantityLabel(Frozen):
     levels: tuple[float, ...]
     unit: Unit = ""
     misfits: Misfits = "stop"
+    accept: Accept = ()
 
 
 class TableSchema(Frozen):
@@ -182,7 +192,9 @@ class TableSchema(Frozen):
     @property
     def further_outcomes(self) -> dict[str, Column]:
         """The columns that belong to the label, by their role in its family."""
-        return {EVENT: YesNoColumn(name=self.event)} if self.event else {}
+        if not self.event:
+            return {}
+        return {EVENT: YesNoColumn(name=self.event, misfits=self.label.misfits, accept=self.label.accept)}
 
     @property
     def value_names(self) -> tuple[str, ...]:

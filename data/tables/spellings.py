@@ -8,6 +8,7 @@ import unicodedata
 _FULL_WIDTH = {0xFF01 + offset: 0x21 + offset for offset in range(94)} | {0x3000: " ", 0x200B: None, 0xFEFF: None}
 """Translates the wide forms of the 94 visible ASCII characters and of the space, which Japanese and Chinese keyboards
 write, to ASCII. It also removes the zero-width space and the byte order mark."""
+_DASHES = str.maketrans("‐‑–—−", "-----")
 
 
 def plain(text: str) -> str:
@@ -16,6 +17,11 @@ def plain(text: str) -> str:
     Macs write accents as separate characters in file names, which some programs copy into tables.
     """
     return text.strip() if text.isascii() else unicodedata.normalize("NFC", text.translate(_FULL_WIDTH)).strip()
+
+
+def spelling(word: str) -> str:
+    """Return a word without what a reader cannot see or type: the kind and number of blanks, and the kind of dash."""
+    return " ".join(plain(word).translate(_DASHES).split())
 
 
 def plain_label(label: str) -> str:
@@ -37,5 +43,10 @@ def without_stop(word: str) -> str:
 
 
 def category_key(word: str) -> str:
-    """Return a key that is equal for spellings of a category that differ only in case or a final full stop."""
-    return without_stop(word).casefold()
+    """Return a key that is equal for spellings of a category that differ only in case, blanks or a final stop."""
+    return without_stop(" ".join(word.split())).casefold()
+
+
+def word_key(word: str) -> str:
+    """Return the key by which sites compare categories. It also ignores the kind of dash, and takes 1.0 for 1."""
+    return category_key(plain_label(spelling(word)))

@@ -31,11 +31,13 @@ class Cells:
         values: the distinct cells, without gaps. Texts have no blanks around them.
         codes: index of the cell of each row in `values`, [n]; -1 for a gap.
         unit: the unit that was removed from all cells.
+        marks: the distinct texts, such as `NA`, that have become gaps.
     """
 
     values: Sequence[Any]
     codes: NDArray[np.signedinteger[Any]]
     unit: str = ""
+    marks: tuple[str, ...] = ()
 
     @cached_property
     def counts(self) -> NDArray[np.int64]:
@@ -69,7 +71,8 @@ class Cells:
         kept[found] = False
         # Map each old code to its new one. The appended last element maps the code -1 of existing gaps to itself.
         codes = np.append(np.where(kept, np.cumsum(kept) - 1, -1), -1).astype(np.int32)
-        return Cells(list(compress(self.values, kept)), codes[self.codes], self.unit)
+        marks = (*self.marks, *(self.values[index] for index in found))
+        return Cells(list(compress(self.values, kept)), codes[self.codes], self.unit, marks)
 
     def at(self, rows: NDArray[Any]) -> Cells:
         """Return the cells of some rows. As in a column of only these rows, `values` are in order of appearance."""
@@ -82,8 +85,8 @@ class Cells:
         return Cells([self.values[code] for code in used.tolist()], renumbered[codes], self.unit)
 
 
-def distinct_cells(column: NDArray[Any]) -> Cells:
-    """Return the distinct cells of a column [n]."""
+def distinct_cells(column: NDArray[Any], gaps: frozenset[str] = GAPS) -> Cells:
+    """Return the distinct cells of a column [n], without those that are among `gaps` in lower case."""
     import pandas
 
     try:
@@ -102,7 +105,7 @@ def distinct_cells(column: NDArray[Any]) -> Cells:
     cells = Cells(stripped, codes.astype(np.int32))
     if column.dtype == object and not {0, 1}.isdisjoint(stripped):
         cells = _with_truth_values_apart(cells, column)
-    return cells.without(GAPS)
+    return cells.without(gaps)
 
 
 def _plain_cells(values: list[Any]) -> list[Any]:
@@ -128,6 +131,11 @@ class Doubt(NamedTuple):
 
     message: str
     hint: str
+
+    @property
+    def warning(self) -> str:
+        """The note for those who read the table anyway."""
+        return f"warning: {self.message}; {self.hint}"
 
     def as_error(self, source: str) -> TableError:
         """Return the error that refuses the table in this file."""
@@ -222,10 +230,20 @@ class Table:
         if column.dtype != object and name not in self.classes:
             return column
         if name not in self.distinct:
-            if name in self.classes:
-                column = np.array([text or "" for text in self.texts(name, "--column")], object)
-            self.distinct[name] = distinct_cells(column)
+            self.distinct[name] = distinct_cells(self._with_class_names(name))
         return self.distinct[name]
+
+    def cells_with(self, name: str, marks: frozenset[str]) -> NDArray[Any] | Cells:
+        """Return `cells`, in which these marks of gaps, given in lower case, are words."""
+        cells = self.cells(name)
+        if not isinstance(cells, Cells) or marks.isdisjoint(map(str.lower, cells.marks)):
+            return cells
+        return distinct_cells(self._with_class_names(name), GAPS - marks)
+
+    def _with_class_names(self, name: str) -> NDArray[Any]:
+        if name not in self.classes:
+            return self.columns[name]
+        return np.array([text or "" for text in self.texts(name, "--column")], object)
 
     def texts(self, name: str, option: str) -> list[str | None]:
         """Return a column as strings, with class names instead of ids, and None for missing values."""
@@ -248,6 +266,10 @@ class Table:
     def noting(self, *notes: str) -> Table:
         """Return the table with further notes."""
         return replace(self, notes=(*self.notes, *notes))
+
+    def doubting(self, doubt: Doubt) -> Table:
+        """Return the table with a further doubt, and with the warning about it."""
+        return replace(self.noting(doubt.warning), doubts=(*self.doubts, doubt))
 
     def naming(self, names: Iterable[str]) -> Table:
         """Return the table with its columns spelt as in `names`, which come from options or from a schema.

@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 
+from fedbus.agents.core.fits.site_readers import UPGRADE, on_guessing_sites
 from fedbus.agents.core.schemas.fits import ON_RULES, WARNING, FitAnswer, FitResult, Remark, RemarkKind
 from fedbus.data.wording import number_of, quoted, some_of
 
 _SHOWN_NAMES = 20
-_UPGRADE = "docs/sites/join.md#upgrade"
 
 
 def with_site_notes(result: FitResult, answers: Mapping[str, FitAnswer | None]) -> FitResult:
@@ -22,7 +22,8 @@ def with_site_notes(result: FitResult, answers: Mapping[str, FitAnswer | None]) 
         for remark in answer.remarks:
             remarks[remark.kind].append(remark)
     outdated = [site for site, answer in answers.items() if answer is None]
-    notes = [*_with_upgrade(result.notes, outdated), *_on_remarks(remarks)]
+    guesses = [WARNING + warning for warning in on_guessing_sites(answers)]
+    notes = [*_with_upgrade(result.notes, outdated), *guesses, *_on_remarks(remarks)]
     notes.sort(key=lambda note: not note.startswith(WARNING))
     return result.model_copy(update={"notes": tuple(notes)})
 
@@ -37,14 +38,14 @@ def _with_upgrade(notes: tuple[str, ...], outdated: list[str]) -> list[str]:
     if not outdated:
         return [*notes]
     sites = some_of(outdated, _SHOWN_NAMES)
-    upgrade = f"Upgrade fedbus at {sites} ({_UPGRADE}), and run the study again."
+    upgrade = f"Upgrade fedbus at {sites} ({UPGRADE}), and run the study again."
     for index, note in enumerate(notes):
         if note.startswith(WARNING + ON_RULES):
             warning = f"{note} Sites of an earlier version change or drop rare values by themselves. {upgrade}"
             return [warning, *notes[:index], *notes[index + 1 :]]
     note = (
         f"The earlier version of fedbus at {sites} does not count rows without an outcome, and treats cells that do "
-        f"not fit as gaps. To upgrade, see {_UPGRADE}."
+        f"not fit as gaps. To upgrade, see {UPGRADE}."
     )
     return [*notes, note]
 

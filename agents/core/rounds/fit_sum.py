@@ -47,9 +47,12 @@ class FitSum(IntegerSum):
         # Imported here, because every agent imports this module, and only the aggregator of a fit solves.
         from fedbus.agents.core.fits.run_fit import fit_of
         from fedbus.agents.core.fits.site_notes import with_site_notes, with_warnings
+        from fedbus.agents.core.fits.site_readers import label_conflicts
 
         if np.abs(total).max() > LARGEST_TOTAL:
             raise FitFailedError(_NOT_FROM_ROWS)
+        if conflicts := label_conflicts(self._state.fit_answers, in_plan=False):
+            raise FitFailedError(next(iter(conflicts.values())))
         fit = fit_of(self._config, filter(None, self._state.fit_answers.values()))
         with np.errstate(all="raise", under="ignore"):
             solved = fit.solve(total, parent, absent)

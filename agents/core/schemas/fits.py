@@ -12,7 +12,9 @@ from pydantic import Field
 from fedbus.agents.core.schemas.results import Count, Loss
 from fedbus.bus.schemas.payload import Document
 from fedbus.bus.schemas.values import Frozen, Ref, optional
+from fedbus.data.tables.questions import WORDINGS, Question
 from fedbus.data.tables.schema import FamilyName
+from fedbus.data.wording import quoted
 
 FitName = Literal["linear", "additive"]
 FITS: tuple[FitName, ...] = get_args(FitName)
@@ -47,6 +49,9 @@ CONCORDANCE = "concordance"
 MAX_REMARKS = 60
 """Most remarks of one site, so that its join stays within the gateway's limit. Its own screen lists all."""
 MAX_REMARKED_ANALYSES = 100
+MAX_CODED_LABELS = 100
+LABEL_DIGEST = 8
+"""Hexadecimal digits of a value label's digest."""
 REMARKED_NAME = 50
 """Most characters of an analysis's name in a join."""
 MAX_OUTLINES = 200
@@ -160,6 +165,24 @@ class Remark(Frozen):
     analyses: tuple[Annotated[int, Field(ge=0, lt=MAX_REMARKED_ANALYSES)], ...] = optional(
         (), "the indices of the plan's analyses that it concerns", max_length=MAX_REMARKED_ANALYSES
     )
+    question: Question | None = optional(None, "with misfits or unfit: why the cells allow two readings")
+
+    def cause(self, minimum: int) -> str:
+        """Return an obstacle in words."""
+        cause = WORDINGS[self.question].cause if self.question else OBSTACLES[self.kind]
+        return cause.format(column=quoted(self.column), minimum=minimum)
+
+    def answer(self, *, in_plan: bool) -> str:
+        """Return how the analyst settles the question, or an empty text if there is none."""
+        return WORDINGS[self.question].answer(self.column, in_plan=in_plan) if self.question else ""
+
+
+class CodedLabel(Frozen):
+    """A frequent value label whose rows a site reads by their code."""
+
+    column: str = Field(max_length=200, description="its column")
+    digest: str = Field(max_length=LABEL_DIGEST, description="the beginning of its SHA-256")
+    value: Loss = Field(description="the number, or the index of the category, as which its rows count")
 
 
 Code = Annotated[int, Field(ge=-LARGEST_CODE, le=LARGEST_CODE)]
@@ -188,6 +211,8 @@ class FitAnswer(Frozen):
     has_approved_small_cells: bool = optional(False, "for a plan: true if its operator has approved small cells")
     outlines: tuple[ColumnOutline, ...] = optional((), "for a plan: its columns", max_length=MAX_OUTLINES)
     guards_label: bool = optional(False, "with a shared minimum: true if the total's label must not be nearly constant")
+    asks: bool = optional(False, "true unless the site's version guesses at cells that allow two readings")
+    labels: tuple[CodedLabel, ...] = optional((), "for comparing the sites' codes", max_length=MAX_CODED_LABELS)
 
 
 class Effect(Frozen):

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 
 from fedbus.agents.core.fits.site_notes import remarked_columns
+from fedbus.agents.core.fits.site_readers import on_guessing_sites
 from fedbus.agents.core.schemas.fits import Remark, RemarkKind
 from fedbus.agents.core.studies.differences import differences_in
 from fedbus.agents.core.studies.doubts import doubts_in_words, is_among
 from fedbus.agents.core.studies.method import method_sentences
+from fedbus.agents.core.studies.misread_columns import misread_columns
 from fedbus.agents.core.studies.model import Cause, SetAside, StudyModel
 from fedbus.agents.core.studies.models.level_counts import with_level_counts
 from fedbus.agents.core.studies.plan_checks import columns_used
@@ -30,7 +32,8 @@ _WARNINGS: dict[RemarkKind, str] = {
 
 def conclusion_of(study: StudyModel, aside: SetAside, run: Circumstances) -> StudyResult:
     """Return the result of a study whose analyses have all ended."""
-    results = tuple(_result_of(study, index, run) for index in range(len(study.analyses)))
+    misread = misread_columns(study.plan, run.answers)
+    results = tuple(_result_of(study, index, run, misread) for index in range(len(study.analyses)))
     names = {
         index: entry.name
         for index, entry in enumerate(study.plan.entries)
@@ -42,21 +45,29 @@ def conclusion_of(study: StudyModel, aside: SetAside, run: Circumstances) -> Stu
         rounds=study.progress.rounds,
         minimum=run.minimum,
         method=tuple(method_sentences(study, run)),
-        warnings=(*_differences(study, names, run), *run.warnings, *_warnings(names, run)),
+        warnings=(
+            *on_guessing_sites(run.answers),
+            *_differences(study, names, run),
+            *run.warnings,
+            *_warnings(names, run),
+        ),
     )
 
 
-def _result_of(study: StudyModel, index: int, run: Circumstances) -> AnalysisResult | RefusedResult:
+def _result_of(
+    study: StudyModel, index: int, run: Circumstances, misread: Mapping[str, str]
+) -> AnalysisResult | RefusedResult:
     analysis = study.analyses[index]
     causes = study.progress.analyses[index].causes
+    wrong = [one_line(misread[name]) for name in columns_used(analysis.entry, study.plan) if name in misread]
     try:
-        if not causes:
+        if not (causes or wrong):
             return analysis.result(study.states[index], run.minimum)
     except AnalysisRefusedError as error:
         causes = (Cause(kind=error.refusal.kind, subject=error.refusal.subject),)
     except WRONG_NUMBERS:
         causes = (Cause(kind="wrong_numbers"),)
-    return RefusedResult(reasons=reasons_for(analysis, index, causes, run))
+    return RefusedResult(reasons=(*wrong, *reasons_for(analysis, index, causes, run)))
 
 
 def _differences(study: StudyModel, indices: Iterable[int], run: Circumstances) -> Iterator[str]:

@@ -6,19 +6,21 @@ its approval from the expressions.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Annotated, Literal
 
-from pydantic import Field, FiniteFloat, NonNegativeInt
+from pydantic import Field, FiniteFloat, NonNegativeInt, TypeAdapter, ValidationError
 
 from fedbus.agents.core.studies import limits
 from fedbus.agents.core.studies.expressions import Expression
-from fedbus.bus.schemas.values import Frozen
+from fedbus.bus.schemas.values import Frozen, optional
 
 Name = Annotated[str, Field(max_length=limits.MAX_NAME)]
 Text = Annotated[str, Field(max_length=limits.MAX_TEXT)]
 Names = Annotated[tuple[Name, ...], Field(max_length=limits.MAX_LEVELS)]
 Duration = Annotated[FiniteFloat, Field(gt=0)]
 ModelFamily = Literal["gaussian", "binomial", "poisson", "cox"]
+_NAMES_OF_CODES = TypeAdapter(dict[str, str])
 
 
 class DeclaredColumn(Frozen):
@@ -28,6 +30,7 @@ class DeclaredColumn(Frozen):
         type: an "id" gets an index for each distinct cell, and can only be a model's ``cluster``.
         missing: the numbers and words that stand for a missing value.
         misfits: whether a cell of another type, category or range is unfit or counts as missing.
+        merges_spellings: whether words that differ only in case are one category, even where a site would ask.
     """
 
     name: Name
@@ -38,6 +41,7 @@ class DeclaredColumn(Frozen):
     unit: Name = ""
     missing: tuple[FiniteFloat | Name, ...] = Field(default=(), max_length=limits.MAX_LISTED_VALUES)
     misfits: Literal["stop", "missing"] = "stop"
+    merges_spellings: bool = optional(False, "sites of c3590a83f cannot read a plan that sets it")
 
 
 class PlanVariable(Frozen):
@@ -171,4 +175,20 @@ class StudyPlan(Frozen):
     where: Criteria = ()
     entries: tuple[Entry, ...] = Field(min_length=1, max_length=limits.MAX_ANALYSES)
     definitions: tuple[tuple[Name, Text], ...] = Field(default=(), max_length=limits.MAX_COLUMNS)
-    """The name and the text of each derived variable, for printing."""
+    """The name and the text of each derived variable, for printing.
+
+    A column whose codes have names is here too, with these names as a JSON object. Released sites would reject them in
+    a field of ``DeclaredColumn``.
+    """
+
+    @property
+    def derived(self) -> list[tuple[str, str]]:
+        """The definitions of the derived variables."""
+        columns = {column.name for column in self.columns}
+        return [(name, text) for name, text in self.definitions if name not in columns]
+
+    def names_of_codes(self, column: str) -> dict[str, str]:
+        """Return the name that the plan gives each code of a column, if it gives any."""
+        with suppress(KeyError, ValidationError):
+            return _NAMES_OF_CODES.validate_json(dict(self.definitions)[column])
+        return {}

@@ -6,7 +6,15 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from typing import NamedTuple
 
-from fedbus.agents.core.schemas.fits import BEYOND_APPROVAL, MAX_SUMS, OBSTACLES, PLAN_ADVICE, FitAnswer, RemarkKind
+from fedbus.agents.core.schemas.fits import (
+    BEYOND_APPROVAL,
+    MAX_SUMS,
+    OBSTACLES,
+    PLAN_ADVICE,
+    FitAnswer,
+    Remark,
+    RemarkKind,
+)
 from fedbus.agents.core.schemas.protection import FEWEST_MASKED_SITES
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.studies.expressions import Bands, nodes_of
@@ -36,10 +44,6 @@ _OF_STUDY = {
     "wrong_numbers": "Its totals allow no result. Look for huge or constant values; or else a site sent wrong sums.",
 }
 """The study's own reasons, beside ``Analysis.reasons``."""
-_CAUSES: dict[RemarkKind, str] = {
-    **OBSTACLES,
-    "may_be_unlisted": "{column} may have a word that the plan does not list",
-}
 _ADVICE = {**PLAN_ADVICE, "may_be_unlisted": "list all its categories under [variables]"}
 
 
@@ -79,20 +83,28 @@ def _in_words(cause: Cause, analysis: AnyAnalysis, run: Circumstances) -> str:
 
 
 def _from_remarks(analysis: AnyAnalysis, index: int, run: Circumstances) -> Iterator[str]:
-    sites_by_cause = defaultdict[tuple[RemarkKind, str], list[str]](list)
+    sites_by_cause = defaultdict[str, list[str]](list)
+    remarks = []
     for site, answer in run.answers.items():
         for remark in answer.remarks:
-            if remark.kind in _CAUSES and index in remark.analyses:
-                cause = _CAUSES[remark.kind].format(column=quoted(remark.column), minimum=answer.min_count)
-                sites_by_cause[remark.kind, cause].append(site)
-    for (_, cause), sites in sites_by_cause.items():
+            if index in remark.analyses and (cause := _cause_of(remark, answer.min_count)):
+                sites_by_cause[cause].append(site)
+                remarks.append(remark)
+    for cause, sites in sites_by_cause.items():
         yield f"At {some_of(sites, SHOWN_SITES)}, {cause}."
-    kinds = dict.fromkeys(kind for kind, _ in sites_by_cause)
+    yield from (remark.answer(in_plan=True) for remark in remarks if remark.question)
+    kinds = dict.fromkeys(remark.kind for remark in remarks if not remark.question)
     if kinds.keys() & (OBSTACLES.keys() - BEYOND_APPROVAL):
         yield _with_small_cells(run)
     yield from (_advice(kind, analysis) for kind in kinds if kind in _ADVICE)
     if "unfit" in kinds and _has_bands(analysis):
         yield "If a value is outside the bands of cut(), add include.lowest = TRUE, or widen the breaks."
+
+
+def _cause_of(remark: Remark, minimum: int) -> str:
+    if remark.kind == "may_be_unlisted":
+        return f"{quoted(remark.column)} may have a word that the plan does not list"
+    return remark.cause(minimum) if remark.kind in OBSTACLES else ""
 
 
 def _has_bands(analysis: AnyAnalysis) -> bool:

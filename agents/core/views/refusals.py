@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from fedbus.agents.core.schemas.events import UserJoined
-from fedbus.agents.core.schemas.fits import BEYOND_APPROVAL, BEYOND_TOTAL, OBSTACLES, PLAN_ADVICE, FitAnswer
+from fedbus.agents.core.schemas.fits import BEYOND_APPROVAL, BEYOND_TOTAL, OBSTACLES, PLAN_ADVICE, FitAnswer, Remark
 from fedbus.agents.core.schemas.protection import FEWEST_MASKED_SITES
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.views.run import RunView
@@ -69,7 +69,7 @@ def refusal_lines(joins: Sequence[UserJoined], config: RunConfig, steps: NextCom
     if not refusals:
         return []
     heading = (
-        f"the linear model stops before its first step, because it would not be exact at {len(refusals)} of "
+        f"the {config.fit} model stops before its first step, because it would not be exact at {len(refusals)} of "
         f"{number_of(config.users, 'sites')}:"
     )
     causes = [f"- {cause}" for cause in _causes(refusals)]
@@ -88,13 +88,19 @@ def _plan_lines(refusals: Sequence[UserJoined], config: RunConfig, steps: NextCo
         yield f"- {further}"
     run = refusals[0].run
     values = {"run": run, "minimum": max(answer.min_count for answer in answers.values())}
-    kinds = {remark.kind for answer in answers.values() for remark in answer.remarks}
+    remarks = [remark for answer in answers.values() for remark in answer.remarks]
+    kinds = {remark.kind for remark in remarks if not remark.question}
     yield "ways on:"
     yield f"- to get these analyses too, {steps.approve.format_map(values)}"
     yield f"- to get only the other analyses, they run fedbus site approve {run}"
     if config.users >= FEWEST_MASKED_SITES and kinds.isdisjoint(BEYOND_TOTAL):
         yield f"- to apply the minimum to the total under masks, {steps.share.format_map(values)}"
     yield from (f"- {advice}" for kind, advice in PLAN_ADVICE.items() if kind in kinds)
+    yield from (f"- {answer}" for answer in _answers(remarks, in_plan=True))
+
+
+def _answers(remarks: Sequence[Remark], *, in_plan: bool) -> list[str]:
+    return [*dict.fromkeys(remark.answer(in_plan=in_plan) for remark in remarks if remark.question)]
 
 
 def _waiting_analyses(answers: Mapping[str, FitAnswer]) -> Iterator[str]:
@@ -118,7 +124,7 @@ def _causes(refusals: Sequence[UserJoined]) -> Iterator[str]:
         assert joined.fit is not None
         for remark in joined.fit.remarks:
             if remark.kind in OBSTACLES:
-                cause = OBSTACLES[remark.kind].format(column=quoted(remark.column), minimum=joined.fit.min_count)
+                cause = remark.cause(joined.fit.min_count)
                 rows = f" ({number_of(remark.rows, 'rows')})" if remark.rows else ""
                 sites_by_cause[cause].append(joined.user + rows)
     for cause, sites in sites_by_cause.items():
@@ -130,7 +136,8 @@ def _ways_on(
 ) -> Iterator[str]:
     said = [joined.fit for joined in refusals if joined.fit]
     remarks = [remark for fit in said for remark in fit.remarks]
-    kinds = {remark.kind for remark in remarks} & {*OBSTACLES}
+    yield from _answers(remarks, in_plan=False)
+    kinds = {remark.kind for remark in remarks if not remark.question} & {*OBSTACLES}
     without_rows = {joined.user for joined in refusals}
     without_rows |= {joined.user for joined in joins if joined.examples == 0}
     others = [site for site in config.sites if site not in without_rows]

@@ -8,6 +8,7 @@ import {
   type FitAnswer,
   LEFT_OUT,
   OBSTACLES,
+  QUESTIONS,
   PROBLEMS,
   type UserEvaluated,
   type UserJoined,
@@ -19,7 +20,7 @@ import type { RealUser } from './site_joins';
 
 const problemTexts = new Map<string, string>(Object.entries(PROBLEMS));
 const leftOutTexts = new Map<string, string>(Object.entries(LEFT_OUT));
-const obstacleTexts = new Map<string, string>(Object.entries(OBSTACLES));
+const obstacleTexts = new Map<string, string>(Object.entries({ ...OBSTACLES, ...QUESTIONS }));
 
 type JoinDetails = Pick<UserJoined, 'column' | 'fit'>;
 
@@ -41,8 +42,8 @@ export function leftOutOf(evaluation: UserEvaluated | undefined): string {
 
 /** Return why a site sends no sums for a linear fit. */
 function obstaclesOf({ min_count, remarks }: FitAnswer): string[] {
-  return remarks.flatMap(({ kind, column }) => {
-    const text = obstacleTexts.get(kind)?.replace('{minimum}', String(min_count));
+  return remarks.flatMap(({ kind, column, question }) => {
+    const text = obstacleTexts.get(question ?? kind)?.replace('{minimum}', String(min_count));
     // A function as the replacement keeps a `$` in the name as it is.
     return text === undefined ? [] : [text.replace('{column}', () => `“${column}”`)];
   });

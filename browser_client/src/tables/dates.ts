@@ -1,10 +1,12 @@
-/** Read dates as people and spreadsheets write them. Mirrors data/tables/notation.py. */
+/** Read dates as people and spreadsheets write them. Mirrors data/tables/days.py. */
 
 export const MS_PER_DAY = 86_400_000;
 
 /** Three parts and an optional time, as in `2024-05-31T14:30`, `31.5.24` or `May 31, 2024`. */
 const DATE =
   /^(?<first>\d{1,4}|[A-Za-z]{3,9})(?<sign>[-/.]|\.? )(?<second>\d{1,2}|[A-Za-z]{3,9})(?:[-/.]|,? )(?<third>\d{2,4})(?:(?:T|,? )(?<time>\d.*))?$/;
+/** A date of Stata or SAS, as in `12jun2019`. */
+const COMPACT = /^(\d{1,2})([A-Za-z]{3})(\d{2,4})(?:[: ](?=\d)|$)/;
 /** A month without a day, as in `2024-05`. It stands for its first day. */
 const YEAR_AND_MONTH = /^(\d{4})-(\d\d)$/;
 const MONTH_NAME = /^[A-Za-z]/;
@@ -27,12 +29,13 @@ const MONTHS = [
 
 /**
  * Return a date as days since 1970, with the time as a fraction, or null if the text is not a date. `dayFirst` decides
- * whether 03/05/2024 is in May. With dots, as in 3.5.2024, the day is always before the month.
+ * whether 03/05/2024 is in May. With dots, as in 3.5.2024, the day is always before the month. A two-digit year lies
+ * in the 100 years up to the day `last`, which is by default the end of 2068, as in Python.
  */
-export function daysOf(text: string, dayFirst: boolean): number | null {
+export function daysOf(text: string, dayFirst: boolean, last = ''): number | null {
   const [, monthYear, monthAlone] = YEAR_AND_MONTH.exec(text) ?? [];
   if (monthYear !== undefined) return dayNumber(Number(monthYear), Number(monthAlone), 1);
-  const groups = DATE.exec(text)?.groups;
+  const groups = DATE.exec(text.replace(COMPACT, '$1-$2-$3 ').trimEnd())?.groups;
   if (groups === undefined) return null;
   const { first, sign, second, third, time } = groups;
   // The default order is month, day, year, as in the United States.
@@ -51,18 +54,19 @@ export function daysOf(text: string, dayFirst: boolean): number | null {
     }
   }
   if (day.length > 2) return null;
-  const days = dayNumber(yearOf(year), monthOf(month), Number(day));
+  const days = dayNumber(yearOf(year, monthOf(month), Number(day), last || '2068-12-31'), monthOf(month), Number(day));
   const fraction = time === undefined ? 0 : timeOfDay(time);
   if (days === null || fraction === null) return null;
   return days + fraction;
 }
 
-/** Return a year, or NaN unless it has two or four digits. Two digits mean 1969 to 2068, as in Python. */
-function yearOf(text: string): number {
+/** Return a year, or NaN unless it has two or four digits. */
+function yearOf(text: string, month: number, day: number, last: string): number {
   const year = Number(text);
   if (text.length === 4) return year;
   if (text.length !== 2) return NaN;
-  return year + (year < 69 ? 2000 : 1900);
+  const latest = Number(last.slice(0, 2)) * 100 + year;
+  return Date.UTC(latest, month - 1, day) > timeOf(last) ? latest - 100 : latest;
 }
 
 /** Return the number of a month, or 0 for an unknown name. */

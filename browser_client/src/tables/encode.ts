@@ -41,6 +41,7 @@ export function isGap(column: Column, cell: string, notation: Notation = PLAIN):
     if (value !== null && column.gap_codes.includes(value)) return true;
   }
   const word = plain(cell).toLowerCase();
+  if (column.type === 'category' && column.categories.includes(plain(cell))) return false;
   if (GAPS.includes(word)) return true;
   // `GAPS` mark a missing value in any column, but a word in `NO_VALUE` can be the name of a real category.
   return column.type !== 'category' && NO_VALUE.includes(word);
@@ -60,8 +61,8 @@ export function encodeCell(column: Column, cell: string, notation: Notation = PL
   return [valueOf(column, text, notation) ?? NaN];
 }
 
-/** Return a word in lower case, without a full stop at its end. */
-const categoryKey = (word: string): string => word.replace(/([^.])\.$/, '$1').toLowerCase();
+/** Return a word in lower case, with plain spaces, and without a full stop at its end. */
+const categoryKey = (word: string): string => word.replace(/\s+/g, ' ').replace(/([^.])\.$/, '$1').toLowerCase();
 
 /**
  * Return the index of a word's category. Without an exact match, case and a final full stop are ignored. An unknown
@@ -83,7 +84,7 @@ function valueOf(column: Exclude<Column, { type: 'category' }>, text: string, no
     if ([...NO, '0', '0.0'].includes(word)) return 0;
     return null;
   }
-  const days = daysOf(text, notation.dayFirst);
+  const days = daysOf(text, notation.dayFirst, column.last);
   return days === null ? null : days - timeOf(column.first) / MS_PER_DAY;
 }
 

@@ -14,6 +14,7 @@ from fedbus.data.formats.arrays import read_arrays
 from fedbus.data.formats.child_process import read_in_child
 from fedbus.data.formats.fixed.rows import FileRows, named_rows
 from fedbus.data.formats.typed_tables import MEMORY_PER_BYTE, load_sheets, parquet_classes
+from fedbus.data.tables.few_bits import as_typed
 
 T = TypeVar("T")
 
@@ -39,7 +40,7 @@ def read_array_rows(path: Path) -> FileRows:
 
 def _cells_of(array: NDArray[Any]) -> list[Any]:
     # `tolist` would turn dates with nanoseconds into numbers.
-    return list((array.astype("datetime64[us]") if array.dtype.kind == "M" else array).tolist())
+    return list((array.astype("datetime64[us]") if array.dtype.kind == "M" else as_typed(array)).tolist())
 
 
 def _rows_of(columns: Mapping[str, list[Any]]) -> FileRows:
@@ -73,6 +74,8 @@ def _parquet_cells(column: Any) -> list[Any]:
         return [None if is_null else [] for is_null in column.is_null()]
     if column.dtype.is_decimal():
         column = column.cast(polars.Float64)
+    elif column.dtype == polars.Float32:
+        column = polars.Series(as_typed(column.to_numpy()), nan_to_null=True)
     elif column.dtype in (polars.Date, polars.Datetime):
         # For a date beyond the year 9999, numpy returns a number.
         return ["(no date)" if isinstance(cell, int) else cell for cell in _cells_of(column.to_numpy())]

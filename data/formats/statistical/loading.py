@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import codecs
 import mmap
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -89,14 +90,24 @@ def _decoded(path: Path, kind: FileKind, encoding: str | None) -> Loaded:
         with suppress(UnicodeDecodeError):
             return _parse(path, kind, None)
     loaded = _parse(path, kind, _BYTES_AS_TEXT)
-    texts = " ".join(text for text in _texts(loaded) if not text.isascii())
+    texts = [text.encode(_BYTES_AS_TEXT, "replace") for text in _texts(loaded) if not text.isascii()]
     if not texts:
         return loaded
-    content = texts.encode(_BYTES_AS_TEXT, "replace")
+    content = _without_cut_letters(texts) or b" ".join(texts)
     with reading(path, TableError, UnicodeError, hint="name its encoding, such as --encoding cp1250"):
         note = decode(content).note
-        loaded = _parse(path, kind, encoding_of(content).upper())
+        # For "UTF-8" in capitals, ReadStat does not drop the rest of a letter that SAS has cut in two.
+        loaded = _parse(path, kind, encoding_of(content))
     return loaded.noting(f"{path.name} {note}") if note else loaded
+
+
+def _without_cut_letters(texts: Iterable[bytes]) -> bytes | None:
+    """Join texts that are UTF-8 but for their last letters, which SAS can cut in two. Return None for others."""
+    with suppress(UnicodeDecodeError):
+        whole = " ".join(codecs.getincrementaldecoder("utf-8")().decode(text) for text in texts)
+        # Without a whole letter as evidence, the end of "café" in CP1252 would pass for a cut one.
+        return None if whole.isascii() else whole.encode()
+    return None
 
 
 def _texts(loaded: Loaded) -> Iterator[str]:

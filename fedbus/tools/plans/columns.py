@@ -5,6 +5,7 @@ A declaration wins over the summaries. They hide rare values, and show the label
 
 from __future__ import annotations
 
+import json
 import math
 from collections.abc import Mapping
 from datetime import date
@@ -14,11 +15,15 @@ from fedbus.agents.core.studies.expressions import ColumnValue
 from fedbus.agents.core.studies.plan import DeclaredColumn
 from fedbus.data.sites.codings import other_codings
 from fedbus.data.sites.column_types import guessed_type, with_common_type
+from fedbus.data.sites.merged_spellings import distinct_spellings
 from fedbus.data.sites.noisy_merging import with_estimates
 from fedbus.data.sites.open_points import has_unnamed_values
 from fedbus.data.sites.region_columns import names_regions
 from fedbus.data.sites.single_cells import word_key
+from fedbus.data.sites.summary import SHORT_YEARS
 from fedbus.data.sites.sums import BySite, by_value, difference, numbers_among, sites_by_value
+from fedbus.data.tables.questions import WORDINGS
+from fedbus.data.tables.spellings import spelling
 from fedbus.data.wording import listed, quoted
 from fedbus.tools.plans.comparison import codings_in_words, may_be_labels, unlisted_in_words, withheld_in_words
 from fedbus.tools.plans.mistakes import MistakeError, nearest
@@ -53,6 +58,9 @@ class PlanColumn:
         if kind == "category":
             categories = self._categories(names)
         low, high = self._range(kind)
+        if kind == "date" and high is None:
+            self._check_centuries()
+        self.names_of_codes = names if any(code != name for code, name in names.items()) else {}
         self.declared = DeclaredColumn(
             name=name,
             type=kind,
@@ -62,6 +70,7 @@ class PlanColumn:
             unit=self._unit() if kind == "number" else "",
             missing=tuple(map(code_text, declaration.missing) if categories else declaration.missing),
             misfits=declaration.misfits,
+            merges_spellings=bool(categories) and declaration.spellings == "merge",
         )
         if kind == "number":
             self.value = self._number()
@@ -72,7 +81,8 @@ class PlanColumn:
 
     def rely_on_shown_values(self) -> None:
         """Accept the summaries' values as all its levels, unless a site surely has another, and would refuse."""
-        if has_unnamed_values([*self._words, *self._missing], self._by_site):
+        may_hide_spellings = self._declaration.spellings == "merge"
+        if not may_hide_spellings and has_unnamed_values([*self._words, *self._missing], self._by_site):
             raise MistakeError(
                 f"{self._name} has rare values besides {listed(sorted_as_in_r(self._words))}, which the summaries "
                 'hide; list all its categories in [variables], or list some and add misfits = "missing"'
@@ -91,11 +101,11 @@ class PlanColumn:
         """Return the name of each declared category by its code."""
         categories = self._declaration.categories
         codes = [code_text(code) for code in categories]
-        taken = {*self._missing}
+        taken = {spelling(code_text(code)) for code in self._declaration.missing}
         for code in codes:
-            if word_key(code) in taken:
-                raise MistakeError(f"{quoted(code)} is listed twice among the categories and missing, in any case")
-            taken.add(word_key(code))
+            if spelling(code) in taken:
+                raise MistakeError(f"{quoted(code)} is listed twice among the categories and missing")
+            taken.add(spelling(code))
         return categories if isinstance(categories, dict) else {code: code for code in codes}
 
     def _declared_type(self, names: Mapping[str, str]) -> ColumnType | None:
@@ -114,8 +124,12 @@ class PlanColumn:
 
     def _shows_yes_no(self) -> bool:
         is_guessed = any(column.type == "yes-no" and column.count for column in self._by_site.values())
-        has_many_values = any(column.frequent is None for column in self._shown.values())
-        return is_guessed and not has_many_values and None not in map(truth_of, self._words)
+        shown = self._shown.values()
+        has_many_values = any(column.frequent is None for column in shown)
+        # N and F both mean no, but a site that has both means something else, such as normal and fatty.
+        letters = [[word for word in column.frequent or () if word.isalpha() and len(word) == 1] for column in shown]
+        has_synonyms = any(len({*map(word_key, own)}) > len({*map(truth_of, own)}) for own in letters)
+        return is_guessed and not (has_many_values or has_synonyms) and None not in map(truth_of, self._words)
 
     def _shown_type(self) -> ColumnType:
         name = self._name
@@ -157,7 +171,25 @@ class PlanColumn:
             raise MistakeError("a range must have its lower limit first, and then a higher one")
         return (None if math.isinf(low) else low), (None if math.isinf(high) else high)
 
+    def _check_centuries(self) -> None:
+        if sites := [site for site, column in self._by_site.items() if column.unit == SHORT_YEARS]:
+            raise MistakeError(WORDINGS["years"].in_full(self._name, listed(sites), in_plan=True))
+
+    def _check_spellings(self, names: Mapping[str, str]) -> None:
+        """Ask about spellings that the sites would merge, unless the plan lists each of them."""
+        declared = {*map(spelling, [*names, *map(code_text, self._declaration.missing)])}
+        distinct = distinct_spellings(self._shown)
+        if self._declaration.spellings == "ask" and not declared.issuperset(distinct):
+            merged = {*map(word_key, distinct)}
+            others = [word for word in names or self._words if word_key(word) not in merged]
+            each = json.dumps([*sorted_as_in_r(distinct), *others], ensure_ascii=False)
+            raise MistakeError(
+                f"{self._name} has {listed(map(quoted, distinct))}, which differ only in case; if they mean the same, "
+                f'add spellings = "merge" to it in [variables], and otherwise categories = {each}'
+            )
+
     def _categories(self, names: Mapping[str, str]) -> tuple[Category, ...]:
+        self._check_spellings(names)
         if names:
             self._check_listed(names)
         elif not self._words:

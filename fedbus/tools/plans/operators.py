@@ -11,6 +11,7 @@ import numpy as np
 from fedbus.agents.core.studies.expressions import FUNCTIONS, Among, Constant, Expression, FunctionName
 from fedbus.data.sites.single_cells import word_key
 from fedbus.data.sites.sums import number_in
+from fedbus.data.tables.spellings import spelling
 from fedbus.data.wording import listed, short
 from fedbus.tools.plans.literals import codes_in, numbers_at
 from fedbus.tools.plans.mistakes import MistakeError, each, located
@@ -137,9 +138,11 @@ def _by_size_of_code(operator: FunctionName, factor: Value, limit: float) -> Exp
 
 def _with_shared_numbers(left: Value, right: Value) -> list[Expression]:
     """Return two factors as numbers that are equal where their levels have the same name."""
-    keys = [*map(word_key, left.levels)]
-    other_keys = [*map(word_key, right.levels)]
+    does_case_matter = any(len({*map(word_key, value.levels)}) < len(value.levels) for value in (left, right))
+    key_of = spelling if does_case_matter else word_key
+    keys = [*map(key_of, left.levels)]
+    other_keys = [*map(key_of, right.levels)]
     if {*keys}.isdisjoint(other_keys):
         raise MistakeError(f"{short(left.text)} and {short(right.text)} share no category; give theirs the same names")
     keys += other_keys
-    return [value.recoded([keys.index(word_key(name)) for _, _, name in value.categories]) for value in (left, right)]
+    return [value.recoded([keys.index(key_of(name)) for _, _, name in value.categories]) for value in (left, right)]

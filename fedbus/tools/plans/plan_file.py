@@ -20,6 +20,8 @@ _OTHER_WORDS = {
     "subset": "where",
     "filter": "where",
     "na": "missing",
+    "case": "spellings",
+    "century": "range",
 }
 """The keys that users of R are likely to mean."""
 
@@ -87,6 +89,7 @@ class Declaration(Section):
         [], max_length=MAX_LISTED_VALUES, description=f'up to {MAX_LISTED_VALUES:,} codes, such as [999, "refused"]'
     )
     misfits: Literal["stop", "missing"] = Field("stop", description='"stop" or "missing"')
+    spellings: Literal["ask", "merge"] = Field("ask", description='"ask" or "merge"')
 
 
 class AnalysisSection(Section):

@@ -125,11 +125,12 @@ def _plan_of(content: Mapping[str, Any], scope: Scope, folder: Path) -> StudyPla
         columns=(),
         where=where,
         entries=tuple(entries),
-        definitions=tuple(scope.definitions.items()),
     )
     # Sites are asked only for the columns that an analysis uses.
     names = dict.fromkeys(name for entry in entries for name in columns_used(entry, draft))
-    plan = StudyPlan.model_validate({**dict(draft), "columns": [*map(scope.declared_column, names)]})
+    columns = [*map(scope.declared_column, names)]
+    definitions = [*scope.definitions.items(), *scope.names_of_codes(names)]
+    plan = StudyPlan.model_validate({**dict(draft), "columns": columns, "definitions": definitions})
     check_plan(plan)
     return plan
 

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import json
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from graphlib import CycleError, TopologicalSorter
 
 from fedbus.agents.core.studies.expressions import Constant, Expression, SiteIndex
-from fedbus.agents.core.studies.limits import MAX_COLUMNS, MAX_NODES
+from fedbus.agents.core.studies.limits import MAX_COLUMNS, MAX_NODES, MAX_TEXT
 from fedbus.agents.core.studies.plan import DeclaredColumn, PlanVariable
 from fedbus.agents.core.studies.plan_checks import PlanError, checked_size
 from fedbus.data.sites.merging import columns_by_name
@@ -122,6 +123,12 @@ class Scope:
     def declared_column(self, name: str) -> DeclaredColumn:
         """Return the declaration of a column that the plan uses."""
         return self._columns[name].declared if name in self._columns else DeclaredColumn(name=name, type="id")
+
+    def names_of_codes(self, columns: Iterable[str]) -> list[tuple[str, str]]:
+        """Return the entries of ``StudyPlan.definitions`` for these columns, without those that are too long."""
+        named = {name: self._columns[name].names_of_codes for name in columns if name in self._columns}
+        texts = {name: json.dumps(names, ensure_ascii=False) for name, names in named.items() if names}
+        return [(name, text) for name, text in texts.items() if len(text) <= MAX_TEXT]
 
     def rely_on_shown_values(self, value: Value) -> None:
         """Make levels of the values that the summaries show, if a number is a plain column."""

@@ -77,11 +77,15 @@ class Value:
         if named := [category for category in self.categories if category.name == code]:
             return named
         word = code_text(code)
+        if spelt := [category for category in self.categories if isinstance(code, str) and category.code == code]:
+            return spelt
         if are_yes_and_no(self.codes):
             return [category for category in self.categories if truth_of(category.code) == truth_of(word)]
         if self.numeric_codes:
             return [category for category in self.categories if number_in(category.code) == number_in(word)]
-        return [category for category in self.categories if word_key(category.code) == word_key(word)]
+        similar = [category for category in self.categories if word_key(category.code) == word_key(word)]
+        # Beside AA and aa, "aA" means neither.
+        return similar if len({category.name for category in similar}) == 1 else []
 
     def find(self, code: Code) -> list[Category]:
         """Return the categories that a literal means, or raise MistakeError."""

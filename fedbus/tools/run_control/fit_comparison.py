@@ -9,8 +9,18 @@ from fedbus.agents.core.schemas.real_users import SiteState
 from fedbus.agents.core.studies.doubts import ColumnDoubt
 from fedbus.agents.core.studies.plan import DeclaredColumn
 from fedbus.bus.interface import Objects
-from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, NumberColumn, QuantityLabel, TableSchema
+from fedbus.data.sites.open_points import on_centuries
+from fedbus.data.tables.schema import (
+    CategoryColumn,
+    ClassLabel,
+    Column,
+    DateColumn,
+    NumberColumn,
+    QuantityLabel,
+    TableSchema,
+)
 from fedbus.tools.plans.comparison import SiteComparison
+from fedbus.tools.run_control.data_checks import DataMismatchError
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_sources import RunObjects, SiteSources
 from fedbus.tools.run_control.start_warnings import (
@@ -50,11 +60,19 @@ def compared_rehearsal(run: PreparedRun, summaries: Mapping[str, bytes]) -> tupl
 
 def _doubts(schema: TableSchema, summaries: Mapping[str, bytes], sites: Sequence[str]) -> list[ColumnDoubt]:
     comparison = SiteComparison(usable_summaries(summaries), sites)
+    _check_centuries(schema, comparison)
     columns = [*map(_as_in_plan, (*schema.columns, schema.label, *schema.further_outcomes.values()))]
     doubts = [*comparison.doubts(columns, {}, has_outlines=False), *_on_gaps(columns, comparison)]
     # Sites report their misfits themselves, and the analyst's advice about a far code is for a plan.
     kept = [doubt for doubt in doubts if doubt.kind not in ("settled", "misfits")]
     return [doubt._replace(detail="") if doubt.kind == "far_codes" else doubt for doubt in kept]
+
+
+def _check_centuries(schema: TableSchema, comparison: SiteComparison) -> None:
+    """Refuse unclear two-digit years here, because a site with a privacy budget cannot refuse them itself."""
+    for column in schema.columns:
+        if isinstance(column, DateColumn) and (question := on_centuries(column, comparison.summaries_of(column.name))):
+            raise DataMismatchError(question)
 
 
 def _as_in_plan(column: Column | ClassLabel | QuantityLabel) -> DeclaredColumn:

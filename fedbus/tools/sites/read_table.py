@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 import numpy as np
@@ -25,6 +25,8 @@ from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note, number_of, quoted
 from fedbus.tools.sites import table_fit
 from fedbus.tools.sites.learner import SiteSetup
+from fedbus.tools.sites.questions.asking import answers_in_schema
+from fedbus.tools.sites.questions.column import AskedColumn
 
 Indices = NDArray[np.int64]
 
@@ -47,6 +49,13 @@ class ReadTable:
         """Name the file and a row, for the site's operator."""
         table = self.contents.table
         return f"{table.source}, {table.row(row)}"
+
+    def asked(self, fewest: int) -> Iterator[AskedColumn]:
+        """Yield each column for the checks of its reading."""
+        for declared in _declared_in(self.schema):
+            read = self.columns[declared.name]
+            answers = answers_in_schema(declared)
+            yield AskedColumn(declared, self.contents.table, self.contents.notation, read, read.values, answers, fewest)
 
     def note_misfits(self, note: Note) -> None:
         """Pass a sentence on each column with cells that do not fit."""
@@ -109,7 +118,7 @@ def read_table(table: Table, schema: TableSchema, source: SiteSource, setup: Sit
     Raises:
         SiteProblemError: a column is missing, withheld or an id, or most of its cells have another type or unit.
     """
-    declared: list[Declared] = [*schema.columns, schema.label, *schema.further_outcomes.values()]
+    declared = _declared_in(schema)
     names = [column.name for column in declared]
     table_fit.check_names_once(names)
     table_fit.check_allowed(source.contents, names, setup)
@@ -125,6 +134,10 @@ def read_table(table: Table, schema: TableSchema, source: SiteSource, setup: Sit
         table_fit.check_type(table, column, columns[column.name], setup.min_count)
     filled = tuple(map(_with_fill_value, schema.columns))
     return ReadTable(contents, schema.model_copy(update={"columns": filled, **contents.notation._asdict()}), columns)
+
+
+def _declared_in(schema: TableSchema) -> list[Declared]:
+    return [*schema.columns, schema.label, *schema.further_outcomes.values()]
 
 
 def _with_fill_value(column: Column) -> Column:

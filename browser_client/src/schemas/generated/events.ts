@@ -99,6 +99,23 @@ export const OBSTACLES = {
   unfit: '{column} has values that are undefined, or that do not fit the plan',
   kept_scores: '--keep-scores rules out validations',
 };
+/** Why cells allow two readings. */
+export const QUESTIONS = {
+  spellings: '{column} has words that differ only in case, or codes that differ only in zeros',
+  dashes: '{column} has a mark such as - or --, which may mean negative, none or 0 instead of a missing value',
+  none: '{column} has a mark such as none or nil, which may mean no or 0 instead of a missing value',
+  NA: '{column} has a mark such as NA or null, which may mean a category instead of a missing value',
+  thousands: '{column} has numbers such as 1,234 that may be fractions',
+  minus: '{column} has cells such as 65- or (5) that may not be negative',
+  labelled_number: '{column} has a code with a value label, which may not be a measurement',
+  years: '{column} has two-digit years, whose century is unclear',
+  labels: '{column} has value labels that give its codes another meaning',
+  dates: '{column} does not have dates in a known notation',
+  zones: '{column} has dates that a time zone seems to have moved to the evening before',
+  mixed: '{column} mixes notations, such as two orders of day and month, or percentages and fractions',
+  damaged: '{column} has cells that have lost letters or digits',
+  header: '{column} may mean either of two columns',
+};
 /** What a site can leave out of its scores to hide small cells. */
 export const LEFT_OUT = {
   matrix: 'the confusion matrix, so the run has none, and a classifier no precision, recall or F1',
@@ -545,6 +562,8 @@ export const Remark = record({
   column: withDefault(text(), ''),
   rows: optional(integer(0)),
   analyses: withDefault(list(integer(0)), []),
+  question: optional(literal('spellings', 'dashes', 'none', 'NA', 'thousands', 'minus', 'labelled_number', 'years',
+    'labels', 'dates', 'zones', 'mixed', 'damaged', 'header')),
 });
 export type Remark = Checked<typeof Remark>;
 

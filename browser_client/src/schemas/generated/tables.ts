@@ -30,6 +30,7 @@ export const DateColumn = record({
   type: literal('date'),
   name: text(),
   first: text(/^-?[0-9]{4,6}-[0-9]{2}-[0-9]{2}$/),
+  last: withDefault(text(/^([0-9]{4}-[0-9]{2}-[0-9]{2})?$/), ''),
   gap: optional(real),
 });
 export type DateColumn = Checked<typeof DateColumn>;

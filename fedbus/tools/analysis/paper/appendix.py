@@ -46,7 +46,7 @@ def plan_table(study: StudyResult) -> Table:
     grids = [
         Grid(["Analysis", "Definition"], analyses, has_texts=True),
         Grid(["Given coefficient", "Value"], given, has_texts=True),
-        Grid(["Variable", "Value"], [Row(name, [value]) for name, value in plan.definitions], has_texts=True),
+        Grid(["Variable", "Value"], [Row(name, [value]) for name, value in plan.derived], has_texts=True),
         Grid(["Column", "Read as"], columns, has_texts=True),
     ]
     return Table("Appendix. The plan", "", grids, f"Sites: {', '.join(plan.sites)}.")

@@ -2,7 +2,7 @@
 
 A linear fit is exact or refused. Small cells stop it, unless the operator has approved them for this study, or the
 site's minimum applies to the masked total, which does not cover outliers. Cells that do not fit stop it, unless the
-schema counts them as missing.
+schema counts them as missing. Cells that allow two readings stop an additive fit too.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from fedbus.agents.core.fits.description import LONGEST_NAME
 from fedbus.agents.core.fits.formula import LABEL, Formula
 from fedbus.agents.core.fits.table_fit import TableFit
 from fedbus.agents.core.learning.small_cells import Mask
-from fedbus.agents.core.schemas.fits import MAX_REMARKS, OBSTACLES, FitAnswer, Remark
+from fedbus.agents.core.schemas.fits import MAX_CODED_LABELS, MAX_REMARKS, OBSTACLES, FitAnswer, Remark
 from fedbus.data.findings import CODES, REPEATED_PERSONS
 from fedbus.data.tables.schema import CategoryColumn, TableSchema, names_of
 from fedbus.data.wording import listed, quoted
@@ -87,7 +87,8 @@ def admission_of(read: ReadRows, fit: TableFit, setup: SiteSetup, run: SiteRun) 
 
     stops = _stopping_variables(run.dataset.table)
     refuses_small_cells = applies_rules and fit.is_for_estimates
-    remarks = [cell.remark for cell in cells] if refuses_small_cells else []
+    remarks = [*dict.fromkeys(_on_questions(read))]
+    remarks += [cell.remark for cell in cells] if refuses_small_cells else []
     if fit.is_for_estimates and own_minimum > 1:
         remarks += [cell.remark for cell in outliers]
     remarks += _on_misfits(read, fit, stops, own_minimum, setup.min_count)
@@ -101,7 +102,13 @@ def admission_of(read: ReadRows, fit: TableFit, setup: SiteSetup, run: SiteRun) 
         for_scores=for_scores,
         guards_steps=applies_rules,
         unlisted=int(np.count_nonzero(is_offered & np.isnan(read.rows.labels))) if counts_unlisted else 0,
-        answer=FitAnswer(min_count=setup.min_count, remarks=tuple(remarks[:MAX_REMARKS]), guards_label=is_shared),
+        answer=FitAnswer(
+            min_count=setup.min_count,
+            remarks=tuple(remarks[:MAX_REMARKS]),
+            guards_label=is_shared,
+            asks=True,
+            labels=read.labels[:MAX_CODED_LABELS],
+        ),
         small_cells=[cell.counts for cell in (*cells, *outliers)],
         misfits=list(_misfits_in_words(read)),
     )
@@ -121,6 +128,11 @@ def _stopping_variables(schema: TableSchema) -> set[int]:
         choices += ["stop"] if isinstance(column, CategoryColumn) else [column.misfits] * len(names_of(column))
     choices += [schema.label.misfits] * (1 + len(schema.further_outcomes))
     return {index for index, choice in enumerate(choices) if choice == "stop"}
+
+
+def _on_questions(read: ReadRows) -> Iterator[Remark]:
+    for column, asked in read.questions:
+        yield Remark(kind="misfits", column=column[:LONGEST_NAME], question=asked.question)
 
 
 def _on_misfits(read: ReadRows, fit: TableFit, stops: set[int], own_minimum: int, min_count: int) -> Iterator[Remark]:
@@ -168,5 +180,6 @@ def _on_gaps(read: ReadRows, min_count: int) -> Iterator[Remark]:
 
 
 def _misfits_in_words(read: ReadRows) -> Iterator[str]:
+    yield from (asked.in_words(column) for column, asked in read.questions)
     for index, misfit in read.misfits.items():
         yield misfits_in_words(read.rows.formula.variables[index].name, misfit.cells, misfit.location)

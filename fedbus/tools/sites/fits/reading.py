@@ -16,10 +16,11 @@ from numpy.typing import NDArray
 from fedbus.agents.core.fits.families import family_of
 from fedbus.agents.core.fits.formula import LABEL, Formula, Rows, Variable
 from fedbus.agents.core.fits.interface import LARGEST_TOTAL
+from fedbus.agents.core.schemas.fits import CodedLabel
 from fedbus.agents.runtime.prepared_rows import PreparedRows
 from fedbus.data.class_names import as_classes
 from fedbus.data.findings import POOR_INPUTS, Finding
-from fedbus.data.sites.single_cells import ReadColumn, class_key, word_key
+from fedbus.data.sites.single_cells import ReadColumn, class_key, own_word_key, word_key
 from fedbus.data.sites.source import Division, SiteSource
 from fedbus.data.tables.table import Cells, Table, as_text
 from fedbus.data.wording import Note
@@ -28,6 +29,9 @@ from fedbus.tools.sites.encoder import Encoder
 from fedbus.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.tools.sites.memory import check_memory
 from fedbus.tools.sites.own_schema import write_own_schema
+from fedbus.tools.sites.questions.asking import open_questions
+from fedbus.tools.sites.questions.column import OpenQuestion
+from fedbus.tools.sites.questions.labels import coded_labels
 from fedbus.tools.sites.read_table import Indices, ReadTable, read_table
 from fedbus.tools.sites.site_data import checked_findings, keep_findings
 from fedbus.tools.sites.split_history import keep_split, read_split
@@ -74,6 +78,8 @@ class ReadRows(NamedTuple):
         findings: the warnings of the data checks.
         are_exact: False for a prepared table that has lost some of its values.
         origin: None for a prepared table.
+        questions: the cells that allow two readings, each with its column.
+        labels: the value labels for the coordinator to compare.
     """
 
     rows: Rows
@@ -83,6 +89,8 @@ class ReadRows(NamedTuple):
     findings: tuple[Finding, ...]
     are_exact: bool = True
     origin: RowsOrigin | None = None
+    questions: tuple[tuple[str, OpenQuestion], ...] = ()
+    labels: tuple[CodedLabel, ...] = ()
 
 
 class _Part(NamedTuple):
@@ -143,13 +151,18 @@ def _read_tables(division: Division, setup: SiteSetup, run: SiteRun, formula: Fo
             read = [column.rejecting(are_impossible(column.values)) for column in read]
         np.concatenate([column.values[part.rows] for column, part in zip(read, parts, strict=True)], out=columns[index])
         if variable.levels:
-            words[index] = _words(read, parts, is_label=variable is formula.label)
+            words[index] = _words(read, parts, variable, is_label=variable is formula.label)
         if any(column.is_misfit.any() for column in read):
             misfits[index] = _misfit(read, parts)
     positions = np.arange(columns.shape[1])
     positions[parts[0].rows] = np.arange(len(source.data))
     origin = RowsOrigin(source, positions)
-    return ReadRows(Rows(formula, columns), len(training), words, misfits, findings, origin=origin)
+    fewest = 1 if run.has_approved_small_cells else setup.min_count
+    asked = [column for part in parts for column in part.table.asked(fewest)]
+    questions = tuple((column.declared.name, found) for column in asked for found in open_questions(column))
+    labels = tuple(label for column in table.asked(fewest) for label in coded_labels(column, fewest))
+    rows = Rows(formula, columns)
+    return ReadRows(rows, len(training), words, misfits, findings, origin=origin, questions=questions, labels=labels)
 
 
 def _checked_rows(side: _Part) -> Indices:
@@ -180,9 +193,9 @@ def _within_limits(column: ReadColumn, variable: Variable, sites: int) -> ReadCo
     return column.rejecting(np.abs(column.values - variable.centre) > reach)
 
 
-def _words(columns: Sequence[ReadColumn], parts: Sequence[_Part], *, is_label: bool) -> Words:
+def _words(columns: Sequence[ReadColumn], parts: Sequence[_Part], variable: Variable, *, is_label: bool) -> Words:
     """Return the indices of the words in the order of the fit, with one index for a word that both files have."""
-    key_of = class_key if is_label else word_key
+    key_of = own_word_key(variable.levels, class_key if is_label else word_key)
     index: dict[str, int] = {}
     words = []
     for column, part in zip(columns, parts, strict=True):

@@ -27,6 +27,7 @@ from fedbus.agents.core.schemas.results import Score, blank_metrics
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.bus.schemas.values import Ref
+from fedbus.data.tables.questions import WORDINGS
 from fedbus.tools.sites.budget import RowBudget
 from fedbus.tools.sites.fits.learner import checked_model
 from fedbus.tools.sites.fits.rare import with_grouped_numbers
@@ -83,6 +84,9 @@ class NoisyLearner:
             SiteProblemError: a linear model has small cells, or too few rows are left for an additive one.
         """
         read = read_rows(self._setup, run, self._formula)
+        for column, asked in read.questions:
+            hint = WORDINGS[asked.question].answer(column, in_plan=False)
+            raise SiteProblemError("unreadable_column", asked.in_words(column), hint=hint, column=column)
         fit = self._fit.exact
         min_count = self._setup.min_count
         if fit.is_for_estimates:

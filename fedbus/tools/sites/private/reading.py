@@ -16,10 +16,11 @@ import numpy as np
 from fedbus.agents.core.fits.formula import Formula, Rows
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.noisy.forecast import HELD_OUT_SHARE
-from fedbus.data.sites.single_cells import Declared, ReadColumn, is_named_id, read_column
+from fedbus.data.sites.single_cells import Declared, ReadColumn, have_short_year, is_named_id, read_column
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.tables.notation import find_notation
-from fedbus.data.tables.schema import CategoryColumn, ClassLabel, QuantityLabel, TableSchema
+from fedbus.data.tables.questions import WORDINGS
+from fedbus.data.tables.schema import CategoryColumn, ClassLabel, DateColumn, QuantityLabel, TableSchema
 from fedbus.data.tables.spellings import folded
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import number_of, quoted
@@ -27,6 +28,8 @@ from fedbus.tools.sites.data_files import opened_data
 from fedbus.tools.sites.fixed_formats import read_formats
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
 from fedbus.tools.sites.own_schema import write_own_schema
+from fedbus.tools.sites.questions.asking import answers_in_schema, open_questions
+from fedbus.tools.sites.questions.column import AskedColumn
 from fedbus.tools.sites.table_fit import check_width, with_columns
 
 
@@ -73,7 +76,7 @@ def _digest_of_files(setup: SiteSetup) -> str:
     return " ".join(digests)
 
 
-def _read_columns(table: Table, schema: TableSchema, setup: SiteSetup) -> Iterator[tuple[Declared, ReadColumn]]:
+def _read_columns(table: Table, schema: TableSchema, setup: SiteSetup) -> Iterator[AskedColumn]:
     """Yield the inputs and the label. Raise SiteProblemError if the header lacks one, or shows that it has ids."""
     columns = (*schema.columns, schema.label)
     id_columns = {folded(name) for name in table.columns if is_named_id(table, name)}
@@ -87,12 +90,15 @@ def _read_columns(table: Table, schema: TableSchema, setup: SiteSetup) -> Iterat
             message = f"the run needs the column {quoted(name)}, but this site regards it as an id"
             raise SiteProblemError("missing_column", message, hint="if it is harmless, add --allow", column=name)
         check_width(table, column)
-        yield column, read_column(column, table, notation)
+        read = read_column(column, table, notation)
+        if isinstance(column, DateColumn) and not column.last:
+            read = read.rejecting(have_short_year(read.source))
+        yield AskedColumn(column, table, notation, read, read.values, answers_in_schema(column))
 
 
 def _columns(table: Table, schema: TableSchema, setup: SiteSetup) -> Floats:
     """Return the inputs and the label as numbers [columns, rows]. A category becomes its index, and a gap NaN."""
-    return np.array([read.values for _, read in _read_columns(table, schema, setup)])
+    return np.array([column.values for column in _read_columns(table, schema, setup)])
 
 
 def misfits(setup: SiteSetup, schema: TableSchema | None) -> list[str]:
@@ -105,13 +111,22 @@ def misfits(setup: SiteSetup, schema: TableSchema | None) -> list[str]:
             tables = tables_of(source)
             found = [sentence for table in tables for sentence in table.notes]
             if schema:
-                found += [_misfit(column, read) for column, read in _read_columns(tables[0], schema, setup)]
+                columns = [*_read_columns(tables[0], schema, setup)]
+                found += [_misfit(column.declared, column.read) for column in columns]
+                found += [sentence for column in columns for sentence in _questions(column)]
     except SiteProblemError as problem:
         return [problem.message]
     except Exception as error:
         # If this error were raised, the site's failure would tell the coordinator something about the data.
         return [f"the site cannot compare them with the study: {error!r}"]
     return [*filter(None, found)]
+
+
+def _questions(column: AskedColumn) -> Iterator[str]:
+    name = column.declared.name
+    for asked in open_questions(column):
+        answer = WORDINGS[asked.question].answer(name, in_plan=False)
+        yield f"{asked.in_words(name)}. The coordinator is not told, so settle this before you approve. {answer}"
 
 
 def _misfit(column: Declared, read: ReadColumn) -> str:

@@ -21,6 +21,7 @@ from fedbus.agents.core.studies.plan_checks import columns_used, variables_of
 from fedbus.agents.core.studies.refusals import WRONG_NUMBERS, AnalysisRefusedError
 from fedbus.agents.core.studies.registry import AnyAnalysis, analysis_of
 from fedbus.agents.core.studies.subsets import SiteSubsets, Subset, masks_of
+from fedbus.data.tables.questions import Question
 from fedbus.data.wording import number_of, short
 from fedbus.tools.sites.fits.guards import step_objection
 from fedbus.tools.sites.learner import SiteRun, SiteSetup
@@ -40,6 +41,7 @@ class Obstacle(NamedTuple):
     kind: RemarkKind
     subject: str
     sentence: str
+    question: Question | None = None
 
 
 @dataclass
@@ -136,11 +138,17 @@ class StudyAdmission:
         if is_kept_back(analysis.entry, self.setup):
             judged.found.append(Obstacle("kept_scores", "", "--keep-scores rules out validations"))
         for fact in filter(None, map(self.read.unusable.get, judged.columns)):
-            judged.found.append(Obstacle(fact.kind, fact.column, fact.sentence))
+            judged.found.append(Obstacle(fact.kind, fact.column, fact.sentence, fact.question))
         if judged.found:
             return None
         for fact in filter(None, map(self.read.guessed.get, judged.columns)):
             judged.found.append(Obstacle(fact.kind, fact.column, f"{name_in_words(fact.column)}: {fact.sentence}"))
+        # Whether a site asks can depend on a guessed word, so the questions come after those.
+        for column in judged.columns:
+            for asked in self.read.questions[column]:
+                judged.found.append(Obstacle("unfit", column, asked.in_words(column), asked.question))
+        if judged.lasting:
+            return None
         try:
             part = analysis.part_of(self.read.frame)
         except AnalysisRefusedError as error:
@@ -190,6 +198,7 @@ class StudyAdmission:
         question = analysis.plan.model_copy(
             update={
                 "title": "",
+                "definitions": tuple(self.plan.derived),
                 "is_masked": is_masked,
                 "sites": self.plan.sites if is_masked else (),
                 "columns": tuple(declared[name] for name in self.judged[index].columns),

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 import numpy as np
 
 from fedbus.agents.core.fits.interface import Floats
-from fedbus.agents.core.schemas.fits import RemarkKind
+from fedbus.agents.core.schemas.fits import CodedLabel, RemarkKind
 from fedbus.agents.core.studies.expressions import UNFIT, Frame, Mask
 from fedbus.agents.core.studies.plan import DeclaredColumn, StudyPlan
 from fedbus.data.checks.codes import codes_among
@@ -18,16 +18,20 @@ from fedbus.data.checks.repeated_persons import repeated_persons_in
 from fedbus.data.sites.single_cells import ReadColumn, are_among, cells_of, read_column
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.tables.content import Contents
-from fedbus.data.tables.marks import GAPS, NONE, is_gap
+from fedbus.data.tables.marks import GAPS, NONE
 from fedbus.data.tables.notation import Notation, find_notation
-from fedbus.data.tables.schema import CategoryColumn, Column, DateColumn, NumberColumn, YesNoColumn
-from fedbus.data.tables.table import Cells, Table, as_text
+from fedbus.data.tables.questions import Question
+from fedbus.data.tables.spellings import word_key
+from fedbus.data.tables.table import Table, as_text
 from fedbus.data.wording import listed, number_of, quoted
 from fedbus.tools.sites import table_fit
 from fedbus.tools.sites.data_files import opened_data
 from fedbus.tools.sites.fits.small_cells import have_rare_word
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
 from fedbus.tools.sites.memory import check_memory
+from fedbus.tools.sites.questions.column import Answers, AskedColumn, OpenQuestion
+from fedbus.tools.sites.questions.labels import coded_labels
+from fedbus.tools.sites.studies.declarations import answers_in_plan, as_in_schema, questions_in_plan
 
 _COPIES = 4
 """Copies of the columns that the analyses of a usual plan keep."""
@@ -40,6 +44,7 @@ class ColumnFact(NamedTuple):
     column: str
     sentence: str
     rows: int = 0
+    question: Question | None = None
 
 
 @dataclass(frozen=True)
@@ -49,6 +54,8 @@ class ReadFrame:
     Attributes:
         unusable: the columns that are missing or withheld, or mostly have another type. The frame lacks them.
         guessed: the columns with a guessed word.
+        questions: the cells of each column that allow two readings.
+        labels: the value labels for the coordinator to compare.
         facts: cells that do not fit, and doubts about a column.
         persons: an index of each row's person and the column with them, if persons have several rows.
     """
@@ -59,6 +66,8 @@ class ReadFrame:
     guessed: dict[str, ColumnFact]
     facts: list[ColumnFact]
     persons: tuple[Floats, str] | None
+    questions: dict[str, list[OpenQuestion]] = field(default_factory=dict)
+    labels: list[CodedLabel] = field(default_factory=list)
 
 
 def read_frame(setup: SiteSetup, run: SiteRun, plan: StudyPlan) -> ReadFrame:
@@ -79,11 +88,17 @@ def read_frame(setup: SiteSetup, run: SiteRun, plan: StudyPlan) -> ReadFrame:
         for column in plan.columns:
             run.check()
             try:
-                columns[column.name] = _read_noting_facts(column, files, setup, read)
+                parts = _parts_of(column, files, setup)
             except SiteProblemError as error:
                 kind: RemarkKind = "missing_column" if error.problem == "missing_column" else "unfit"
                 sentence = f"{error.message}; {error.hint}".replace("the schema", "the plan")
-                read.unusable[column.name] = ColumnFact(kind, column.name, sentence)
+                question: Question | None = "dates" if (column.type, kind) == ("date", "unfit") else None
+                read.unusable[column.name] = ColumnFact(kind, column.name, sentence, question=question)
+                continue
+            columns[column.name] = _values_noting_facts(column, parts, setup.min_count, read)
+            asked = [part.asked(answers_in_plan(column, plan)) for part in parts]
+            read.questions[column.name] = questions_in_plan(column, asked, plan, source.contents.table)
+            read.labels.extend(coded_labels(asked[0], 1 if run.has_approved_small_cells else setup.min_count))
     return read
 
 
@@ -91,17 +106,13 @@ class _FileColumn:
     """A column in one file. ``is_misfit`` excludes the cells that the plan lists as missing."""
 
     def __init__(self, column: DeclaredColumn, table: Table, notation: Notation, min_count: int) -> None:
-        declared = _as_in_schema(column)
+        self._declared = declared = as_in_schema(column)
         table_fit.check_width(table, declared)
-        missing = [*column.missing]
-        if any(map(is_gap, column.categories)) and column.name not in table.value_labels:
-            table = _with_marks_as_words(table, column.name)
-            missing += GAPS - {category.strip().lower() for category in column.categories}
         self.table = table
         self._column = column
         self._notation = notation
         self.read = read_column(declared, table, notation)
-        self.is_listed_as_missing = self._are_among(missing)
+        self.is_listed_as_missing = self._are_among(column.missing)
         self.is_misfit = (self.read.is_misfit | _are_outside(self.read.values, column)) & ~self.is_listed_as_missing
         self.has_rare_word = self._have_rare_word(min_count)
         # Rare words count here whether or not the plan lists them, so that a guess cannot tip the verdict.
@@ -109,7 +120,16 @@ class _FileColumn:
         table_fit.check_type(table, declared, ReadColumn(self.read.source, self.read.values, has_other_type), min_count)
 
     def _are_among(self, cells: Sequence[float | str]) -> Mask:
-        return are_among(self.table, self._column.name, cells, self._notation)
+        keys = {word_key(str(cell)) for cell in cells}
+        spellings = [category for category in self._column.categories if word_key(category) in keys]
+        return are_among(self.table, self._column.name, cells, self._notation, besides=spellings)
+
+    def asked(self, answers: Answers) -> AskedColumn:
+        """Return the column for the checks of its reading."""
+        values = self.read.values
+        if self.is_listed_as_missing.any():
+            values = np.where(self.is_listed_as_missing, np.nan, values)
+        return AskedColumn(self._declared, self.table, self._notation, self.read, values, answers)
 
     def _have_rare_word(self, min_count: int) -> Mask:
         """Among numbers, dates or answers, only the cells of another type are words."""
@@ -135,16 +155,23 @@ class _FileColumn:
         return np.array([*categories, *missing], bool)
 
 
-def _read_noting_facts(column: DeclaredColumn, files: Sequence[Contents], setup: SiteSetup, read: ReadFrame) -> Floats:
-    """Return a column's values, and add the facts about it to ``read``. Raise SiteProblemError if it is unusable."""
+def _parts_of(column: DeclaredColumn, files: Sequence[Contents], setup: SiteSetup) -> list[_FileColumn]:
+    """Read a column in each file. Raise SiteProblemError if it is unusable."""
     name = column.name
     # An id never leaves. But a plan that lists ids as missing could choose persons.
     if column.type != "id" or column.missing:
         table_fit.check_allowed(files[0], [name], setup)
-    parts = [
+    return [
         _FileColumn(column, table_fit.with_columns(file.table, [name], setup), file.notation, setup.min_count)
         for file in files
     ]
+
+
+def _values_noting_facts(
+    column: DeclaredColumn, parts: Sequence[_FileColumn], min_count: int, read: ReadFrame
+) -> Floats:
+    """Return a column's values, and add the facts about it to ``read``."""
+    name = column.name
     if column.type == "id":
         values = _indices_of_ids([part.table for part in parts], name)
     else:
@@ -157,29 +184,8 @@ def _read_noting_facts(column: DeclaredColumn, files: Sequence[Contents], setup:
         counts = listed(f"{quoted(word)} in {number_of(rows, 'rows')}" for word, rows in rare_words.items())
         read.guessed[name] = ColumnFact("rare_words", name, f"the plan could test for rare words: {counts}")
     read.facts.extend(_on_misfits(column, parts))
-    read.facts.extend(_doubts(column, values, setup.min_count))
+    read.facts.extend(_doubts(column, values, min_count))
     return values
-
-
-def _with_marks_as_words(table: Table, name: str) -> Table:
-    """Return a table in which only the empty cells of a column are gaps, because a mark such as "NA" is a category."""
-    index: dict[str, int] = {}
-    words = [(text or "").strip() for text in table.texts(name, "--map")]
-    codes = [index.setdefault(word, len(index)) if word else -1 for word in words]
-    return replace(table, distinct={name: Cells([*index], np.array(codes, np.int64))})
-
-
-def _as_in_schema(column: DeclaredColumn) -> Column:
-    match column.type:
-        case "number":
-            # A plan's range is a rule for single cells. An empty one switches off the guess at another unit.
-            codes = tuple(code for code in column.missing if not isinstance(code, str))
-            return NumberColumn(name=column.name, low=0, high=0, unit=column.unit, gap_codes=codes)
-        case "yes-no":
-            return YesNoColumn(name=column.name)
-        case "date":
-            return DateColumn(name=column.name, first="1970-01-01")
-    return CategoryColumn(name=column.name, categories=column.categories)
 
 
 def _are_outside(values: Floats, column: DeclaredColumn) -> Mask:

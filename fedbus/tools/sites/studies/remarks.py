@@ -11,6 +11,7 @@ import numpy as np
 from fedbus.agents.core.fits.description import LONGEST_NAME
 from fedbus.agents.core.schemas.fits import (
     BEYOND_APPROVAL,
+    MAX_CODED_LABELS,
     MAX_OUTLINES,
     MAX_REMARKS,
     OBSTACLES,
@@ -54,6 +55,8 @@ def answer_of(admission: StudyAdmission) -> FitAnswer:
             analyses=names,
             outlines=outlines,
             has_approved_small_cells=admission.run.has_approved_small_cells,
+            asks=True,
+            labels=tuple(admission.read.labels[:MAX_CODED_LABELS]),
         )
         if len(remarks) <= MAX_REMARKS and len(answer.model_dump_json().encode()) <= MAX_ANSWER_BYTES:
             return answer
@@ -68,7 +71,10 @@ def _remarks(admission: StudyAdmission) -> Iterator[tuple[Remark, int]]:
     with_repeats = {*_with_repeated_persons(admission)}
     for index, judged in enumerate(admission.judged):
         for obstacle in judged.holding:
-            yield Remark(kind=obstacle.kind, column=short(obstacle.subject, LONGEST_NAME)), index
+            yield (
+                Remark(kind=obstacle.kind, column=short(obstacle.subject, LONGEST_NAME), question=obstacle.question),
+                index,
+            )
         if judged.holding:
             # Gaps are the usual cause of small cells. Other doubts matter only for a result.
             concerning = [fact for fact in doubts if fact.kind == "mostly_gaps"]

@@ -81,7 +81,8 @@ def sent_lines(plan: StudyPlan, setup: SiteSetup) -> Iterator[str]:
     """Yield what leaves for each analysis, and who sees it."""
     yield (
         "sends on joining: which analyses it refuses, why, and for which column; which columns are mostly empty, seem "
-        "to have a code such as 999, or have cells that do not fit (how many, unless few); whether persons recur"
+        "to have a code such as 999, or have cells that do not fit (how many, unless few); whether persons recur; "
+        "which columns allow two readings; the code and a digest of each frequent value label"
     )
     yield _OUTLINES if plan.is_masked else _OUTLINES + _UNMASKED_OUTLINES
     reworded = PlainWords(plan).reworded_plan()
@@ -126,6 +127,8 @@ def _reading_of(column: DeclaredColumn) -> Iterator[str]:
         yield f"at least {cell_in_words(column.low, column)}"
     if column.high is not None:
         yield f"at most {cell_in_words(column.high, column)}"
+    if column.merges_spellings:
+        yield "in any case"
     missing = [repr(code) if isinstance(code, str) else number_in_words(code) for code in column.missing]
     if column.misfits == "missing":
         missing.append("anything else")

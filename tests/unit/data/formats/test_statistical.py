@@ -145,6 +145,12 @@ def test_files_without_an_encoding_are_decoded_like_texts(
     assert len(table.notes) == (encoding == "cp1252")
 
 
+def test_a_letter_that_sas_has_cut_in_two_is_dropped(tmp_path: Path) -> None:
+    path = written(tmp_path / "a.xpt", ["männlich", "männlich", "########"])
+    path.write_bytes(path.read_bytes().replace(b"######## ", "Kreuzlinä".encode()[:9]))
+    assert read_table(path).cells("X").values == ["männlich", "Kreuzlin"]
+
+
 def test_each_code_is_a_category_of_its_own(tmp_path: Path) -> None:
     table = labelled(tmp_path, {0: "None", 1: "10 mg", 2: "N/A", 3: "Other", 4: "other", 9: "Unknown"}, 5)
     words = Contents(table, Notation())["X"].cells.values

@@ -21,7 +21,7 @@ from fedbus.data.formats.table_files import read_table
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.sites.split_rule import Split
 from fedbus.data.sites.units import has_other_scale
-from fedbus.data.tables.notation import days_in
+from fedbus.data.tables.days import days_in
 from fedbus.data.tables.schema import NumberColumn
 from fedbus.tools.sites import data_files, memory
 from fedbus.tools.sites.data_files import opened_data

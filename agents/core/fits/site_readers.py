@@ -1,0 +1,44 @@
+"""Find what only the coordinator can know about how the sites have read their tables."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Mapping
+
+from fedbus.agents.core.schemas.fits import FitAnswer, Remark
+from fedbus.data.wording import some_of
+
+UPGRADE = "docs/sites/join.md#upgrade"
+_SHOWN_SITES = 20
+Answers = Mapping[str, FitAnswer | None]
+
+
+def guessing_sites(answers: Answers) -> list[str]:
+    """Return the sites whose version reads a cell with two meanings without asking."""
+    return sorted(site for site, answer in answers.items() if not (answer and answer.asks))
+
+
+def on_guessing_sites(answers: Answers) -> list[str]:
+    """Return the warning about such sites, if there are any."""
+    sites = some_of(guessing_sites(answers), _SHOWN_SITES)
+    warning = (
+        f"The earlier version of fedbus at {sites} may have misread values, which would make the results wrong. It "
+        "guesses the century of two-digit years, merges words that differ only in case, counts - as missing, does not "
+        f"compare value labels with codes, and misses thresholds with 32-bit numbers. To upgrade, see {UPGRADE}."
+    )
+    return [warning] if sites else []
+
+
+def label_conflicts(answers: Answers, *, in_plan: bool) -> dict[str, str]:
+    """Return a reason for each column in which one value label counts as different values at two sites."""
+    sites_by_value = defaultdict[tuple[str, str], dict[float, str]](dict)
+    for site, answer in sorted(answers.items()):
+        for label in answer.labels if answer else ():
+            sites_by_value[label.column, label.digest].setdefault(label.value, site)
+    reasons = {}
+    for (column, _), sites in sites_by_value.items():
+        if len(sites) > 1:
+            first, second, *_ = sites.values()
+            remark = Remark(kind="unfit", column=column, question="labels")
+            reasons[column] = f"At {first}, {remark.cause(0)} than at {second}. {remark.answer(in_plan=in_plan)}"
+    return reasons

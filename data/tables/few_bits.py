@@ -1,0 +1,44 @@
+"""Restore numbers that a file keeps with 32 bits or fewer. Otherwise 5.7 is 5.6999998, and fails the test `>= 5.7`."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+_DIGITS_BY_BYTES = {2: (3, 4), 4: (6, 7)}
+"""Lengths of decimals to try. Every decimal of the first length survives its type, and many of the second do."""
+_SURE_DIGITS = (6,)
+"""For a 64-bit number that may have had 32 before. A longer decimal would be found for most numbers by chance."""
+_PARSING_ERROR = 1e-15
+"""Relative error with which a number of 16 digits comes back from a text."""
+_SMALLEST = 1e-15
+"""Below this, the powers of ten that round a number are not exact."""
+
+
+def as_typed(numbers: NDArray[Any]) -> NDArray[Any]:
+    """Return each float as the short decimal that it stands for, if there is one, and other arrays as they are."""
+    if numbers.dtype.kind != "f":
+        return numbers
+    has_few_bits = numbers.dtype.itemsize in _DIGITS_BY_BYTES
+    wide = numbers.astype(np.float64, copy=False)
+    with np.errstate(all="ignore"):
+        narrow = numbers if has_few_bits else wide.astype(np.float32)
+        is_open = np.abs(wide - narrow) <= _PARSING_ERROR * np.abs(wide)
+        if is_open.any():
+            is_open &= (wide != np.floor(wide)) & (np.abs(wide) > _SMALLEST)
+    if not is_open.any():
+        return wide
+    restored = wide.copy()
+    for digits in reversed(_DIGITS_BY_BYTES.get(numbers.dtype.itemsize, _SURE_DIGITS)):
+        short = _rounded(wide[is_open], digits)
+        restored[is_open] = np.where(short.astype(narrow.dtype) == narrow[is_open], short, restored[is_open])
+    return restored
+
+
+def _rounded(numbers: NDArray[np.float64], digits: int) -> NDArray[np.float64]:
+    """Round to significant digits, but to no fewer than the whole part has."""
+    decimals = np.maximum(0, digits - 1 - np.floor(np.log10(np.abs(numbers))))
+    scale = 10.0**decimals
+    return np.asarray(np.rint(numbers * scale) / scale)

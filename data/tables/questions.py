@@ -1,0 +1,100 @@
+"""Name the cases in which cells allow two readings, so that a site refuses their column until the analyst has chosen.
+
+The texts are fixed, and so quote no cell. ``fedbus/tools/sites/questions`` has the evidence for each.
+"""
+
+from __future__ import annotations
+
+from typing import Literal, NamedTuple
+
+from fedbus.data.wording import quoted
+
+Acceptable = Literal["spellings", "dashes", "none", "NA", "thousands", "minus", "labelled_number"]
+"""The questions for which a schema can accept the usual reading."""
+Question = Literal[Acceptable, "years", "labels", "dates", "zones", "mixed", "damaged", "header"]
+
+
+class Wording(NamedTuple):
+    """A question's cause, and how a plan and a schema answer it. Each has ``{column}`` for the column's name."""
+
+    cause: str
+    in_plan: str
+    in_schema: str
+
+    def answer(self, column: str, *, in_plan: bool) -> str:
+        """Return what the analyst or the site has to do."""
+        return (self.in_plan if in_plan else self.in_schema).format(column=quoted(column))
+
+    def in_full(self, column: str, sites: str, *, in_plan: bool) -> str:
+        """Return the cause at some sites, and the answer."""
+        return f"At {sites}, {self.cause.format(column=quoted(column))}. {self.answer(column, in_plan=in_plan)}"
+
+
+def _of_marks(mark: str, question: str, similar: str, meaning: str) -> Wording:
+    as_value = "If it is a category, list it in categories. If it means 0 or no, the site replaces it with --map"
+    return Wording(
+        f"{{column}} has a mark such as {similar}, which may mean {meaning} instead of a missing value",
+        f'If it means a missing value, add missing = ["{mark}"] to {{column}} under [variables]. {as_value}.',
+        f'If it means a missing value, add "accept": ["{question}"] to {{column}} in the schema. {as_value}.',
+    )
+
+
+def _of_numbers(question: str, cause: str, reading: str) -> Wording:
+    otherwise = "Otherwise the site has to correct these cells; its log names them."
+    return Wording(
+        cause,
+        f"If {reading}, add range = [LOW, HIGH] with the valid numbers to {{column}} under [variables]. {otherwise}",
+        f'If {reading}, add "accept": ["{question}"] to {{column}} in the schema. {otherwise}',
+    )
+
+
+def _for_site(cause: str, remedy: str) -> Wording:
+    advice = f"The site has to {remedy}; its log names the cells."
+    return Wording(cause, advice, advice)
+
+
+WORDINGS: dict[Question, Wording] = {
+    "spellings": Wording(
+        "{column} has words that differ only in case, or codes that differ only in zeros",
+        'If they mean the same, add spellings = "merge" to {column} under [variables]. Otherwise list each, as in '
+        'categories = ["AA", "Aa", "aa"], or under missing.',
+        'If they mean the same, add "accept": ["spellings"] to {column} in the schema. Otherwise list each there.',
+    ),
+    "dashes": _of_marks("-", "dashes", "- or --", "negative, none or 0"),
+    "none": _of_marks("none", "none", "none or nil", "no or 0"),
+    "NA": _of_marks("NA", "NA", "NA or null", "a category"),
+    "thousands": _of_numbers(
+        "thousands", "{column} has numbers such as 1,234 that may be fractions", "they are thousands"
+    ),
+    "minus": _of_numbers(
+        "minus", "{column} has cells such as 65- or (5) that may not be negative", "they are negative"
+    ),
+    "labelled_number": Wording(
+        "{column} has a code with a value label, which may not be a measurement",
+        "If it means a missing value, add missing = [CODE] to {column} under [variables]. Otherwise add "
+        "range = [LOW, HIGH] with the valid numbers. The site's log names the code.",
+        'If it means a missing value, add "gap_codes": [CODE] to {column} in the schema. Otherwise add '
+        '"accept": ["labelled_number"]. The site\'s log names the code.',
+    ),
+    "years": Wording(
+        "{column} has two-digit years, whose century is unclear",
+        "Add the valid dates to {column} under [variables], as in range = [1925-01-01, 2024-12-31]. They must span "
+        "less than 100 years.",
+        'Add the latest possible date to {column} in the schema, as in "last": "2024-12-31".',
+    ),
+    "labels": Wording(
+        "{column} has value labels that give its codes another meaning",
+        'List the labels of {column} under [variables] instead of its codes, as in categories = ["Female", "Male"].',
+        'List the labels of {column} in the schema instead of its codes, as in "categories": ["Female", "Male"].',
+    ),
+    "dates": _for_site("{column} does not have dates in a known notation", "write them as 2024-05-31"),
+    "zones": _for_site(
+        "{column} has dates that a time zone seems to have moved to the evening before", "write them as 2024-05-31"
+    ),
+    "mixed": _for_site(
+        "{column} mixes notations, such as two orders of day and month, or percentages and fractions",
+        "write all its cells in one notation, with dates as 2024-05-31",
+    ),
+    "damaged": _for_site("{column} has cells that have lost letters or digits", "export it again, as text in UTF-8"),
+    "header": _for_site("{column} may mean either of two columns", "give them different names"),
+}

@@ -1,0 +1,110 @@
+"""Compare the value labels of SPSS, Stata and SAS with what the analyst takes the codes to mean."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections import Counter
+from collections.abc import Iterator
+from typing import NamedTuple
+
+import numpy as np
+
+from fedbus.agents.core.fits.description import LONGEST_NAME
+from fedbus.agents.core.schemas.fits import LABEL_DIGEST, CodedLabel
+from fedbus.data.sites.single_cells import cells_of, names_listed
+from fedbus.data.tables.marks import NO, SEXES, YES
+from fedbus.data.tables.table import as_text
+from fedbus.data.tables.value_labels import ValueLabel, label_key
+from fedbus.tools.sites.questions.column import AskedColumn, OpenQuestion
+
+_MEANINGS = dict.fromkeys(YES, "yes") | dict.fromkeys(NO, "no") | SEXES
+"""One word for those that mean the same. F is more often female than false."""
+_LEADING_CODE = re.compile(r"\d+\s*[.:=)]\s*(?=[^\W\d])")
+"""Stata's ``numlabel`` writes "1. Male"."""
+
+
+class _Used(NamedTuple):
+    """A label that some rows have, and the value as which these are read."""
+
+    label: ValueLabel
+    value: float
+    rows: int
+
+    @property
+    def text(self) -> str:
+        return self.label.full_name.rpartition(" (")[0]
+
+
+def questions(column: AskedColumn) -> Iterator[OpenQuestion]:
+    """Yield the questions about a column with value labels."""
+    labels = column.table.value_labels.get(column.declared.name)
+    if labels is None:
+        return
+    used = _used(column)
+    if contradicting := [use.label.full_name for use in _read_by_code(column) if _contradicts(use, column)]:
+        yield OpenQuestion("labels", contradicting)
+    is_measurement = not (labels.are_categories or names_listed(column.declared))
+    if is_measurement and not column.answers.has_range and (apart := _apart_from_measurements(used, column)):
+        yield OpenQuestion("labelled_number", apart)
+
+
+def coded_labels(column: AskedColumn, min_count: int) -> list[CodedLabel]:
+    """Return what the coordinator needs to find a label that another site gives another code. Rare ones stay here."""
+    used = [use for use in _read_by_code(column) if use.rows >= min_count]
+    uses = Counter(_meaning(use.text) for use in used)
+    return [
+        CodedLabel(column=column.declared.name[:LONGEST_NAME], digest=_digest(use.text), value=use.value)
+        for use in used
+        if uses[_meaning(use.text)] == 1
+    ]
+
+
+def _meaning(text: str) -> str:
+    key = label_key(_LEADING_CODE.sub("", text, count=1))
+    return _MEANINGS.get(key, key)
+
+
+def _digest(text: str) -> str:
+    return hashlib.sha256(_meaning(text).encode("utf-8", "replace")).hexdigest()[:LABEL_DIGEST]
+
+
+def _used(column: AskedColumn) -> list[_Used]:
+    labels = column.table.value_labels.get(column.declared.name)
+    if labels is None or column.values.ndim > 1:
+        return []
+    cells = cells_of(column.table, column.declared.name)
+    levels = len(names_listed(column.declared)) or np.inf
+    used = []
+    for index, label in enumerate(map(labels.find, cells.values)):
+        if label and (value := float(column.values[cells.first_row(index)])) < levels:
+            used.append(_Used(label, value, int(cells.counts[index])))
+    return used
+
+
+def _read_by_code(column: AskedColumn) -> list[_Used]:
+    """Return the labels that the declaration does not list, so that their rows are read by their codes."""
+    listed = {*map(label_key, names_listed(column.declared))}
+    return [use for use in _used(column) if listed.isdisjoint([label_key(use.text), label_key(use.label.full_name)])]
+
+
+def _contradicts(use: _Used, column: AskedColumn) -> bool:
+    """Return whether the analyst has given a code's label as the name of another code only."""
+    named_so = [value for value, name in column.answers.names.items() if _meaning(name) == _meaning(use.text)]
+    return use.rows >= column.fewest and bool(named_so) and use.value not in named_so
+
+
+def _apart_from_measurements(used: list[_Used], column: AskedColumn) -> list[str]:
+    """Return the labelled numbers that lie apart from the others, unless they name the two ends of a scale."""
+    labelled = [use.value for use in used]
+    measured = column.values[~np.isnan(column.values) & ~np.isin(column.values, labelled)]
+    if not len(measured):
+        return []
+    lowest = measured.min()
+    highest = measured.max()
+    ends = [label.number for label in column.table.value_labels[column.declared.name].labels]
+    numbers = [number for number in ends if number is not None]
+    if min(numbers, default=np.inf) < lowest and max(numbers) > highest:
+        return []
+    apart = [use for use in used if not lowest - 1 <= use.value <= highest + 1]
+    return [use.label.full_name for use in apart if as_text(use.value) not in re.findall(r"[\d.]+", use.text)]

@@ -1,0 +1,74 @@
+"""Ask about categories that would lose a difference between their spellings."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+
+import numpy as np
+
+from fedbus.data.sites.merged_spellings import case_may_matter, is_genotype
+from fedbus.data.sites.single_cells import names_listed
+from fedbus.data.tables.marks import NO, SEXES, YES
+from fedbus.data.tables.spellings import plain_label, spelling, without_stop
+from fedbus.data.tables.table import Cells, as_text
+from fedbus.tools.sites.questions.column import AskedColumn, OpenQuestion
+
+_DELIBERATE_ROWS = 10
+"""Rows from which a second spelling is no slip of the finger."""
+_LOST_LETTER = "\ufffd"
+_CODE_DIGITS = 3
+"""Digits before the point of a diagnosis in ICD-9, where 250, 250.0 and 250.00 differ."""
+
+
+def questions(column: AskedColumn) -> Iterator[OpenQuestion]:
+    """Yield the questions about the categories or classes of a column."""
+    names = names_listed(column.declared)
+    by_level = _spellings_by_level(column, len(names)) if names else {}
+    by_level = {level: rows for level, rows in by_level.items() if rows.total() >= column.fewest}
+    has_decimal_codes = any("." in plain_label(name) for name in names)
+    has_known_words = _are_known(names)
+    for level, rows in by_level.items():
+        if damaged := [word for word in rows if _LOST_LETTER in word]:
+            yield OpenQuestion("damaged", damaged)
+        loses_zeros = has_decimal_codes and len(rows) > 1 and _is_long_code(names[level])
+        if loses_zeros or _loses_case(rows, names[level], has_known_words=has_known_words):
+            yield OpenQuestion("spellings", [*rows])
+
+
+def _spellings_by_level(column: AskedColumn, levels: int) -> Mapping[int, Counter[str]]:
+    """Count the rows of each spelling that counts as a listed category."""
+    cells = column.read.source
+    assert isinstance(cells, Cells)
+    # Equal cells have equal values, so any of their rows will do. The last element takes those of gaps.
+    level_of_cell = np.full(len(cells.values) + 1, np.nan)
+    level_of_cell[cells.codes] = column.values
+    by_level = defaultdict[int, Counter[str]](Counter)
+    for index in np.flatnonzero(level_of_cell[:-1] < levels).tolist():
+        word = without_stop(spelling(as_text(cells.values[index]) or ""))
+        by_level[int(level_of_cell[index])][word] += int(cells.counts[index])
+    return by_level
+
+
+def _loses_case(rows: Counter[str], name: str, *, has_known_words: bool) -> bool:
+    """Return whether the spellings that count as the category ``name`` may mean different things."""
+    words = [word for word in rows if any(map(str.isalpha, word))]
+    if is_genotype(name) and any(word != without_stop(spelling(name)) for word in words):
+        return True
+    if len(words) < 2 or (len(name) > 1 and name.lower() in YES | NO):
+        return False
+    if sum(rows[word] >= _DELIBERATE_ROWS for word in words) > 1:
+        return True
+    return not has_known_words and any(map(case_may_matter, words))
+
+
+def _are_known(names: Sequence[str]) -> bool:
+    """Return whether a column has the two sexes, or yes and no. Their letters mean the same in either case."""
+    words = {name.lower() for name in names}
+    sexes = {SEXES[word] for word in words if word in SEXES}
+    return len(sexes) == 2 or bool(words & YES and words & NO)
+
+
+def _is_long_code(name: str) -> bool:
+    whole = plain_label(name)
+    return whole.isdigit() and len(whole) >= _CODE_DIGITS
