@@ -1,4 +1,4 @@
-# The cluster of compose.yaml for Kubernetes: docs/operate/containers.md, "Kubernetes", says which secrets it needs.
+# The cluster of compose.yaml for Kubernetes: kubernetes/README.md says which secrets it needs.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

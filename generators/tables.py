@@ -8,6 +8,8 @@ from typing import Any
 
 BOUNDS = {"minimum": "≥ {}", "exclusiveMinimum": "> {}", "maximum": "≤ {}", "exclusiveMaximum": "< {}"}
 TYPES = {"integer": "integer", "number": "number", "boolean": "true or false", "string": "text", "null": "null"}
+NAMED_TEXTS = {"^[A-Za-z0-9][A-Za-z0-9_-]{0,63}$": "name", "^[0-9a-f]{64}$": "SHA-256"}
+"""The patterns that many fields have. Their pages explain them once."""
 
 
 def type_of(schema: dict[str, Any], sections: Collection[str] = ()) -> str:
@@ -33,6 +35,8 @@ def type_of(schema: dict[str, Any], sections: Collection[str] = ()) -> str:
     if kind == "object":
         values = next(iter(schema.get("patternProperties", {}).values()), schema.get("additionalProperties"))
         return f"object of {type_of(values, sections)}" if isinstance(values, dict) else "object"
+    if sections and schema.get("pattern") in NAMED_TEXTS:
+        return NAMED_TEXTS[schema["pattern"]]
     if kind is None:
         return "any JSON"
     words = [TYPES[kind]]

@@ -10,6 +10,7 @@ import json
 import re
 import sys
 import tomllib
+from collections import Counter
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -84,6 +85,10 @@ output of AES-256-GCM, with the event's subject as associated data. The key is t
 stream `OBJ_sites`. The plaintext is JSON that zlib has compressed, and its fields replace those of `data`.
 
 Recordings and the gateway's feeds have the decrypted events."""
+NAMES = """A *name* is a text of up to 64 ASCII letters, digits, `_` and `-`, which begins with a letter or a digit. A
+*SHA-256* has 64 hexadecimal digits in lower case. A `round` counts from 1, and 0 stands for the base model. An event
+with `{run}` in its subject also has that name in the required field `run`."""
+_OF_ROUND = "number of the round, from 1; 0 stands for the base model"
 DOCUMENTS = (RunDataset, UserSums, EvaluationDetails)
 VALUES = """## Values
 
@@ -97,6 +102,7 @@ def events() -> str:
     _, documents = models_json_schema([(model, "validation") for model in DOCUMENTS])
     schemas = documents["$defs"] | described["components"]["schemas"]
     parts = ["# Events", f"{WRITTEN} Programs can read the same as a schema: [asyncapi.json](../asyncapi.json)."]
+    parts.append(NAMES)
     channels = described["channels"].values()
     addresses = {name: channel["address"] for channel in channels for name in channel["messages"]}
     for title, events_of_kind in (DURABLE, payloads()), (LIVE, live_messages()):
@@ -110,7 +116,7 @@ def events() -> str:
             python_class = f" Python class: `fedbus.events.{event.__name__}`." if is_public else ""
             parts += [
                 f"Subject `{addresses[event.__name__]}`, published by {publishers}.{python_class}",
-                fields(schemas[event.__name__], schemas),
+                fields(schemas[event.__name__], schemas, addresses[event.__name__]),
             ]
     parts += [OBJECTS, VALUES]
     for name, schema in sorted(schemas.items()):
@@ -119,15 +125,18 @@ def events() -> str:
     return "\n\n".join(part for part in parts if part)
 
 
-def fields(schema: dict[str, Any], schemas: dict[str, Any]) -> str:
+def fields(schema: dict[str, Any], schemas: dict[str, Any], subject: str = "") -> str:
     """Return a table of an object's fields."""
     rows = []
     sections = {name for name, item in schemas.items() if "properties" in item}
     for name, field in schema["properties"].items():
+        if name == "run" and "{run}" in subject:
+            continue
         kind = field | {"$ref": field["allOf"][0]["$ref"]} if "allOf" in field else field
         default = "required" if name in schema.get("required", ()) else code(field.get("default"))
-        rows.append((f"`{name}`", cell(type_of(kind, sections)), default, cell(field.get("description", ""))))
-    return table(("field", "type and bounds", "default", "meaning"), rows)
+        meaning = field.get("description", "").removeprefix(_OF_ROUND)
+        rows.append((f"`{name}`", cell(type_of(kind, sections)), default, cell(meaning)))
+    return table(("field", "type", "default", "meaning"), rows) if rows else ""
 
 
 def code(value: object) -> str:
@@ -174,39 +183,54 @@ def _run_setting(setting: Setting) -> tuple[str, ...]:
 
 # Commands
 
+_OPTIONS_HEAD = ("option", "value", "default", "meaning")
+_SHARED_BY = 10
+"""Commands from which an option with the same words is described only once."""
+
 
 def commands() -> str:
     """Return every command with its arguments and options."""
     intro = "`fedbus COMMAND --help-all` prints the same. `fedbus --install-completion` installs shell completion."
-    return "\n\n".join(["# Commands", f"{WRITTEN} {intro}", *_command("fedbus", typer.main.get_command(app))])
+    root = typer.main.get_command(app)
+    uses = Counter(
+        _option(option, context) for _, command, context in _leaves("fedbus", root) for option in _own(command)
+    )
+    shared = [row for row, count in uses.items() if count >= _SHARED_BY and row[0].startswith("`--")]
+    parts = ["# Commands", f"{WRITTEN} {intro}", "Many commands have these options:", table(_OPTIONS_HEAD, shared)]
+    for name, command, context in _leaves("fedbus", root):
+        parts += [f"## {name}", prose(command.help), *_options(command, context, shared)]
+    return "\n\n".join(parts)
 
 
-def _command(name: str, command: Any) -> Iterator[str]:
-    """Yield the paragraphs about a command, or about all commands of a group."""
+def _leaves(name: str, command: Any) -> Iterator[tuple[str, Any, Any]]:
+    """Yield a command with its name and context, or all commands of a group."""
     context = typer.Context(command)
     if getattr(command, "commands", None) is None:
-        yield f"## {name}"
-        yield prose(command.help)
-        yield from _options(command, context)
+        yield name, command, context
         return
     for subcommand_name in command.list_commands(context):
         subcommand = command.get_command(context, subcommand_name)
         if not subcommand.hidden:
-            yield from _command(f"{name} {subcommand_name}", subcommand)
+            yield from _leaves(f"{name} {subcommand_name}", subcommand)
 
 
-def _options(command: Any, context: Any) -> Iterator[str]:
-    """Yield a link for the options that are settings of a run, and a table of the others."""
-    visible = [option for option in command.params if not option.hidden]
-    options = [option for option in visible if option.name != "help"]
+def _own(command: Any) -> list[Any]:
+    return [option for option in command.params if not option.hidden and option.name != "help"]
+
+
+def _options(command: Any, context: Any, shared: list[tuple[str, ...]]) -> Iterator[str]:
+    """Yield links for the settings of a run and for the shared options, and a table of the others."""
+    options = _own(command)
     run_options = {option.opts[0] for option in options if option.rich_help_panel in GROUPS}
     if run_options:
         lacking = [code(setting.option) for setting in settings_with_options() if setting.option not in run_options]
         exceptions = f", except {', '.join(lacking)}" if lacking else ""
         yield f"It also has the options for the [settings of a run](run_settings.md){exceptions}."
     rows = [_option(option, context) for option in options if not _is_usual_setting(option)]
-    if rows:
-        yield table(("option", "value", "default", "meaning"), rows)
+    if names := [row[0] for row in rows if row in shared]:
+        yield f"It has [the shared](#commands) {', '.join(names)}."
+    if own := [row for row in rows if row not in shared]:
+        yield table(_OPTIONS_HEAD, own)
 
 
 def _is_usual_setting(option: Any) -> bool:

@@ -18,7 +18,7 @@ from fedbus.bus.schemas.payload import roles
 from fedbus.tools.system import AGENTS
 
 DOCKER = Path(__file__).parents[3] / "docker"
-GUIDE = (DOCKER.parent / "docs/operate/containers.md").read_text()
+GUIDE = (DOCKER / "kubernetes/README.md").read_text()
 KUSTOMIZATION: dict[str, Any] = yaml.safe_load((DOCKER / "kustomization.yaml").read_text())
 FILES = [DOCKER / name for name in KUSTOMIZATION["resources"]]
 OBJECTS: list[dict[str, Any]] = [resource for path in FILES for resource in yaml.safe_load_all(path.read_text())]
