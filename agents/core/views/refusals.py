@@ -69,7 +69,7 @@ def refusal_lines(joins: Sequence[UserJoined], config: RunConfig, steps: NextCom
     if not refusals:
         return []
     heading = (
-        f"the {config.fit} model stops before its first step, because it would not be exact at {len(refusals)} of "
+        f"the model stops before its first step, because it would not be exact at {len(refusals)} of "
         f"{number_of(config.users, 'sites')}:"
     )
     causes = [f"- {cause}" for cause in _causes(refusals)]
