@@ -62,7 +62,11 @@ export function encodeCell(column: Column, cell: string, notation: Notation = PL
 }
 
 /** Return a word in lower case, with plain spaces, and without a full stop at its end. */
-const categoryKey = (word: string): string => word.replace(/\s+/g, ' ').replace(/([^.])\.$/, '$1').toLowerCase();
+const categoryKey = (word: string): string =>
+  word
+    .replace(/\s+/g, ' ')
+    .replace(/([^.])\.$/, '$1')
+    .toLowerCase();
 
 /**
  * Return the index of a word's category. Without an exact match, case and a final full stop are ignored. An unknown
