@@ -66,6 +66,9 @@ async def test_a_plan_keeps_its_results_and_a_waiting_one_ends_with_the_same(
     earlier_page = (shell.folder / "finished/report.html").read_text()
     assert "computed with fedbus" not in earlier_page
     assert "No row left" not in earlier_page
+    assert "at the sites of this study may have misread" in earlier_page
+    for file in ("report.html", "report.json", "coefficients.csv"):
+        assert "fedbus at bern may have misread" in (shell.folder / "waiting" / file).read_text()
     await shell.run("verify", "finished")
     await shell.run("verify", "waiting")
     assert "identical to the recorded one" in await shell.run("replay", "finished.jsonl")

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 
-from fedbus.agents.core.fits.site_readers import UPGRADE, on_guessing_sites
+from fedbus.agents.core.fits.site_readers import UPGRADE
 from fedbus.agents.core.schemas.fits import ON_RULES, WARNING, FitAnswer, FitResult, Remark, RemarkKind
 from fedbus.data.wording import number_of, quoted, some_of
 
@@ -22,8 +22,7 @@ def with_site_notes(result: FitResult, answers: Mapping[str, FitAnswer | None]) 
         for remark in answer.remarks:
             remarks[remark.kind].append(remark)
     outdated = [site for site, answer in answers.items() if answer is None]
-    guesses = [WARNING + warning for warning in on_guessing_sites(answers)]
-    notes = [*_with_upgrade(result.notes, outdated), *guesses, *_on_remarks(remarks)]
+    notes = [*_with_upgrade(result.notes, outdated), *_on_remarks(remarks)]
     notes.sort(key=lambda note: not note.startswith(WARNING))
     return result.model_copy(update={"notes": tuple(notes)})
 

@@ -21,12 +21,16 @@ def guessing_sites(answers: Answers) -> list[str]:
 def on_guessing_sites(answers: Answers) -> list[str]:
     """Return the warning about such sites, if there are any."""
     sites = some_of(guessing_sites(answers), _SHOWN_SITES)
-    warning = (
+    return [on_guesses_at(sites)] if sites else []
+
+
+def on_guesses_at(sites: str) -> str:
+    """Return the warning about the reader of c3590a83f and earlier commits."""
+    return (
         f"The earlier version of fedbus at {sites} may have misread values, which would make the results wrong. It "
         "guesses the century of two-digit years, merges words that differ only in case, counts - as missing, does not "
         f"compare value labels with codes, and misses thresholds with 32-bit numbers. To upgrade, see {UPGRADE}."
     )
-    return [warning] if sites else []
 
 
 def label_conflicts(answers: Answers, *, in_plan: bool) -> dict[str, str]:

@@ -47,7 +47,7 @@ class FitSum(IntegerSum):
         # Imported here, because every agent imports this module, and only the aggregator of a fit solves.
         from fedbus.agents.core.fits.run_fit import fit_of
         from fedbus.agents.core.fits.site_notes import with_site_notes, with_warnings
-        from fedbus.agents.core.fits.site_readers import label_conflicts
+        from fedbus.agents.core.fits.site_readers import label_conflicts, on_guessing_sites
 
         if np.abs(total).max() > LARGEST_TOTAL:
             raise FitFailedError(_NOT_FROM_ROWS)
@@ -56,12 +56,11 @@ class FitSum(IntegerSum):
         fit = fit_of(self._config, filter(None, self._state.fit_answers.values()))
         with np.errstate(all="raise", under="ignore"):
             solved = fit.solve(total, parent, absent)
-        if solved.result and not self._config.row_epsilon:
-            answers = {site: self._state.fit_answers.get(site) for site in self._config.sites if site not in absent}
-            solved = solved._replace(result=with_site_notes(solved.result, answers))
-        if solved.result:
-            solved = solved._replace(result=with_warnings(solved.result, self._state.start_warnings))
-        return solved
+        if solved.result is None:
+            return solved
+        answers = {site: self._state.fit_answers.get(site) for site in self._config.sites if site not in absent}
+        result = solved.result if self._config.row_epsilon else with_site_notes(solved.result, answers)
+        return solved._replace(result=with_warnings(result, [*on_guessing_sites(answers), *self._state.start_warnings]))
 
 
 class MaskedFitSum(FitSum, MaskedIntegerSum):

@@ -201,7 +201,7 @@ class ColumnOutline(Frozen):
 
 
 class FitAnswer(Frozen):
-    """A site's answer to a fit without noise. Sites of earlier versions do not send it."""
+    """A site's answer to a fit. With noise, it has only ``asks``. Sites of earlier versions do not send it."""
 
     min_count: Count = Field(description="the site's --min-count")
     remarks: tuple[Remark, ...] = Field(default=(), max_length=MAX_REMARKS, description="those that stop it come first")
@@ -213,6 +213,9 @@ class FitAnswer(Frozen):
     guards_label: bool = optional(False, "with a shared minimum: true if the total's label must not be nearly constant")
     asks: bool = optional(False, "true unless the site's version guesses at cells that allow two readings")
     labels: tuple[CodedLabel, ...] = optional((), "for comparing the sites' codes", max_length=MAX_CODED_LABELS)
+
+
+NOISY_ANSWER = FitAnswer(min_count=0, asks=True)
 
 
 class Effect(Frozen):

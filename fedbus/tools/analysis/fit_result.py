@@ -35,7 +35,7 @@ def result_in(events: Iterable[Stored]) -> Ref | None:
 def note_result(view: RunView, content: bytes) -> None:
     """Give a view the object to which its ``fit_result_ref`` refers."""
     if view.has.study:
-        view.study_result = StudyResult.model_validate_json(content)
+        view.study_result = StudyResult.model_validate_json(content).with_warning_if_early()
     else:
         view.fit_result = FitResult.model_validate_json(content)
 

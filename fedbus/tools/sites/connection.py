@@ -31,6 +31,7 @@ from fedbus.agents.core.client_protocol.vocabulary import (
     own_vocabulary,
 )
 from fedbus.agents.core.schemas.events import SiteEvaluation, TaskAssigned, UserJoined
+from fedbus.agents.core.schemas.fits import NOISY_ANSWER
 from fedbus.agents.core.schemas.real_users import WAITING, SiteRuns, SiteStatus
 from fedbus.agents.runtime.gateway_connection import GatewayConnection, RequestRefusedError, patiently
 from fedbus.bus.interface import JSON_TYPE
@@ -117,7 +118,9 @@ class SiteGateway(GatewayConnection):
     def readable(self, message: BaseModel) -> str:
         """Return the JSON of a message, without the fields that the gateway would refuse."""
         if self._revision == SECOND_REVISION and isinstance(message, UserJoined):
-            return message.model_dump_json(include=_SECOND_JOIN)
+            return message.model_dump_json(
+                include=_SECOND_JOIN, exclude={"fit"} if message.fit == NOISY_ANSWER else None
+            )
         if self._revision != FIRST_REVISION:
             return message.model_dump_json()
         if isinstance(message, SiteEvaluation):

@@ -8,6 +8,7 @@ from typing import Annotated, Any, Literal
 from pydantic import Field
 
 from fedbus.agents.core.fits.interface import StudyOutcome
+from fedbus.agents.core.fits.site_readers import on_guesses_at
 from fedbus.agents.core.studies.plan import StudyPlan
 from fedbus.agents.core.studies.results.comparisons import CalibrationResult, SiteEffectsResult, ValidationResult
 from fedbus.agents.core.studies.results.descriptions import BaselineResult, CurvesResult, FlowResult
@@ -15,6 +16,7 @@ from fedbus.agents.core.studies.results.models import ModelResult
 from fedbus.bus.schemas.values import Frozen
 from fedbus.data.wording import one_line
 
+_ON_VERSION = "The results were computed with fedbus"
 AnalysisResult = (
     FlowResult | BaselineResult | ModelResult | SiteEffectsResult | CurvesResult | ValidationResult | CalibrationResult
 )
@@ -45,8 +47,14 @@ class StudyResult(StudyOutcome):
 
     def with_version(self, version: str) -> StudyResult:
         """Name the version after the first sentence of the methods. A replay does not compare sentences."""
-        method = *self.method[:1], f"The results were computed with fedbus {version}.", *self.method[1:]
+        method = *self.method[:1], f"{_ON_VERSION} {version}.", *self.method[1:]
         return self.model_copy(update={"method": method})
+
+    def with_warning_if_early(self) -> StudyResult:
+        """Add the warning about its sites' reader to a result of c3590a83f, which names no version."""
+        if any(sentence.startswith(_ON_VERSION) for sentence in self.method):
+            return self
+        return self.model_copy(update={"warnings": (on_guesses_at("the sites of this study"), *self.warnings)})
 
     def in_first_format(self) -> StudyResult:
         """Leave out the medians of curves, and the counts of levels."""

@@ -577,7 +577,7 @@ export const ColumnOutline = record({
 });
 export type ColumnOutline = Checked<typeof ColumnOutline>;
 
-/** A site's answer to a fit without noise. */
+/** A site's answer to a fit. */
 export const FitAnswer = record({
   min_count: integer(0),
   remarks: withDefault(list(Remark), []),

@@ -22,6 +22,7 @@ from fedbus.agents.core.learning.threads import one_thread
 from fedbus.agents.core.privacy.client_rules import statements_in
 from fedbus.agents.core.privacy.row_budget import deviation_for
 from fedbus.agents.core.schemas.events import SiteEvaluation, TaskAssigned, UserEvaluated, UserJoined
+from fedbus.agents.core.schemas.fits import NOISY_ANSWER
 from fedbus.agents.core.schemas.real_users import Problem, UserSums
 from fedbus.agents.core.schemas.results import Score, blank_metrics
 from fedbus.agents.core.schemas.task_spec import TaskSpec
@@ -174,8 +175,8 @@ class NoisyParticipant(Participant):
 
     @property
     def joined(self) -> UserJoined:
-        """The event with which the site accepts the run."""
-        return UserJoined(run=self.run.started.run, user=self.run.site)
+        """The event with which the site accepts the run. Its answer tells only the version of its reader."""
+        return UserJoined(run=self.run.started.run, user=self.run.site, fit=NOISY_ANSWER)
 
     def train(self, task: TaskAssigned, spec: TaskSpec, check: Callable[[], None]) -> TaskResult:
         """Return the noisy sums for a task, with constant metrics in place of the measured ones."""
