@@ -37,8 +37,9 @@ def label_conflicts(answers: Answers, *, in_plan: bool) -> dict[str, str]:
     """Return a reason for each column in which one value label counts as different values at two sites."""
     sites_by_value = defaultdict[tuple[str, str], dict[float, str]](dict)
     for site, answer in sorted(answers.items()):
-        for label in answer.labels if answer else ():
-            sites_by_value[label.column, label.digest].setdefault(label.value, site)
+        for labels in answer.labels if answer else ():
+            for digest, value in labels.values.items():
+                sites_by_value[labels.column, digest].setdefault(value, site)
     reasons = {}
     for (column, _), sites in sites_by_value.items():
         if len(sites) > 1:

@@ -49,7 +49,8 @@ CONCORDANCE = "concordance"
 MAX_REMARKS = 60
 """Most remarks of one site, so that its join stays within the gateway's limit. Its own screen lists all."""
 MAX_REMARKED_ANALYSES = 100
-MAX_CODED_LABELS = 100
+MAX_CODED_LABELS = 500
+"""Most columns with value labels in a join, and most labels of each."""
 LABEL_DIGEST = 8
 """Hexadecimal digits of a value label's digest."""
 REMARKED_NAME = 50
@@ -177,12 +178,13 @@ class Remark(Frozen):
         return WORDINGS[self.question].answer(self.column, in_plan=in_plan) if self.question else ""
 
 
-class CodedLabel(Frozen):
-    """A frequent value label whose rows a site reads by their code."""
+class CodedLabels(Frozen):
+    """The frequent value labels of a column whose rows a site reads by their codes."""
 
-    column: str = Field(max_length=200, description="its column")
-    digest: str = Field(max_length=LABEL_DIGEST, description="the beginning of its SHA-256")
-    value: Loss = Field(description="the number, or the index of the category, as which its rows count")
+    column: str = Field(max_length=200, description="its name")
+    values: dict[Annotated[str, Field(max_length=LABEL_DIGEST)], Loss] = Field(
+        max_length=MAX_CODED_LABELS, description="by the start of a label's SHA-256: its number, or category's index"
+    )
 
 
 Code = Annotated[int, Field(ge=-LARGEST_CODE, le=LARGEST_CODE)]
@@ -212,7 +214,7 @@ class FitAnswer(Frozen):
     outlines: tuple[ColumnOutline, ...] = optional((), "for a plan: its columns", max_length=MAX_OUTLINES)
     guards_label: bool = optional(False, "with a shared minimum: true if the total's label must not be nearly constant")
     asks: bool = optional(False, "true unless the site's version guesses at cells that allow two readings")
-    labels: tuple[CodedLabel, ...] = optional((), "for comparing the sites' codes", max_length=MAX_CODED_LABELS)
+    labels: tuple[CodedLabels, ...] = optional((), "for comparing the sites' codes", max_length=MAX_CODED_LABELS)
 
 
 NOISY_ANSWER = FitAnswer(min_count=0, asks=True)

@@ -194,8 +194,12 @@ FIELDS: dict[str, Any] = {
     "privacy": protection.RoundPrivacy(**dict.fromkeys(protection.RoundPrivacy.model_fields, SCORE.accuracy)),
 }
 OUTLINE = fits.ColumnOutline(column=9_999, codes=(-9,) * 19, spread="constant", usual=-9, size=-2_000)
+LABELS = fits.CodedLabels(column=TEXT[:200], values={f"{code:08}": LARGE for code in range(fits.MAX_CODED_LABELS)})
 FIT_ANSWER = fits.FitAnswer(
-    min_count=results.LARGEST_COUNT, remarks=(REMARK,) * fits.MAX_REMARKS, outlines=(OUTLINE,) * fits.MAX_OUTLINES
+    labels=(LABELS,),
+    min_count=results.LARGEST_COUNT,
+    remarks=(REMARK,) * fits.MAX_REMARKS,
+    outlines=(OUTLINE,) * fits.MAX_OUTLINES,
 )
 REAL_USER = {"examples": results.LARGEST_COUNT, "problem": "unreadable_column"}
 SPECIAL: dict[str, dict[str, Any]] = {

@@ -16,7 +16,7 @@ from fedbus.agents.core.fits.description import LONGEST_NAME
 from fedbus.agents.core.fits.formula import LABEL, Formula
 from fedbus.agents.core.fits.table_fit import TableFit
 from fedbus.agents.core.learning.small_cells import Mask
-from fedbus.agents.core.schemas.fits import MAX_CODED_LABELS, MAX_REMARKS, OBSTACLES, FitAnswer, Remark
+from fedbus.agents.core.schemas.fits import MAX_REMARKS, OBSTACLES, FitAnswer, Remark
 from fedbus.data.findings import CODES, REPEATED_PERSONS
 from fedbus.data.tables.schema import CategoryColumn, TableSchema, names_of
 from fedbus.data.wording import listed, quoted
@@ -25,6 +25,7 @@ from fedbus.tools.sites.fits.reading import ReadRows
 from fedbus.tools.sites.fits.rows import SiteRows, are_offered, exact_rows, guarded_rows
 from fedbus.tools.sites.fits.small_cells import small_cells
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
+from fedbus.tools.sites.questions.labels import fitting_a_join
 from fedbus.tools.sites.table_fit import MAP_HINT, misfits_in_words
 
 
@@ -107,7 +108,7 @@ def admission_of(read: ReadRows, fit: TableFit, setup: SiteSetup, run: SiteRun) 
             remarks=tuple(remarks[:MAX_REMARKS]),
             guards_label=is_shared,
             asks=True,
-            labels=read.labels[:MAX_CODED_LABELS],
+            labels=fitting_a_join(read.labels),
         ),
         small_cells=[cell.counts for cell in (*cells, *outliers)],
         misfits=list(_misfits_in_words(read)),

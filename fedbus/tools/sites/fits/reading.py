@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 from fedbus.agents.core.fits.families import family_of
 from fedbus.agents.core.fits.formula import LABEL, Formula, Rows, Variable
 from fedbus.agents.core.fits.interface import LARGEST_TOTAL
-from fedbus.agents.core.schemas.fits import CodedLabel
+from fedbus.agents.core.schemas.fits import CodedLabels
 from fedbus.agents.runtime.prepared_rows import PreparedRows
 from fedbus.data.class_names import as_classes
 from fedbus.data.findings import POOR_INPUTS, Finding
@@ -90,7 +90,7 @@ class ReadRows(NamedTuple):
     are_exact: bool = True
     origin: RowsOrigin | None = None
     questions: tuple[tuple[str, OpenQuestion], ...] = ()
-    labels: tuple[CodedLabel, ...] = ()
+    labels: tuple[CodedLabels, ...] = ()
 
 
 class _Part(NamedTuple):
@@ -160,7 +160,7 @@ def _read_tables(division: Division, setup: SiteSetup, run: SiteRun, formula: Fo
     fewest = 1 if run.has_approved_small_cells else setup.min_count
     asked = [column for part in parts for column in part.table.asked(fewest)]
     questions = tuple((column.declared.name, found) for column in asked for found in open_questions(column))
-    labels = tuple(label for column in table.asked(fewest) for label in coded_labels(column, fewest))
+    labels = tuple(label for column in table.asked(fewest) for label in coded_labels(column, setup, run))
     rows = Rows(formula, columns)
     return ReadRows(rows, len(training), words, misfits, findings, origin=origin, questions=questions, labels=labels)
 

@@ -5,23 +5,27 @@ from __future__ import annotations
 import hashlib
 import re
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from itertools import accumulate
 from typing import NamedTuple
 
 import numpy as np
 
 from fedbus.agents.core.fits.description import LONGEST_NAME
-from fedbus.agents.core.schemas.fits import LABEL_DIGEST, CodedLabel
+from fedbus.agents.core.schemas.fits import LABEL_DIGEST, MAX_CODED_LABELS, CodedLabels
 from fedbus.data.sites.single_cells import cells_of, names_listed
 from fedbus.data.tables.marks import NO, SEXES, YES
 from fedbus.data.tables.table import as_text
 from fedbus.data.tables.value_labels import ValueLabel, label_key
+from fedbus.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.tools.sites.questions.column import AskedColumn, OpenQuestion
 
 _MEANINGS = dict.fromkeys(YES, "yes") | dict.fromkeys(NO, "no") | SEXES
 """One word for those that mean the same. F is more often female than false."""
 _LEADING_CODE = re.compile(r"\d+\s*[.:=)]\s*(?=[^\W\d])")
 """Stata's ``numlabel`` writes "1. Male"."""
+_MOST_BYTES = 20_000
+"""Room for about 200 columns with four labels each. A join has 64 KiB, also for its remarks."""
 
 
 class _Used(NamedTuple):
@@ -49,15 +53,27 @@ def questions(column: AskedColumn) -> Iterator[OpenQuestion]:
         yield OpenQuestion("labelled_number", apart)
 
 
-def coded_labels(column: AskedColumn, min_count: int) -> list[CodedLabel]:
+def coded_labels(column: AskedColumn, setup: SiteSetup, run: SiteRun) -> list[CodedLabels]:
     """Return what the coordinator needs to find a label that another site gives another code. Rare ones stay here."""
+    min_count = 1 if run.has_approved_small_cells else setup.min_count
     used = [use for use in _read_by_code(column) if use.rows >= min_count]
+    # With a shared minimum, a label that is left out would show which cell is small here.
+    if used and setup.shares_min_count_in(run.started.config) and len(used) < len(_all_labels(column)):
+        return []
     uses = Counter(_meaning(use.text) for use in used)
-    return [
-        CodedLabel(column=column.declared.name[:LONGEST_NAME], digest=_digest(use.text), value=use.value)
-        for use in used
-        if uses[_meaning(use.text)] == 1
-    ]
+    values = {_digest(use.text): use.value for use in used[:MAX_CODED_LABELS] if uses[_meaning(use.text)] == 1}
+    return [CodedLabels(column=column.declared.name[:LONGEST_NAME], values=values)] if values else []
+
+
+def fitting_a_join(labels: Iterable[CodedLabels]) -> tuple[CodedLabels, ...]:
+    """Return as many columns as a join has room for. Those with few labels come first, so that most are compared."""
+    by_size = sorted(labels, key=lambda column: len(column.values))[:MAX_CODED_LABELS]
+    totals = accumulate(len(column.model_dump_json().encode()) for column in by_size)
+    return tuple(column for column, total in zip(by_size, totals, strict=True) if total <= _MOST_BYTES)
+
+
+def _all_labels(column: AskedColumn) -> tuple[ValueLabel, ...]:
+    return column.table.value_labels[column.declared.name].labels
 
 
 def _meaning(text: str) -> str:
@@ -102,7 +118,7 @@ def _apart_from_measurements(used: list[_Used], column: AskedColumn) -> list[str
         return []
     lowest = measured.min()
     highest = measured.max()
-    ends = [label.number for label in column.table.value_labels[column.declared.name].labels]
+    ends = [label.number for label in _all_labels(column)]
     numbers = [number for number in ends if number is not None]
     if min(numbers, default=np.inf) < lowest and max(numbers) > highest:
         return []

@@ -10,7 +10,7 @@ from typing import NamedTuple
 import numpy as np
 
 from fedbus.agents.core.fits.interface import Floats
-from fedbus.agents.core.schemas.fits import CodedLabel, RemarkKind
+from fedbus.agents.core.schemas.fits import CodedLabels, RemarkKind
 from fedbus.agents.core.studies.expressions import UNFIT, Frame, Mask
 from fedbus.agents.core.studies.plan import DeclaredColumn, StudyPlan
 from fedbus.data.checks.codes import codes_among
@@ -67,7 +67,7 @@ class ReadFrame:
     facts: list[ColumnFact]
     persons: tuple[Floats, str] | None
     questions: dict[str, list[OpenQuestion]] = field(default_factory=dict)
-    labels: list[CodedLabel] = field(default_factory=list)
+    labels: list[CodedLabels] = field(default_factory=list)
 
 
 def read_frame(setup: SiteSetup, run: SiteRun, plan: StudyPlan) -> ReadFrame:
@@ -98,7 +98,7 @@ def read_frame(setup: SiteSetup, run: SiteRun, plan: StudyPlan) -> ReadFrame:
             columns[column.name] = _values_noting_facts(column, parts, setup.min_count, read)
             asked = [part.asked(answers_in_plan(column, plan)) for part in parts]
             read.questions[column.name] = questions_in_plan(column, asked, plan, source.contents.table)
-            read.labels.extend(coded_labels(asked[0], 1 if run.has_approved_small_cells else setup.min_count))
+            read.labels.extend(coded_labels(asked[0], setup, run))
     return read
 
 

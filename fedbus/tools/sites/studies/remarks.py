@@ -11,7 +11,6 @@ import numpy as np
 from fedbus.agents.core.fits.description import LONGEST_NAME
 from fedbus.agents.core.schemas.fits import (
     BEYOND_APPROVAL,
-    MAX_CODED_LABELS,
     MAX_OUTLINES,
     MAX_REMARKS,
     OBSTACLES,
@@ -23,6 +22,7 @@ from fedbus.agents.core.studies.plan import BaselineEntry, CurvesEntry, FlowEntr
 from fedbus.data.checks.repeated_persons import has_many_repeats
 from fedbus.data.wording import quoted, short
 from fedbus.tools.sites.participant import OwnCells
+from fedbus.tools.sites.questions.labels import fitting_a_join
 from fedbus.tools.sites.studies.admission import StudyAdmission
 from fedbus.tools.sites.studies.numbering import numbered
 from fedbus.tools.sites.studies.outlines import outlines_of
@@ -56,7 +56,7 @@ def answer_of(admission: StudyAdmission) -> FitAnswer:
             outlines=outlines,
             has_approved_small_cells=admission.run.has_approved_small_cells,
             asks=True,
-            labels=tuple(admission.read.labels[:MAX_CODED_LABELS]),
+            labels=fitting_a_join(admission.read.labels),
         )
         if len(remarks) <= MAX_REMARKS and len(answer.model_dump_json().encode()) <= MAX_ANSWER_BYTES:
             return answer

@@ -4,6 +4,8 @@ import csv
 from datetime import date, timedelta
 
 import numpy as np
+import pandas
+import pyreadstat
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -112,6 +114,17 @@ def test_only_the_operator_sees_the_cells_and_a_question_confirms_no_guess(tmp_p
     assert question_of(right) == "spellings"
     assert "kk" in " ".join(right.site.own_cells.misfits)
     assert "kk" not in right.site.joined.model_dump_json().lower()
+
+
+@pytest.mark.parametrize(("share_min_count", "labels"), [(None, 2), (10, 0)])
+def test_no_rare_value_label_leaves_and_none_shows_a_small_cell_under_a_shared_minimum(
+    tmp_path, share_min_count, labels
+):
+    frame = pandas.DataFrame({"x": [1, 2] * 20 + [3]})
+    pyreadstat.write_sav(frame, tmp_path / "a.sav", variable_value_labels={"x": {1: "A", 2: "B", 3: "rare"}})
+    setup = SiteSetup(tmp_path / "a.sav", shares_min_count=True)
+    site = PlannedSite(setup, plan_without_summaries(tmp_path, "categories = [1, 2, 3]"), share_min_count)
+    assert sum(len(column.values) for column in site.site.joined.fit.labels) == labels
 
 
 def test_a_released_site_gets_a_warning_and_no_result_that_needs_case(tmp_path):
