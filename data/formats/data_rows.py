@@ -14,12 +14,21 @@ from fedbus.data.errors import incomplete_table_error
 from fedbus.data.formats.layout import TableLayout
 from fedbus.data.tables.marks import is_value
 from fedbus.data.tables.notation import Decimal, numbers_in
-from fedbus.data.tables.table import Doubt, Table, distinct_cells
+from fedbus.data.tables.table import Cells, Doubt, Table, distinct_cells
 from fedbus.data.wording import number_of, quoted
 
 _TOTAL = re.compile(
-    r"(grand |sub)?totals?|sum|summe|(gesamt|end)summe|gesamt|insgesamt|totale|total général|somme|suma", re.I
+    r"(grand |sub)?totals?|sum|summe|(gesamt|end)(summe|ergebnis)|gesamt|insgesamt|totale|total général|somme|suma",
+    re.I,
 )
+_STATISTIC = re.compile(r"mean|average|median|sd|std\.? ?(dev\.?)?|mittelwert|durchschnitt|moyenne", re.I)
+_FEWEST_SUMMED = 20
+"""Fewest rows in which one is not the sum of the others by chance."""
+_MOST_COLUMNS = 500
+"""Wider tables come from programs, and have sparse columns in which a number is the sum of the others by chance."""
+_PEEKED_ROWS = 50
+_FAR = 2
+"""Times the largest number that a sum must exceed. In a column of mostly zeros, 2 can follow 1 and 1."""
 _LAST_ROWS = 3
 """Number of rows at the end of a table in which totals are looked for. Averages may follow the sum."""
 _ROUNDING = 1e-4
@@ -55,7 +64,7 @@ def tidy_table(source: str, columns: Sequence[NDArray[Any]], layout: TableLayout
         notes=tuple(notes),
         doubts=layout.doubts,
     ).at(kept)
-    return _without_totals(table)
+    return _with_unclear_end(_without_totals(table))
 
 
 def _are_empty(cells: NDArray[Any]) -> NDArray[np.bool]:
@@ -117,10 +126,32 @@ def _has_categories(column: NDArray[Any]) -> bool:
 
 
 def _has_sum(table: Table, row: int) -> bool:
-    """Return whether a number of a row is the sum of those above it, or their count."""
-    for column in table.columns.values():
+    """Return whether a number of a row is the sum of those above it, and far larger than each."""
+    for name, column in table.columns.items():
         for decimal in get_args(Decimal):
-            *above, own = numbers_in(column[: row + 1].tolist(), decimal)
-            if own > 1 and np.isclose(own, [np.nansum(above), len(above)], rtol=_ROUNDING).any():
+            # A few rows spare most columns the parsing of all their cells.
+            own, *first = numbers_in([column[row], *column[: min(row, _PEEKED_ROWS)].tolist()], decimal)
+            if not own > max(1, np.nansum(first) * (1 - _ROUNDING)):
+                continue
+            above = _numbers(table.cells(name), decimal)[:row]
+            is_far = own > _FAR * np.nanmax(above, initial=1)
+            if is_far and np.isclose(own, np.nansum(above), rtol=_ROUNDING):
                 return True
     return False
+
+
+def _numbers(cells: Cells | NDArray[Any], decimal: Decimal) -> NDArray[np.float64]:
+    return cells.spread(numbers_in(cells.values, decimal)) if isinstance(cells, Cells) else cells
+
+
+def _with_unclear_end(table: Table) -> Table:
+    """Doubt last rows that sum up the others without a word for a total. They may also be data, so they stay."""
+    if len(table) < _FEWEST_SUMMED or len(table.columns) > _MOST_COLUMNS:
+        return table
+    for row in range(len(table) - _LAST_ROWS, len(table)):
+        texts = [(column, column[row]) for column in table.columns.values() if isinstance(column[row], str)]
+        has_word = any(_STATISTIC.fullmatch(cell.strip(" :")) and not _has_categories(column) for column, cell in texts)
+        if has_word or _has_sum(table, row):
+            message = f"{table.row(row)} seems to sum up the rows above it"
+            return table.doubting(Doubt(message, "delete it if so, and otherwise move it to the top"))
+    return table

@@ -9,7 +9,7 @@ from typing import Literal, NamedTuple
 
 from fedbus.data.wording import quoted
 
-Acceptable = Literal["spellings", "dashes", "none", "NA", "thousands", "minus", "labelled_number"]
+Acceptable = Literal["spellings", "dashes", "none", "NA", "thousands", "minus", "labelled_number", "placeholders"]
 """The questions for which a schema can accept the usual reading."""
 Question = Literal[Acceptable, "years", "labels", "dates", "zones", "mixed", "damaged", "header"]
 
@@ -78,13 +78,22 @@ WORDINGS: dict[Question, Wording] = {
     ),
     "years": Wording(
         "{column} has two-digit years, whose century is unclear",
-        "Add the valid dates to {column} under [variables], as in range = [1925-01-01, 2024-12-31]. They must span "
-        "less than 100 years.",
-        'Add the latest possible date to {column} in the schema, as in "last": "2024-12-31".',
+        # An example with real dates would be pasted, and move the dates beyond it by a century.
+        "Add range = [YYYY-MM-DD, YYYY-MM-DD] to {column} under [variables], with its earliest and latest possible "
+        "date. They must be less than 100 years apart.",
+        'Add "last": "YYYY-MM-DD" to {column} in the schema, with its latest possible date.',
+    ),
+    "placeholders": Wording(
+        "{column} has dates such as 1899-12-30, which programs write for a missing one",
+        'Add range = [YYYY-MM-DD, YYYY-MM-DD] and misfits = "missing" to {column} under [variables], with its earliest '
+        "and latest possible date.",
+        'If they are real, add "accept": ["placeholders"] to {column} in the schema. Otherwise the site empties them '
+        "with --map; its log names them.",
     ),
     "labels": Wording(
         "{column} has value labels that give its codes another meaning",
-        'List the labels of {column} under [variables] instead of its codes, as in categories = ["Female", "Male"].',
+        'Declare {column} under [variables] with the labels of all sites, as in categories = ["Alive", "Dead"], and '
+        'without a type. As an event or a condition, compare it with a label, as in == "Dead".',
         'List the labels of {column} in the schema instead of its codes, as in "categories": ["Female", "Male"].',
     ),
     "dates": _for_site("{column} does not have dates in a known notation", "write them as 2024-05-31"),

@@ -6,10 +6,11 @@ from collections import defaultdict
 from collections.abc import Mapping
 
 from fedbus.agents.core.schemas.fits import FitAnswer, Remark
-from fedbus.data.wording import some_of
+from fedbus.data.tables.label_meanings import digest_of
+from fedbus.data.wording import quoted, some_of
 
 UPGRADE = "docs/sites/join.md#upgrade"
-_SHOWN_SITES = 20
+_SHOWN_NAMES = 20
 Answers = Mapping[str, FitAnswer | None]
 
 
@@ -20,7 +21,7 @@ def guessing_sites(answers: Answers) -> list[str]:
 
 def on_guessing_sites(answers: Answers) -> list[str]:
     """Return the warning about such sites, if there are any."""
-    sites = some_of(guessing_sites(answers), _SHOWN_SITES)
+    sites = some_of(guessing_sites(answers), _SHOWN_NAMES)
     return [on_guesses_at(sites)] if sites else []
 
 
@@ -31,6 +32,26 @@ def on_guesses_at(sites: str) -> str:
         "guesses the century of two-digit years, merges words that differ only in case, counts - as missing, does not "
         f"compare value labels with codes, and misses thresholds with 32-bit numbers. To upgrade, see {UPGRADE}."
     )
+
+
+def on_other_labels(answers: Answers, names: Mapping[str, Mapping[float, str]]) -> list[str]:
+    """Return a warning if a code has other labels at two sites, or another one than its name in a plan.
+
+    ``names`` has those names by column and value.
+    """
+    digests = defaultdict[tuple[str, float], set[str]](set)
+    for labels in (labels for answer in answers.values() if answer for labels in answer.labels):
+        for digest, value in labels.values.items():
+            name = names.get(labels.column, {}).get(value)
+            digests[labels.column, value] |= {digest, digest_of(name) if name else digest}
+    columns = {column for (column, _), of_value in digests.items() if len(of_value) > 1}
+    columns -= label_conflicts(answers, in_plan=False).keys()
+    warning = (
+        f"The value labels of {some_of([*map(quoted, sorted(columns))], _SHOWN_NAMES)} differ between the sites, or "
+        "from the study's names for the codes. The rows were read by their codes, so the results are wrong if a code "
+        "has another meaning at some site. To rule that out, list the labels among the categories."
+    )
+    return [warning] if columns else []
 
 
 def label_conflicts(answers: Answers, *, in_plan: bool) -> dict[str, str]:

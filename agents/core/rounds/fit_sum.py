@@ -47,7 +47,7 @@ class FitSum(IntegerSum):
         # Imported here, because every agent imports this module, and only the aggregator of a fit solves.
         from fedbus.agents.core.fits.run_fit import fit_of
         from fedbus.agents.core.fits.site_notes import with_site_notes, with_warnings
-        from fedbus.agents.core.fits.site_readers import label_conflicts, on_guessing_sites
+        from fedbus.agents.core.fits.site_readers import label_conflicts, on_guessing_sites, on_other_labels
 
         if np.abs(total).max() > LARGEST_TOTAL:
             raise FitFailedError(_NOT_FROM_ROWS)
@@ -60,7 +60,8 @@ class FitSum(IntegerSum):
             return solved
         answers = {site: self._state.fit_answers.get(site) for site in self._config.sites if site not in absent}
         result = solved.result if self._config.row_epsilon else with_site_notes(solved.result, answers)
-        return solved._replace(result=with_warnings(result, [*on_guessing_sites(answers), *self._state.start_warnings]))
+        warnings = [*on_guessing_sites(answers), *on_other_labels(answers, {}), *self._state.start_warnings]
+        return solved._replace(result=with_warnings(result, warnings))
 
 
 class MaskedFitSum(FitSum, MaskedIntegerSum):

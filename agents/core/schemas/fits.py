@@ -12,6 +12,7 @@ from pydantic import Field
 from fedbus.agents.core.schemas.results import Count, Loss
 from fedbus.bus.schemas.payload import Document
 from fedbus.bus.schemas.values import Frozen, Ref, optional
+from fedbus.data.tables.label_meanings import DIGEST_LENGTH
 from fedbus.data.tables.questions import WORDINGS, Question
 from fedbus.data.tables.schema import FamilyName
 from fedbus.data.wording import quoted
@@ -51,8 +52,6 @@ MAX_REMARKS = 60
 MAX_REMARKED_ANALYSES = 100
 MAX_CODED_LABELS = 500
 """Most columns with value labels in a join, and most labels of each."""
-LABEL_DIGEST = 8
-"""Hexadecimal digits of a value label's digest."""
 REMARKED_NAME = 50
 """Most characters of an analysis's name in a join."""
 MAX_OUTLINES = 200
@@ -112,8 +111,8 @@ PLAN_ADVICE: dict[RemarkKind, str] = {
     "earlier_subsets": "a shared minimum does not cover earlier studies, so put related analyses into one plan",
     "missing_column": "a site renames a column with --map, and releases one that looks like an id with --allow. "
     "In a rehearsal, rename it in the files",
-    "unfit": "the site's log names the values that do not fit. Declare them under [variables], as 'categories' or as "
-    "'missing', or exclude their rows with 'where'. The site can correct a misspelling with --map",
+    "unfit": "the site's log names the values that do not fit. Add them to their column's 'categories', 'range' or "
+    "'missing' under [variables], or exclude their rows with 'where'. The site can correct a misspelling with --map",
 }
 """What the analyst can change about the obstacles of a plan."""
 
@@ -182,7 +181,7 @@ class CodedLabels(Frozen):
     """The frequent value labels of a column whose rows a site reads by their codes."""
 
     column: str = Field(max_length=200, description="its name")
-    values: dict[Annotated[str, Field(max_length=LABEL_DIGEST)], Loss] = Field(
+    values: dict[Annotated[str, Field(max_length=DIGEST_LENGTH)], Loss] = Field(
         max_length=MAX_CODED_LABELS, description="by the start of a label's SHA-256: its number, or category's index"
     )
 

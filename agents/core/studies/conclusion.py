@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 
 from fedbus.agents.core.fits.site_notes import remarked_columns
-from fedbus.agents.core.fits.site_readers import on_guessing_sites
+from fedbus.agents.core.fits.site_readers import on_guessing_sites, on_other_labels
 from fedbus.agents.core.schemas.fits import Remark, RemarkKind
 from fedbus.agents.core.studies.differences import differences_in
 from fedbus.agents.core.studies.doubts import doubts_in_words, is_among
@@ -46,7 +46,7 @@ def conclusion_of(study: StudyModel, aside: SetAside, run: Circumstances) -> Stu
         minimum=run.minimum,
         method=tuple(method_sentences(study, run)),
         warnings=(
-            *on_guessing_sites(run.answers),
+            *_on_readers(study, run),
             *_differences(study, names, run),
             *run.warnings,
             *_warnings(names, run),
@@ -68,6 +68,11 @@ def _result_of(
     except WRONG_NUMBERS:
         causes = (Cause(kind="wrong_numbers"),)
     return RefusedResult(reasons=(*wrong, *reasons_for(analysis, index, causes, run)))
+
+
+def _on_readers(study: StudyModel, run: Circumstances) -> list[str]:
+    names = {column.name: study.plan.names_of_values(column) for column in study.plan.columns}
+    return [*on_guessing_sites(run.answers), *map(one_line, on_other_labels(run.answers, names))]
 
 
 def _differences(study: StudyModel, indices: Iterable[int], run: Circumstances) -> Iterator[str]:

@@ -14,6 +14,8 @@ from pydantic import Field, FiniteFloat, NonNegativeInt, TypeAdapter, Validation
 from fedbus.agents.core.studies import limits
 from fedbus.agents.core.studies.expressions import Expression
 from fedbus.bus.schemas.values import Frozen, optional
+from fedbus.data.tables.marks import YES_CELLS
+from fedbus.data.tables.spellings import word_key
 
 Name = Annotated[str, Field(max_length=limits.MAX_NAME)]
 Text = Annotated[str, Field(max_length=limits.MAX_TEXT)]
@@ -186,6 +188,13 @@ class StudyPlan(Frozen):
         """The definitions of the derived variables."""
         columns = {column.name for column in self.columns}
         return [(name, text) for name, text in self.definitions if name not in columns]
+
+    def names_of_values(self, column: DeclaredColumn) -> dict[float, str]:
+        """Return the names of a column's codes by the values as which a site reads them."""
+        names = self.names_of_codes(column.name)
+        if column.type == "yes-no":
+            return {float(word_key(code) in YES_CELLS): name for code, name in names.items()}
+        return {float(index): names[code] for index, code in enumerate(column.categories) if code in names}
 
     def names_of_codes(self, column: str) -> dict[str, str]:
         """Return the name that the plan gives each code of a column, if it gives any."""

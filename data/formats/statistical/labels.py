@@ -15,6 +15,7 @@ from typing import Any
 from numpy.typing import NDArray
 
 from fedbus.data.tables.column_arrays import object_column
+from fedbus.data.tables.label_meanings import meaning_of
 from fedbus.data.tables.marks import NO, YES, is_gap
 from fedbus.data.tables.notation import numbers_in
 from fedbus.data.tables.spellings import plain
@@ -135,7 +136,7 @@ def _unbroken_scale(labels: Labels) -> range:
 def _answers(labels: Labels, numbers: Mapping[Code, float | None]) -> dict[Code, float | None]:
     """Return 1 for each code that means yes, 0 for no, and None for the others. Labels count before codes."""
     by_word = dict.fromkeys(YES, 1.0) | dict.fromkeys(NO, 0.0)
-    said = {code: by_word.get(label.lower()) for code, label in labels.items()}
+    said = {code: by_word.get(label.lower(), by_word.get(meaning_of(label))) for code, label in labels.items()}
     spelt = {code: by_word.get(_text(code).lower()) for code in labels}
     for answers in (said, spelt):
         if {0, 1} <= {*answers.values()}:

@@ -31,7 +31,10 @@ from fedbus.tools.sites.memory import bytes_to_parse, check_memory, within_memor
 log = logging.getLogger(__name__)
 OTHER_OPTION = re.compile(r"(?<!\S)--(?!without|min-count|allow|map\b)[a-z]")
 """Finds advice of the readers that only `fedbus data prepare` can follow."""
-_PLAIN_HINT = "save a table as CSV in UTF-8, with a header, numbers such as 1234.50 and dates such as 2024-05-31"
+_PLAIN_HINT = (
+    "save a table as CSV in UTF-8, with a header, numbers such as 1234.50 and dates such as 2024-05-31; or leave out "
+    "an unclear column with --without"
+)
 
 
 def check_mapping(setup: SiteSetup) -> None:

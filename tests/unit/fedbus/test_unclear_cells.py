@@ -129,6 +129,32 @@ def test_labels_that_contradict_the_plan_or_another_site_refuse_the_analysis(tmp
     assert estimates(planned(tmp_path, agreeing, declared)) == pytest.approx([15])
 
 
+def test_labels_that_cannot_be_compared_stand_in_the_result(tmp_path):
+    sites = labelled_sites(tmp_path, {1: "Mild", 2: "Severe"}, {1: "Mild", 2: "Severe"})
+    for names, is_doubted in ('{ 1 = "mild", 2 = "severe" }', False), ('{ 1 = "low", 2 = "high" }', True):
+        notes = planned(tmp_path, sites, f"categories = {names}").table("coefficients").attrs["notes"]
+        assert any("The value labels of 'x' differ" in note for note in notes) == is_doubted
+        assert not any("earlier version" in note for note in notes)
+
+
+def test_yes_and_no_follow_labels_with_remarks_and_the_living_are_no_event(tmp_path):
+    frame = pandas.DataFrame({"x": 1 - X.clip(max=1), "y": 15 * X.clip(max=1) + NOISE})
+    sites = {"a": tmp_path / "a.sav"}
+    pyreadstat.write_sav(frame, sites["a"], variable_value_labels={"x": {0: "0 - Yes, daily", 1: "1 - No"}})
+    assert estimates(planned(tmp_path, sites, 'type = "yes-no"')) == pytest.approx([15])
+
+    pyreadstat.write_sav(frame, sites["a"], variable_value_labels={"x": {0: "Died", 1: "Survived"}})
+    with pytest.raises(FedbusError, match="value labels"):
+        planned(tmp_path, sites, 'type = "yes-no"')
+
+
+def test_an_additive_model_warns_of_a_code_in_its_outcome(tmp_path):
+    outcome = np.where(np.arange(ROWS) % 15, Y + np.arange(ROWS) / 99, 999)
+    pandas.DataFrame({"x": X, "y": outcome}).to_csv(tmp_path / "a.csv", index=False)
+    run = fitted(tmp_path, {"a": tmp_path / "a.csv"}, {"type": "number", "low": 0, "high": 2}, "additive")
+    assert any("999 or 9 seems to mean 'missing' in 'y'" in note for note in run.table("coefficients").attrs["notes"])
+
+
 def test_labels_that_contradict_another_site_fail_a_linear_model(tmp_path):
     sites = labelled_sites(tmp_path, {1: "Female", 2: "Male"}, {1: "Male", 2: "Female"})
     with pytest.raises(FedbusError, match="'x' has value labels that give its codes another meaning than at b"):

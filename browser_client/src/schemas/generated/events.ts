@@ -109,6 +109,7 @@ export const QUESTIONS = {
   minus: '{column} has cells such as 65- or (5) that may not be negative',
   labelled_number: '{column} has a code with a value label, which may not be a measurement',
   years: '{column} has two-digit years, whose century is unclear',
+  placeholders: '{column} has dates such as 1899-12-30, which programs write for a missing one',
   labels: '{column} has value labels that give its codes another meaning',
   dates: '{column} does not have dates in a known notation',
   zones: '{column} has dates that a time zone seems to have moved to the evening before',
@@ -562,8 +563,8 @@ export const Remark = record({
   column: withDefault(text(), ''),
   rows: optional(integer(0)),
   analyses: withDefault(list(integer(0)), []),
-  question: optional(literal('spellings', 'dashes', 'none', 'NA', 'thousands', 'minus', 'labelled_number', 'years',
-    'labels', 'dates', 'zones', 'mixed', 'damaged', 'header')),
+  question: optional(literal('spellings', 'dashes', 'none', 'NA', 'thousands', 'minus', 'labelled_number',
+    'placeholders', 'years', 'labels', 'dates', 'zones', 'mixed', 'damaged', 'header')),
 });
 export type Remark = Checked<typeof Remark>;
 

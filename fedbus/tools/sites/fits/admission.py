@@ -164,11 +164,11 @@ def _check_classes(formula: Formula, unknown: list[str]) -> None:
 
 
 def _on_findings(read: ReadRows, fit: TableFit) -> Iterator[Remark]:
-    """Yield the findings that make estimates wrong. Curves bend around a code, and predictions have no p-values."""
-    for finding in read.findings if fit.is_for_estimates else ():
-        if finding.kind == CODES:
+    """Yield the findings that make estimates wrong. Curves bend around a code in an input, and have no p-values."""
+    for finding in read.findings:
+        if finding.kind == CODES and (fit.is_for_estimates or finding.column == read.rows.formula.label.name):
             yield Remark(kind="codes", column=finding.column[:LONGEST_NAME])
-        elif finding.kind == REPEATED_PERSONS:
+        elif finding.kind == REPEATED_PERSONS and fit.is_for_estimates:
             yield Remark(kind="repeated", column=finding.column[:LONGEST_NAME])
 
 

@@ -19,6 +19,10 @@ _MONTHS = 12
 _DAYS = 31
 _MINUTES_OF_DAY = 24 * 60
 _NOON = 12 * 60
+_DAY_ZERO = np.array(["1899-12-30", "1899-12-31", "1900-01-01"], "datetime64[D]")
+"""What spreadsheets and databases show for the date 0."""
+_FIRST_REAL_DAY = np.datetime64("1754-01-01")
+"""Earlier dates are the first one of SQL Server or SPSS, or a year such as 0019."""
 _TELLING_DATES = 10
 """Different dates that show a pattern. So many have no day beyond 12 by chance once in 10,000 columns."""
 _MOST_DAYS_SEEN = 15
@@ -44,6 +48,8 @@ def questions(column: AskedColumn) -> Iterator[OpenQuestion]:
     cells = column.read.source
     if not isinstance(column.declared, DateColumn):
         return
+    if not column.answers.has_range and (unreal := _placeholders(column.values, column.declared)):
+        yield OpenQuestion("placeholders", unreal)
     if moved := _moved_midnights(column.values):
         yield OpenQuestion("zones", moved)
     if not isinstance(cells, Cells):
@@ -59,6 +65,12 @@ def questions(column: AskedColumn) -> Iterator[OpenQuestion]:
     months = [*filter(is_month, texts)]
     if months and dates:
         yield OpenQuestion("mixed", [months[0], dates[0].text])
+
+
+def _placeholders(values: Floats, declared: DateColumn) -> list[str]:
+    days = np.floor(values) + np.datetime64(declared.first, "D").astype(np.int64)
+    found = np.unique(days[np.isin(days, _DAY_ZERO.astype(np.int64)) | (days < _FIRST_REAL_DAY.astype(np.int64))])
+    return [*map(str, found.astype(np.int64).astype("datetime64[D]"))]
 
 
 def _moved_midnights(days: Floats) -> list[str]:

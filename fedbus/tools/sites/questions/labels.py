@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator
@@ -12,18 +11,16 @@ from typing import NamedTuple
 import numpy as np
 
 from fedbus.agents.core.fits.description import LONGEST_NAME
-from fedbus.agents.core.schemas.fits import LABEL_DIGEST, MAX_CODED_LABELS, CodedLabels
+from fedbus.agents.core.schemas.fits import MAX_CODED_LABELS, CodedLabels
+from fedbus.data.sites.outcome_words import may_name_opposite_of_event, names_opposite_of_event
 from fedbus.data.sites.single_cells import cells_of, names_listed
-from fedbus.data.tables.marks import NO, SEXES, YES
+from fedbus.data.tables.label_meanings import ALIVE, digest_of, meaning_of
+from fedbus.data.tables.schema import YesNoColumn
 from fedbus.data.tables.table import as_text
 from fedbus.data.tables.value_labels import ValueLabel, label_key
 from fedbus.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.tools.sites.questions.column import AskedColumn, OpenQuestion
 
-_MEANINGS = dict.fromkeys(YES, "yes") | dict.fromkeys(NO, "no") | SEXES
-"""One word for those that mean the same. F is more often female than false."""
-_LEADING_CODE = re.compile(r"\d+\s*[.:=)]\s*(?=[^\W\d])")
-"""Stata's ``numlabel`` writes "1. Male"."""
 _MOST_BYTES = 20_000
 """Room for about 200 columns with four labels each. A join has 64 KiB, also for its remarks."""
 
@@ -60,8 +57,8 @@ def coded_labels(column: AskedColumn, setup: SiteSetup, run: SiteRun) -> list[Co
     # With a shared minimum, a label that is left out would show which cell is small here.
     if used and setup.shares_min_count_in(run.started.config) and len(used) < len(_all_labels(column)):
         return []
-    uses = Counter(_meaning(use.text) for use in used)
-    values = {_digest(use.text): use.value for use in used[:MAX_CODED_LABELS] if uses[_meaning(use.text)] == 1}
+    uses = Counter(meaning_of(use.text) for use in used)
+    values = {digest_of(use.text): use.value for use in used[:MAX_CODED_LABELS] if uses[meaning_of(use.text)] == 1}
     return [CodedLabels(column=column.declared.name[:LONGEST_NAME], values=values)] if values else []
 
 
@@ -74,15 +71,6 @@ def fitting_a_join(labels: Iterable[CodedLabels]) -> tuple[CodedLabels, ...]:
 
 def _all_labels(column: AskedColumn) -> tuple[ValueLabel, ...]:
     return column.table.value_labels[column.declared.name].labels
-
-
-def _meaning(text: str) -> str:
-    key = label_key(_LEADING_CODE.sub("", text, count=1))
-    return _MEANINGS.get(key, key)
-
-
-def _digest(text: str) -> str:
-    return hashlib.sha256(_meaning(text).encode("utf-8", "replace")).hexdigest()[:LABEL_DIGEST]
 
 
 def _used(column: AskedColumn) -> list[_Used]:
@@ -105,8 +93,12 @@ def _read_by_code(column: AskedColumn) -> list[_Used]:
 
 
 def _contradicts(use: _Used, column: AskedColumn) -> bool:
-    """Return whether the analyst has given a code's label as the name of another code only."""
-    named_so = [value for value, name in column.answers.names.items() if _meaning(name) == _meaning(use.text)]
+    """Return whether the analyst has given a code's label to another code only, or takes survival for an event."""
+    is_yes = isinstance(column.declared, YesNoColumn) and use.value == 1 and not column.answers.names
+    if is_yes and meaning_of(use.text) == ALIVE:
+        name = column.declared.name
+        return not (names_opposite_of_event(name) or may_name_opposite_of_event(name))
+    named_so = [value for value, name in column.answers.names.items() if meaning_of(name) == meaning_of(use.text)]
     return use.rows >= column.fewest and bool(named_so) and use.value not in named_so
 
 

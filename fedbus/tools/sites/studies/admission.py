@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 from fedbus.agents.core.fits.row_support import Support
 from fedbus.agents.core.schemas.fits import BEYOND_APPROVAL, BEYOND_TOTAL, RemarkKind
 from fedbus.agents.core.studies.analysis import Part
+from fedbus.agents.core.studies.expressions import ColumnValue, columns_of
 from fedbus.agents.core.studies.model import StudyModel
 from fedbus.agents.core.studies.plan import ModelEntry, ValidationEntry
 from fedbus.agents.core.studies.plan_checks import columns_used, variables_of
@@ -156,6 +157,7 @@ class StudyAdmission:
             reason = analysis.reasons.get(error.refusal.kind, "{subject} has values that are undefined or do not fit")
             sentence = reason.format(subject=short(subject, _SHOWN_VARIABLE))
             judged.found.append(Obstacle("unfit", self._as_asked(index, subject), sentence))
+            judged.found += self._columns_behind(analysis, subject)
             return None
         if self.setup.min_count > 1:
             judged.found += self._small_cells(index, part)
@@ -164,6 +166,15 @@ class StudyAdmission:
             if may_step and (objection := _first_step_objection(analysis, part, self.setup.min_count)):
                 judged.found.append(Obstacle("few_rows", "", objection))
         return part
+
+    def _columns_behind(self, analysis: AnyAnalysis, subject: str) -> Iterator[Obstacle]:
+        """Name the columns of a derived variable that have cells that do not fit. The analyst has to declare those."""
+        variables = [*analysis.plan.where, *variables_of(analysis.entry)]
+        derived = [variable.expression for variable in variables if variable.text == subject]
+        columns = columns_of(*(expression for expression in derived if not isinstance(expression, ColumnValue)))
+        for fact in self.read.facts:
+            if fact.kind == "unfit" and fact.column in columns:
+                yield Obstacle("unfit", fact.column, f"{name_in_words(fact.column)} has cells that do not fit")
 
     def _small_cells(self, index: int, part: Part[Any]) -> Iterator[Obstacle]:
         counts = part.counts()

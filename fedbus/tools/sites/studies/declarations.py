@@ -8,7 +8,6 @@ from collections.abc import Sequence
 import numpy as np
 
 from fedbus.agents.core.studies.plan import DeclaredColumn, StudyPlan
-from fedbus.data.tables.marks import YES_CELLS
 from fedbus.data.tables.questions import Question
 from fedbus.data.tables.schema import CategoryColumn, Column, DateColumn, NumberColumn, YesNoColumn
 from fedbus.data.tables.spellings import folded, word_key
@@ -45,17 +44,12 @@ def _last_day(column: DeclaredColumn) -> str:
 def answers_in_plan(column: DeclaredColumn, plan: StudyPlan) -> Answers:
     """Return what a plan settles about a column."""
     merged: tuple[Question, ...] = ("spellings",) if column.merges_spellings else ()
-    names = plan.names_of_codes(column.name)
-    if column.type == "yes-no":
-        by_value = {float(word_key(code) in YES_CELLS): name for code, name in names.items()}
-    else:
-        by_value = {float(index): names[code] for index, code in enumerate(column.categories) if code in names}
     return Answers(
         accepted=(*merged, *accepted_with(column.misfits)),
         missing=[*map(str, column.missing)],
         low=-math.inf if column.low is None else column.low,
         high=math.inf if column.high is None else column.high,
-        names=by_value,
+        names=plan.names_of_values(column),
     )
 
 

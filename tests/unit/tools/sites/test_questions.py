@@ -86,6 +86,8 @@ def question_of(site):
         ([f"{day:%d/%m/%Y}" for day in DAYS] + ["12/25/2020"], f'{DATE}, misfits = "missing"', "mixed"),
         ([f"{day:%Y-%d-%m}" if day.day <= 12 else f"{day:%d/%m/%Y}" for day in DAYS], DATE, "mixed"),
         ([f"{day}" for day in DAYS] + ["2020-05"], DATE, "mixed"),
+        ([f"{day:%d.%m.%Y}" for day in DAYS] + ["30.12.1899"], DATE, "placeholders"),
+        ([f"{day}" for day in DAYS] + ["0019-03-04"], 'range = [2020-01-01, 2024-01-01], misfits = "missing"', None),
         ([f"{day}T00:00:00+01:00" for day in DAYS], DATE, "zones"),
         ([f"{day}T{day.month + 8:02}:00:00+01:00" for day in DAYS], DATE, None),
     ],
@@ -99,6 +101,16 @@ def test_a_site_asks_only_where_the_cells_may_mean_something_else(tmp_path, cell
 def test_a_long_file_keeps_the_dashes_among_its_numbers(tmp_path):
     cells = [*(row % 97 + 1 for row in range(3_000)), *["-"] * 20]
     assert question_of(site_with(tmp_path, cells, NUMBER, has_approved_small_cells=True)) == "dashes"
+
+
+def test_the_refusal_of_a_derived_variable_names_the_column_that_does_not_fit(tmp_path):
+    site = site_with(tmp_path, [1, 2] * 20 + [7], "range = [0, 5]")
+    assert {column for kind, column, _ in site.remarks if kind == "unfit"} == {"is.na(x)", "x"}
+
+
+def test_a_number_of_32_bits_comes_back_from_eight_printed_digits():
+    restored = as_typed(np.array([5.0999999, 0.100000001, 5.0999998, 1.2345678]))
+    assert restored.tolist() == [5.1, 0.1, 5.0999998, 1.2345678]
 
 
 def test_a_header_that_a_file_has_twice_is_not_read(tmp_path):
@@ -146,6 +158,8 @@ HEADER = ["surgery", "age", "bmi"]
     ("sheets", "refusal"),
     [
         ({"rows": [HEADER, *PATIENTS, ["total", 61, 25]]}, "may sum up the others, or have the category 'total'"),
+        ({"rows": [HEADER, *PATIENTS, [None, sum(row[1] for row in PATIENTS), None]]}, "seems to sum up"),
+        ({"rows": [HEADER, *PATIENTS, [None, "Mean", 25]]}, "seems to sum up"),
         ({"2019": [HEADER, *PATIENTS], "2020": [HEADER, *PATIENTS[:9]]}, "have the same columns"),
     ],
 )
