@@ -93,12 +93,14 @@ WORDINGS: dict[Question, Wording] = {
     "labels": Wording(
         "{column} has value labels that give its codes another meaning",
         'Declare {column} under [variables] with the labels of all sites, as in categories = ["Alive", "Dead"], and '
-        'without a type. As an event or a condition, compare it with a label, as in == "Dead".',
+        'without a type. If other sites have only codes, name both, as in {{ 1 = "Dead", Dead = "Dead" }}. As an event '
+        'or a condition, compare it with a name, as in == "Dead".',
         'List the labels of {column} in the schema instead of its codes, as in "categories": ["Female", "Male"].',
     ),
-    "dates": _for_site("{column} does not have dates in a known notation", "write them as 2024-05-31"),
+    "dates": _for_site("{column} does not have dates in a known notation", "write these dates as 2024-05-31"),
     "zones": _for_site(
-        "{column} has dates that a time zone seems to have moved to the evening before", "write them as 2024-05-31"
+        "{column} has dates that a time zone seems to have moved to the evening before",
+        "write these dates as 2024-05-31",
     ),
     "mixed": _for_site(
         "{column} mixes notations, such as two orders of day and month, or percentages and fractions",

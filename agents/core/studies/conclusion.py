@@ -59,7 +59,7 @@ def _result_of(
 ) -> AnalysisResult | RefusedResult:
     analysis = study.analyses[index]
     causes = study.progress.analyses[index].causes
-    wrong = [one_line(misread[name]) for name in columns_used(analysis.entry, study.plan) if name in misread]
+    wrong = tuple(one_line(misread[name]) for name in columns_used(analysis.entry, study.plan) if name in misread)
     try:
         if not (causes or wrong):
             return analysis.result(study.states[index], run.minimum)
@@ -67,7 +67,7 @@ def _result_of(
         causes = (Cause(kind=error.refusal.kind, subject=error.refusal.subject),)
     except WRONG_NUMBERS:
         causes = (Cause(kind="wrong_numbers"),)
-    return RefusedResult(reasons=(*wrong, *reasons_for(analysis, index, causes, run)))
+    return RefusedResult(reasons=reasons_for(analysis, index, causes, run) or wrong)
 
 
 def _on_readers(study: StudyModel, run: Circumstances) -> list[str]:

@@ -162,6 +162,12 @@ def test_labels_that_contradict_another_site_fail_a_linear_model(tmp_path):
     assert estimates(fitted(tmp_path, sites, category("Female", "Male"))) == pytest.approx([15])
 
 
+def test_a_plan_that_asks_for_a_dash_learns_why_no_summary_has_it(tmp_path):
+    (tmp_path / "plan.toml").write_text("""where = 'x == "-"'\n[baseline]\ncolumns = ["y"]""")
+    with pytest.raises(FedbusError, match="counts as a missing value, unless you list it"):
+        fedbus.simulate(sites=sites_with(tmp_path, np.array(["-", "+", "++"])[X]), plan=tmp_path / "plan.toml")
+
+
 def test_a_range_of_over_100_years_settles_only_the_dates_that_fit_one_century(tmp_path):
     sites = sites_with(tmp_path, [f"{day:%d.%m.%y}" for day in BORN])
     assert estimates(planned(tmp_path, sites, "range = [1900-01-01, 2020-12-31]")) == pytest.approx([0.001], rel=2e-3)
