@@ -28,8 +28,10 @@ def with_site_notes(result: FitResult, answers: Mapping[str, FitAnswer | None]) 
 
 
 def with_warnings(result: FitResult, warnings: Iterable[str]) -> FitResult:
-    """Return the result with the warnings of the run's start before its notes."""
-    return result.model_copy(update={"notes": (*(WARNING + warning for warning in warnings), *result.notes)})
+    """Return the result with further warnings. Only the one about the sites' rules stays ahead of them."""
+    notes = [*(WARNING + warning for warning in warnings), *result.notes]
+    notes.sort(key=lambda note: not note.startswith(WARNING + ON_RULES))
+    return result.model_copy(update={"notes": tuple(notes)})
 
 
 def _with_upgrade(notes: tuple[str, ...], outdated: list[str]) -> list[str]:
