@@ -59,7 +59,10 @@ def _zip(path: Path, rows: Rows) -> None:
 
 def _arff(path: Path, rows: Rows) -> None:
     header = "@relation r\n" + "".join(f"@attribute {name} string\n" for name in rows[0]) + "@data\n"
-    escaped = [[Raw(cell if isinstance(cell, Raw) else repr(_text(cell))) for cell in row] for row in rows[1:]]
+    escaped = [
+        [Raw(cell if isinstance(cell, Raw) else repr(_text(cell)).replace("\\xa0", "\xa0")) for cell in row]
+        for row in rows[1:]
+    ]
     _csv(path, escaped, above=header)
 
 
