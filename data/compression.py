@@ -27,6 +27,10 @@ def unpacked_name(path: Path) -> Path:
 
 def read_unpacked(path: Path, size: int) -> bytes:
     """Return at most `size` bytes of a file, after decompressing them."""
+    if path.suffix.lower() not in _OPENERS and path.is_file():
+        # Joining blocks would copy a large file once more.
+        with path.open("rb") as file:
+            return file.read(min(size, path.stat().st_size))
     blocks: list[bytes] = []
     with _OPENERS.get(path.suffix.lower(), open)(path, "rb") as stream:
         while size:

@@ -27,6 +27,7 @@ from benchmarks.heart import FEDBUS, fedbus, start
 from benchmarks.peers.environments import environment, python_of
 
 FILE = "large.csv"
+PLAN = "plan.toml"
 LABEL = "ill"
 ID = "patient_id"
 GAP_SHARE = 0.01
@@ -85,7 +86,22 @@ def cost_of(process: subprocess.Popen[str]) -> Cost:
     return Cost(usage.ru_utime + usage.ru_stime, usage.ru_maxrss / 1024)
 
 
-async def site_cost() -> Cost:
+async def model_options(*, is_plan: bool) -> str:
+    """Write the plan or the schema of the regression, and return the options that name it."""
+    if not is_plan:
+        await fedbus(f"site schema --label {LABEL}")
+        return "--like schema.json --model linear"
+    write_plan()
+    return f"--plan {PLAN}"
+
+
+def write_plan() -> None:
+    """Write a plan with one logistic regression on all columns."""
+    inputs = pd.read_csv(FILE, nrows=0).columns.drop([ID, LABEL])
+    Path(PLAN).write_text(f'[models.all]\nformula = "{LABEL} ~ {" + ".join(inputs)}"\nfamily = "binomial"\n')
+
+
+async def site_cost(*, is_plan: bool) -> Cost:
     """Run the study with real commands, and write its report."""
     async with contextlib.AsyncExitStack() as stack:
         start(stack, "up", "Start a run", *FEDBUS, "up", "--port", "0", "--nats-port", "0")
@@ -95,8 +111,7 @@ async def site_cost() -> Cost:
         stack.callback(site.terminate)
         if not any("is connected" in line for line in site.stderr or ()):
             sys.exit("the site has failed")
-        await fedbus(f"site schema --label {LABEL}")
-        await fedbus("run start --name study --sites all --like schema.json --model linear --start-round")
+        await fedbus(f"run start --name study --sites all {await model_options(is_plan=is_plan)} --start-round")
         print(*site.stderr or (), sep="", end="")
         cost = cost_of(site)
         await fedbus("report study -o report")
@@ -108,6 +123,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rows", type=int, default=1_000_000)
     parser.add_argument("--all-digits", action="store_true", help="write decimals with 17 digits, and not with 4")
+    parser.add_argument("--plan", action="store_true", help="fit the model in a plan, which adds crude estimates")
     options = parser.parse_args()
     python = python_of("statistics")
     # The commands then find the broker of `fedbus up` in their folder.
@@ -116,13 +132,15 @@ def main() -> None:
         # A child's peak memory begins at that of its parent, so this process must stay small.
         with ProcessPoolExecutor(1) as pool:
             pool.submit(write_table, options.rows, None if options.all_digits else 3).result()
-        ours = asyncio.run(site_cost())
+        ours = asyncio.run(site_cost(is_plan=options.plan))
         # Idle threads of the linear algebra would add to the reference's processor time.
         one_thread = environment() | {"OPENBLAS_NUM_THREADS": "1"}
         with subprocess.Popen([python, "-c", REFERENCE], stdout=subprocess.PIPE, text=True, env=one_thread) as process:
             estimate, error = json.loads("".join(process.stdout or ()))
             theirs = cost_of(process)
-        ours_estimate = pd.read_csv("report/coefficients.csv").set_index("column").estimate["lab0"]
+        ours_estimate = (
+            pd.read_csv("report/coefficients.csv").set_index("name" if options.plan else "column").estimate["lab0"]
+        )
         file_mb = Path(FILE).stat().st_size / 1e6
     difference = abs(ours_estimate - estimate) / error
     report(
@@ -130,7 +148,7 @@ def main() -> None:
         ours=ours.cpu_s,
         reference=theirs.cpu_s,
         unit="s",
-        goal="at most 1.5",
+        goal="at most 1.2",
         file_mb=file_mb,
         difference_in_standard_errors=float(difference),
     )

@@ -116,7 +116,11 @@ def is_counter(name: str, numbers: NDArray[np.float64], share: float = 0.5) -> b
 
     Limits: it misses sparse ids under an unknown name, and is wrong about a measurement that was turned into ranks.
     """
-    steps = np.diff(np.sort(numbers[~np.isnan(numbers)]))
+    numbers = numbers[~np.isnan(numbers)]
+    if len(numbers) > MANY_ROWS and np.ptp(numbers) < len(numbers) / 2:
+        # So few different whole numbers repeat too often, and need not be sorted.
+        return False
+    steps = np.diff(np.sort(numbers))
     repeats = np.count_nonzero(steps == 0)
     if repeats == len(steps):
         # All numbers are equal, or there are fewer than two.

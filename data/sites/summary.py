@@ -265,10 +265,15 @@ def _count_words(
     cells: Cells | NDArray[Any], content: Content, rows: Rows, numbers: NDArray[np.float64]
 ) -> Counter[str]:
     """Count the values of these rows. Cells with equal `numbers` are one value, spelt as in its first row."""
-    values, first_indices, counts = np.unique(numbers, return_index=True, return_counts=True)
-    is_filled = ~np.isnan(values)
+    import pandas
+
+    # Unlike `np.unique`, this does not sort all rows. It numbers the values in the order of their first rows.
+    indices, values = pandas.factorize(numbers.ravel())
+    counts = np.bincount(indices + 1)[1:]
+    first_indices = np.searchsorted(np.maximum.accumulate(indices), np.arange(len(values)))
+    by_value = np.argsort(values)
     words = Counter[str]()
-    for row, count in zip(rows[first_indices[is_filled]], counts[is_filled].tolist(), strict=True):
+    for row, count in zip(rows[first_indices[by_value]], counts[by_value].tolist(), strict=True):
         cell = cells.values[cells.codes[row]] if isinstance(cells, Cells) else as_typed(cells[row : row + 1]).item()
         word = as_text(cell) or ""
         if content.kind != "words":

@@ -11,6 +11,8 @@ _DIGITS_BY_BYTES = {2: (3, 4), 4: (6, 7)}
 """Lengths of decimals to try. Every decimal of the first length survives its type, and many of the second do."""
 _SURE_DIGITS = (6,)
 """For a 64-bit number that may have had 32 before. A longer decimal would be found for most numbers by chance."""
+_BLOCK_ROWS = 16_384
+"""Rows whose temporary arrays stay in the processor's cache."""
 _PRINTED_DIGITS = (8, 9)
 _TYPED_DECIMALS = 4
 _PARSING_ERROR = 1e-15
@@ -23,10 +25,17 @@ def as_typed(numbers: NDArray[Any]) -> NDArray[Any]:
     """Return each float as the short decimal that it stands for, if there is one, and other arrays as they are."""
     if numbers.dtype.kind != "f":
         return numbers
+    if len(numbers) > _BLOCK_ROWS:
+        return np.concatenate(
+            [as_typed(numbers[row : row + _BLOCK_ROWS]) for row in range(0, len(numbers), _BLOCK_ROWS)]
+        )
     has_few_bits = numbers.dtype.itemsize in _DIGITS_BY_BYTES
     wide = numbers.astype(np.float64, copy=False)
     with np.errstate(all="ignore"):
-        wide = wide if has_few_bits else _from_printed(wide)
+        if not has_few_bits:
+            if not (np.abs(np.round(wide, _TYPED_DECIMALS) - wide) > 0).any():
+                return wide
+            wide = _from_printed(wide)
         narrow = numbers if has_few_bits else wide.astype(np.float32)
         is_open = np.abs(wide - narrow) <= _PARSING_ERROR * np.abs(wide)
         if is_open.any():
@@ -43,11 +52,7 @@ def as_typed(numbers: NDArray[Any]) -> NDArray[Any]:
 def _from_printed(numbers: NDArray[np.float64]) -> NDArray[np.float64]:
     """Restore numbers such as 5.0999999, as which Stata and C print a 5.1 of 32 bits."""
     short = np.round(numbers, _TYPED_DECIMALS)
-    distance = np.abs(short - numbers)
-    is_near = distance > 0
-    if not is_near.any():
-        return numbers
-    is_near &= distance < np.finfo(np.float32).eps * np.abs(numbers)
+    is_near = np.abs(short - numbers) < np.finfo(np.float32).eps * np.abs(numbers)
     near = short[is_near]
     stored = near.astype(np.float32).astype(np.float64)
     is_print = np.any([_rounded(stored, digits) == numbers[is_near] for digits in _PRINTED_DIGITS], axis=0)

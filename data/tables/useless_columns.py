@@ -125,7 +125,11 @@ def is_row_number(content: Content) -> bool:
         return False
     if _counts_merged_parts(content.numbers):
         return True
-    steps = np.diff(np.sort(content.numbers[~np.isnan(content.numbers)].astype(np.float64)))
+    numbers = content.numbers[~np.isnan(content.numbers)].astype(np.float64)
+    if np.ptp(numbers) < len(numbers) - 1:
+        # Some number must repeat.
+        return False
+    steps = np.diff(np.sort(numbers))
     return bool(steps.min() > _EQUAL_STEPS * steps.max() > 0)
 
 

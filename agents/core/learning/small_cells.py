@@ -81,14 +81,28 @@ class Spread(NamedTuple):
         return max(sum(sides) - max(sides), self.unusual)
 
 
+def _are_evenly_spread(squares: Numbers) -> bool:
+    """Return whether the smaller half of the squares surely is not dominated. This spares most columns a sort."""
+    differing = np.count_nonzero(squares)
+    quarter = differing // 4
+    # If three quarters reach a size, then so does a quarter within the smaller half.
+    large = np.count_nonzero(squares * (quarter * _DOMINANCE) > squares.sum())
+    return bool(quarter and large >= differing - quarter)
+
+
 def dominating(numbers: Numbers) -> NDArray[np.intp]:
     """Return the fewest rows that dominate the sum of squares, or none if they would not be a minority."""
     if not len(numbers):
         return np.arange(0)
     with np.errstate(over="ignore"):
         squares = (numbers - np.median(numbers)) ** 2
-        order = np.argsort(squares)
+        if _are_evenly_spread(squares):
+            return np.arange(0)
+        ranked = np.sort(squares)
         # Rows at the median are left to the rule for nearly constant columns.
-        order = order[squares[order] > 0]
-        dominated = int(np.count_nonzero(squares[order].cumsum() * _DOMINANCE < squares.sum()))
-    return order[dominated:] if dominated >= max(_FEWEST_DOMINATED, len(order) / 2) else order[:0]
+        ranked = ranked[np.searchsorted(ranked, 0, side="right") :]
+        dominated = int(np.count_nonzero(ranked.cumsum() * _DOMINANCE < squares.sum()))
+    if dominated < max(_FEWEST_DOMINATED, len(ranked) / 2):
+        return np.arange(0)
+    # Sorting the rows takes several times as long as sorting their numbers, and few columns need it.
+    return np.argsort(squares)[len(squares) - len(ranked) + dominated :]

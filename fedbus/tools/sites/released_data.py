@@ -16,6 +16,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from functools import lru_cache
 from pathlib import Path
 from typing import NamedTuple
 from zipfile import BadZipFile
@@ -148,14 +149,20 @@ def _hashed(keys: Keys | int, secret: bytes) -> Keys | int:
 
 def keyed_hashes(keys: Keys, secret: bytes) -> Keys:
     """Hash the 64-bit fingerprint (key) of each row with the secret."""
+    return _hashes_of(keys.astype(np.uint64).tobytes(), secret) if len(keys) else keys
+
+
+# The record of versions and the record of subsets hash the same rows, which takes half a second for a million.
+@lru_cache(maxsize=1)
+def _hashes_of(keys: bytes, secret: bytes) -> Keys:
     keyed = hashlib.blake2s(key=secret, digest_size=8)
     hashes = bytearray()
-    for key in keys.tolist():
+    for key in np.frombuffer(keys, np.uint64).tolist():
         # A copy is faster than a new hash with the secret.
         row_hash = keyed.copy()
         row_hash.update(key.to_bytes(8))
         hashes += row_hash.digest()
-    return np.frombuffer(hashes, "<u8")
+    return np.frombuffer(bytes(hashes), "<u8")
 
 
 def read_key(folder: Path) -> bytes:

@@ -178,8 +178,10 @@ class ReleasedSubsets:
         return keyed_hashes(np.concatenate([data, held_out]), key)
 
     def _key(self) -> bytes:
-        with reading_record(self._folder):
-            return read_key(self._folder)
+        """Return the record's key. A new record takes that of the versions, so that the rows are hashed only once."""
+        folder = self._folder if self._newest_first() else self._folder.parent
+        with reading_record(folder):
+            return read_key(folder)
 
     def _newest_first(self) -> list[Path]:
         return sorted(self._folder.glob("*.npz"), key=lambda path: path.stat().st_mtime_ns, reverse=True)

@@ -166,7 +166,7 @@ def check_type(table: Table, column: Declared, read: ReadColumn, min_count: int)
     misfits = np.flatnonzero(read.is_misfit)
     if len(misfits) > read.fitting and len(misfits) >= max(min_count, _FEWEST_MISFITS):
         raise _other_type(table, column, read.texts(misfits), int(misfits[0]))
-    if isinstance(column, NumberColumn | QuantityLabel):
+    if isinstance(column, NumberColumn | QuantityLabel) and (column.low or column.high):
         _check_scale(column, read.values, min_count)
 
 

@@ -22,6 +22,7 @@ from fedbus.agents.runtime.crash_points import check_crash_points
 from fedbus.agents.runtime.network import keeps_secrets
 from fedbus.bus.manual import with_local_pages
 from fedbus.bus.process.disks import lacks_space
+from fedbus.bus.process.garbage import keep_freed_memory
 from fedbus.bus.process.logs import escaped, escaped_json
 from fedbus.bus.process.tasks import EXIT_TIMEOUT_S, run_until, set_by_signals
 from fedbus.bus.schemas.tokens import id_of
@@ -42,6 +43,7 @@ def run_site(setup: SiteSetup, address: Address | None, out: Path, protections: 
     """Run the site until a signal stops it. Without an address, only print what it would send."""
     # Tests can make the site crash at named points. This rejects a misspelt name.
     check_crash_points()
+    keep_freed_memory()
     setup = replace(setup, parsed=ParsedTables())
     if mapping := protections.values("map"):
         setup = _with_mapping(setup, mapping)
