@@ -28,7 +28,7 @@ def unpacked_name(path: Path) -> Path:
 def read_unpacked(path: Path, size: int) -> bytes:
     """Return at most `size` bytes of a file, after decompressing them."""
     if path.suffix.lower() not in _OPENERS and path.is_file():
-        # Joining blocks would copy a large file once more.
+        # Reading in blocks and joining them would copy the whole content.
         with path.open("rb") as file:
             return file.read(min(size, path.stat().st_size))
     blocks: list[bytes] = []

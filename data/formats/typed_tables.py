@@ -86,7 +86,9 @@ def _load_spreadsheet(path: Path, sheet: str | None) -> Table:
             f"{path.name} has {len(sheets)} sheets, and the longest was read: {chosen!r} (--sheet NAME reads another)"
         )
         table = replace(table, notes=(note, *table.notes))
-    if twins := [name for name, rows in sheets.items() if name != chosen and _has_same_columns(rows, table)]:
+    others = [name for name in sheets if name != chosen]
+    twins = [name for name in others if _has_same_columns(sheets[name], table)]
+    if twins:
         message = f"the sheets {chosen!r} and {twins[0]!r} have the same columns, and only the first was read"
         doubt = Doubt(message, "put all rows that belong to the table into one sheet, and delete or hide the other")
         table = table.doubting(doubt)

@@ -8,7 +8,7 @@ row only if that row cannot change how another is read.
 from __future__ import annotations
 
 import re
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -18,7 +18,7 @@ from numpy.typing import NDArray
 
 from fedbus.data.sites.column_kinds import has_id_name
 from fedbus.data.tables.content import CellKind, read_as
-from fedbus.data.tables.days import days_in, has_short_year, in_century_until, is_date
+from fedbus.data.tables.days import days_in, has_short_year, in_century_until, indices_by_shape, is_date
 from fedbus.data.tables.few_bits import as_typed
 from fedbus.data.tables.labelled_cells import Declared as Declared
 from fedbus.data.tables.labelled_cells import declared_cells
@@ -42,7 +42,6 @@ Mask = NDArray[np.bool]
 KeyOf = Callable[[str], str]
 Source = Cells | NDArray[Any]
 """The cells of a column: the distinct ones if it has text, or else a typed array."""
-_ZEROS = str.maketrans("123456789", "000000000")
 _WITH_DECIMAL_COMMA = re.compile(r"\s*-?\d+,\d+\s*")
 
 
@@ -203,33 +202,17 @@ def numbers_of(kind: CellKind, cells: Source, notation: Notation, unit: str = ""
 
 
 def days_since_1970(cells: Source, notation: Notation, last: str = "") -> Floats:
-    """Return the date of each row, or NaN. Two-digit years lie in the 100 years up to any day `last`."""
+    """Return the date of each row, or NaN. With `last`, two-digit years lie in the 100 years up to that day."""
     if not isinstance(cells, Cells):
         return np.asarray(_flat(read_as("date", cells, notation).numbers), np.float64)
     days = np.full(len(cells.values), np.nan)
     # `days_in` takes the format from its first dates, so each shape is read separately.
-    for shape, indices in _by_shape(cells).items():
+    for shape, indices in indices_by_shape(cells).items():
         if is_date(shape):
             days[indices] = days_in([as_text(cells.values[index]) for index in indices], day_first=notation.day_first)
         if last and has_short_year(shape):
             days[indices] = in_century_until(days[indices], last)
     return cells.spread(days)
-
-
-def have_short_year(cells: Source) -> Mask:
-    """Return which rows have a date with a two-digit year."""
-    if not isinstance(cells, Cells):
-        return np.zeros(len(cells), bool)
-    short = [index for shape, indices in _by_shape(cells).items() if has_short_year(shape) for index in indices]
-    return np.isin(cells.codes, short)
-
-
-def _by_shape(cells: Cells) -> dict[str, list[int]]:
-    """Return the indices of the distinct cells by their shape, such as 00.00.0000."""
-    by_shape = defaultdict[str, list[int]](list)
-    for index, value in enumerate(cells.values):
-        by_shape[(as_text(value) or "").translate(_ZEROS)].append(index)
-    return by_shape
 
 
 def class_key(word: str) -> str:
@@ -273,7 +256,7 @@ def _indices(cells: Cells, names: Sequence[str], key_of: KeyOf, other_case: KeyO
 
 
 def own_word_key(names: Sequence[str], key_of: KeyOf) -> KeyOf:
-    """Return the key that tells a site's words apart.
+    """Return the function by which two cells count as the same word.
 
     If any two listed names differ only in spelling, so do all words. A rare spelling then counts as rare, whether or
     not the analyst has guessed it.

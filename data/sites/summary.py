@@ -20,12 +20,11 @@ from fedbus.data.image_format import ImageFormat, as_size
 from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.sites.column_kinds import as_measurements, is_free_text, is_id_column
-from fedbus.data.sites.single_cells import have_short_year
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.sites.split import Rows
 from fedbus.data.sites.split_rule import Split
 from fedbus.data.tables.content import Content, Contents
-from fedbus.data.tables.days import is_date
+from fedbus.data.tables.days import have_short_year, is_date
 from fedbus.data.tables.few_bits import as_typed
 from fedbus.data.tables.label import usual_label
 from fedbus.data.tables.levels import is_quantity
@@ -40,7 +39,7 @@ from fedbus.data.wording import quoted
 FEW_VALUES = 20
 """Most distinct numbers in a column whose frequent values are listed, because they may be classes."""
 SHORT_YEARS = "two-digit years"
-"""The `unit` of such dates. Released coordinators would reject a field of its own."""
+"""The `unit` of a column of dates without centuries. Released coordinators would reject a new field."""
 _PEEKED_ROWS = 1_000
 _MAX_NAME = 200
 """Most characters in the name of a column, or in a unit."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from datetime import date
 from typing import Any
@@ -12,7 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.errors import QuestionError
-from fedbus.data.tables.table import Cells
+from fedbus.data.tables.table import Cells, as_text
 from fedbus.data.wording import quoted
 
 _DECIDING_CELLS = 100
@@ -34,6 +34,7 @@ _COMPACT_DATE = re.compile(
 )
 """Matches the dates of Stata and SAS, such as 12jun2019 and 12JUN19:14:30:00."""
 _CENTURY_MONTHS = 1_200
+_ZEROS = str.maketrans("123456789", "000000000")
 _MONTH = re.compile(r"\d{4}-\d{2}")
 _TIME = re.compile(
     r"(?P<gap>[T:]|,? )\d{1,2}:\d{2}(?P<seconds>:\d{2})?(?P<fraction>\.\d+)?(?P<half> ?[AaPp][Mm])?"
@@ -102,6 +103,24 @@ def is_month(text: str) -> bool:
 def has_short_year(text: str) -> bool:
     """Return whether a text is written like a date without its century."""
     return "%y" in (_date_format(text, day_first=False) or "")
+
+
+def have_short_year(cells: Cells | NDArray[Any]) -> NDArray[np.bool]:
+    """Return which rows have a date with a two-digit year."""
+    if not isinstance(cells, Cells):
+        return np.zeros(len(cells), bool)
+    is_short = np.zeros(len(cells.values))
+    for shape, indices in indices_by_shape(cells).items():
+        is_short[indices] = has_short_year(shape)
+    return np.asarray(cells.spread(is_short) == 1)
+
+
+def indices_by_shape(cells: Cells) -> dict[str, list[int]]:
+    """Return the indices of the distinct cells by their shape, such as 00.00.0000."""
+    by_shape = defaultdict[str, list[int]](list)
+    for index, value in enumerate(cells.values):
+        by_shape[(as_text(value) or "").translate(_ZEROS)].append(index)
+    return by_shape
 
 
 def in_century_until(days: NDArray[np.float64], last: str) -> NDArray[np.float64]:

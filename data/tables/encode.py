@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 from fedbus.data.errors import TableError
 from fedbus.data.tables.columns import width_of
 from fedbus.data.tables.content import READABLE_SHARE, CellKind, Content, Contents, read_as
-from fedbus.data.tables.days import has_short_year, in_century_until
+from fedbus.data.tables.days import have_short_year, in_century_until
 from fedbus.data.tables.labelled_cells import declared_cells, listed_marks
 from fedbus.data.tables.schema import CategoryColumn, Column, DateColumn, NumberColumn, TableSchema, names_of
 from fedbus.data.tables.spellings import category_key
@@ -52,6 +52,7 @@ def encode(table: Table, columns: Sequence[Column], contents: Contents, *, known
     unknown = []
     unreadable = []
     outside = []
+    without_century = []
     for column, positions in positions_of(columns):
         # This is a view, so writing to it fills `values`.
         target = values[:, positions]
@@ -73,12 +74,17 @@ def encode(table: Table, columns: Sequence[Column], contents: Contents, *, known
                 f"{table.source}: {column.name} has {numbers.shape[1]} values in each row, not {target.shape[1]}"
             )
         target[:] = _days(column, content)[:, None] if isinstance(column, DateColumn) else numbers
+        if isinstance(column, DateColumn) and not column.last and have_short_year(content.cells or numbers).any():
+            without_century.append(
+                f"{column.name} has two-digit years, which count as 1969 to 2068; if that is wrong, write four digits"
+            )
         if isinstance(column, NumberColumn) and not known:
             outside += _range_notes(column, numbers)
     notes = (
         *summarised(unknown, "columns have words that are not in the schema"),
         *summarised(unreadable, "columns have cells that cannot be read"),
         *summarised(outside, "columns have values outside the range in the schema"),
+        *summarised(without_century, "columns have two-digit years"),
     )
     return Encoded(values, notes)
 
@@ -148,7 +154,6 @@ def _range_notes(column: NumberColumn, numbers: NDArray[Any]) -> list[str]:
 def _days(column: DateColumn, content: Content) -> NDArray[np.float64]:
     """Return the days since the column's first one."""
     days = content.numbers.ravel()
-    if column.last and content.cells:
-        is_short = content.cells.spread(np.array([has_short_year(str(cell)) for cell in content.cells.values])) == 1
-        days = np.where(is_short, in_century_until(days, column.last), days)
+    if column.last:
+        days = np.where(have_short_year(content.cells or days), in_century_until(days, column.last), days)
     return np.asarray(days - np.datetime64(column.first, "D").astype(int))

@@ -33,7 +33,8 @@ def as_typed(numbers: NDArray[Any]) -> NDArray[Any]:
     wide = numbers.astype(np.float64, copy=False)
     with np.errstate(all="ignore"):
         if not has_few_bits:
-            if not (np.abs(np.round(wide, _TYPED_DECIMALS) - wide) > 0).any():
+            has_long_fractions = (np.abs(np.round(wide, _TYPED_DECIMALS) - wide) > 0).any()
+            if not has_long_fractions:
                 return wide
             wide = _from_printed(wide)
         narrow = numbers if has_few_bits else wide.astype(np.float32)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Mapping
+from itertools import chain
 
 from fedbus.agents.core.schemas.fits import FitAnswer, Remark
 from fedbus.data.tables.label_meanings import digest_of
@@ -40,7 +41,8 @@ def on_other_labels(answers: Answers, names: Mapping[str, Mapping[float, str]]) 
     ``names`` has those names by column and value.
     """
     digests = defaultdict[tuple[str, float], set[str]](set)
-    for labels in (labels for answer in answers.values() if answer for labels in answer.labels):
+    of_all_sites = chain.from_iterable(answer.labels for answer in answers.values() if answer)
+    for labels in of_all_sites:
         for digest, value in labels.values.items():
             name = names.get(labels.column, {}).get(value)
             digests[labels.column, value] |= {digest, digest_of(name) if name else digest}

@@ -21,7 +21,7 @@ from fedbus.data.sites.open_points import has_unnamed_values
 from fedbus.data.sites.region_columns import names_regions
 from fedbus.data.sites.single_cells import word_key
 from fedbus.data.sites.summary import SHORT_YEARS
-from fedbus.data.sites.sums import BySite, by_value, difference, numbers_among, sites_by_value
+from fedbus.data.sites.sums import BySite, SiteColumn, by_value, difference, numbers_among, sites_by_value
 from fedbus.data.tables.questions import WORDINGS
 from fedbus.data.tables.spellings import spelling
 from fedbus.data.wording import listed, quoted
@@ -38,6 +38,12 @@ _USUAL_PAIRS = [
     for pair in ("no/yes", "No/Yes", "NO/YES", "N/Y", "n/y", "FALSE/TRUE", "False/True", "false/true", "0/1")
 ]
 """If the summaries show only one word of such a pair, the other level gets the other word."""
+
+
+def _has_two_letters_for_one_answer(column: SiteColumn) -> bool:
+    """N and F both mean no, but a site that has both means something else, such as normal and fatty."""
+    letters = {word_key(word) for word in column.frequent or () if word.isalpha() and len(word) == 1}
+    return len(letters) > len({*map(truth_of, letters)})
 
 
 class PlanColumn:
@@ -126,9 +132,7 @@ class PlanColumn:
         is_guessed = any(column.type == "yes-no" and column.count for column in self._by_site.values())
         shown = self._shown.values()
         has_many_values = any(column.frequent is None for column in shown)
-        # N and F both mean no, but a site that has both means something else, such as normal and fatty.
-        letters = [[word for word in column.frequent or () if word.isalpha() and len(word) == 1] for column in shown]
-        has_synonyms = any(len({*map(word_key, own)}) > len({*map(truth_of, own)}) for own in letters)
+        has_synonyms = any(map(_has_two_letters_for_one_answer, shown))
         return is_guessed and not (has_many_values or has_synonyms) and None not in map(truth_of, self._words)
 
     def _shown_type(self) -> ColumnType:

@@ -77,7 +77,7 @@ class Value:
         if named := [category for category in self.categories if category.name == code]:
             return named
         word = code_text(code)
-        if spelt := [category for category in self.categories if isinstance(code, str) and category.code == code]:
+        if spelt := [category for category in self.categories if category.code == code]:
             return spelt
         if are_yes_and_no(self.codes):
             return [category for category in self.categories if truth_of(category.code) == truth_of(word)]

@@ -16,8 +16,9 @@ import numpy as np
 from fedbus.agents.core.fits.formula import Formula, Rows
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.noisy.forecast import HELD_OUT_SHARE
-from fedbus.data.sites.single_cells import Declared, ReadColumn, have_short_year, is_named_id, read_column
+from fedbus.data.sites.single_cells import Declared, ReadColumn, is_named_id, read_column
 from fedbus.data.sites.source import SiteSource
+from fedbus.data.tables.days import have_short_year
 from fedbus.data.tables.notation import find_notation
 from fedbus.data.tables.questions import WORDINGS
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, DateColumn, QuantityLabel, TableSchema

@@ -77,11 +77,11 @@ def _moved_midnights(days: Floats) -> list[str]:
     """Return the times of day if all dates have the same late one in UTC, or two that summer time sets apart."""
     distinct = np.unique(days[~np.isnan(days)])
     minutes = np.unique(np.rint(distinct % 1 * _MINUTES_OF_DAY)).astype(int).tolist()
-    if (
-        len(distinct) < _TELLING_DATES
-        or minutes[0] <= _NOON
-        or minutes not in ([minutes[0]], [minutes[0], minutes[0] + 60])
-    ):
+    if len(distinct) < _TELLING_DATES:
+        return []
+    earliest = minutes[0]
+    is_one_local_time = minutes in ([earliest], [earliest, earliest + 60])
+    if earliest <= _NOON or not is_one_local_time:
         return []
     return [f"{minute // 60}:{minute % 60:02} UTC" for minute in minutes if minute % 30 == 0]
 

@@ -1,6 +1,7 @@
 """The evidence for which a site asks about a column, and the similar cells that it reads without a question."""
 
 import csv
+import runpy
 from datetime import date, timedelta
 
 import numpy as np
@@ -13,12 +14,15 @@ from hypothesis import strategies as st
 from fedbus.agents.core.fits.site_readers import on_guessing_sites
 from fedbus.agents.core.schemas.fits import FitAnswer
 from fedbus.agents.core.studies.misread_columns import misread_columns
+from fedbus.artifacts.exported.table_program import table_usage
 from fedbus.data.sites.single_cells import read_column
 from fedbus.data.tables.column_arrays import object_column
+from fedbus.data.tables.content import Contents
 from fedbus.data.tables.days import days_in, in_century_until
+from fedbus.data.tables.encode import encode
 from fedbus.data.tables.few_bits import as_typed
 from fedbus.data.tables.notation import Notation
-from fedbus.data.tables.schema import CategoryColumn, DateColumn, NumberColumn
+from fedbus.data.tables.schema import CategoryColumn, ClassLabel, DateColumn, NumberColumn, TableSchema
 from fedbus.data.tables.table import Table
 from fedbus.tools.plans.reading import read_plan
 from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
@@ -111,6 +115,29 @@ def test_the_refusal_of_a_derived_variable_names_the_column_that_does_not_fit(tm
 def test_a_number_of_32_bits_comes_back_from_eight_printed_digits():
     restored = as_typed(np.array([5.0999999, 0.100000001, 5.0999998, 1.2345678]))
     assert restored.tolist() == [5.1, 0.1, 5.0999998, 1.2345678]
+
+
+def test_new_rows_get_the_century_of_the_schema_or_a_note():
+    table = Table("rows", {"x": object_column(["15.03.55", "15.03.2055"])})
+    column = DateColumn(name="x", first="1955-03-15")
+
+    def encoded(**fields):
+        return encode(table, [column.model_copy(update=fields)], Contents(table, Notation()), known=True)
+
+    assert "two-digit years" in encoded().notes[0]
+    assert encoded(last="2020-01-01").values.tolist() == [[0], [36_525]]
+    assert not encoded(last="2020-01-01").notes
+
+
+def test_the_program_of_an_export_reads_a_century_and_a_listed_dash_as_the_site_did(tmp_path, monkeypatch):
+    columns = DateColumn(name="x", first="1955-03-15", last="2020-01-01"), CategoryColumn(name="er", categories=("-",))
+    schema = TableSchema(columns=columns, label=ClassLabel(name="y", classes=("a", "b")))
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "schema.json").write_text(schema.model_dump_json())
+    (tmp_path / "rows.csv").write_text("x,er\n15.03.55,-\n15.03.2055,NA\n")
+    (tmp_path / "program.py").write_text(table_usage(schema, "").partition("```python")[2].removesuffix("```"))
+
+    assert runpy.run_path("program.py")["examples"].tolist() == [[0, 1, 0], [36_525, 0, 0]]
 
 
 def test_a_header_that_a_file_has_twice_is_not_read(tmp_path):
