@@ -162,8 +162,7 @@ def _text_cell_keys(cells: Cells, notation: Notation) -> Keys:
     # Read each distinct value as a number, else as a date, else as yes or no. NaN marks those that are still unread.
     numbers = numbers_in(cells.values, notation.decimal)
     words = {index: as_text(cells.values[index]) or "" for index in np.flatnonzero(np.isnan(numbers)).tolist()}
-    # Released sites have hashed 12jun2019 as a text.
-    dates = [index for index, word in words.items() if is_date(word) and not is_compact_date(word)]
+    dates = [index for index, word in words.items() if _is_hashed_as_date(word)]
     numbers[dates] = any_days_in([words[index] for index in dates], day_first=notation.day_first)
     for index, word in words.items():
         if word.lower() in YES or word.lower() in NO:
@@ -172,6 +171,11 @@ def _text_cell_keys(cells: Cells, notation: Notation) -> Keys:
     others = np.flatnonzero(np.isnan(numbers)).tolist()
     keys[others] = text_keys(words[index] for index in others)
     return keys
+
+
+def _is_hashed_as_date(word: str) -> bool:
+    # Released sites have hashed 12jun2019 as a text.
+    return is_date(word) and not is_compact_date(word)
 
 
 def _number_keys(numbers: NDArray[Any]) -> Keys:

@@ -14,7 +14,9 @@ _SURE_DIGITS = (6,)
 _BLOCK_ROWS = 16_384
 """Rows whose temporary arrays stay in the processor's cache."""
 _PRINTED_DIGITS = (8, 9)
+"""Significant digits with which programs print a number of 32 bits."""
 _TYPED_DECIMALS = 4
+"""Most decimals of a measurement that is restored from such a print."""
 _PARSING_ERROR = 1e-15
 """Relative error with which a number of 16 digits comes back from a text."""
 _SMALLEST = 1e-15

@@ -24,7 +24,7 @@ _MEANINGS = {word: meaning for meaning, words in _SYNONYMS.items() for word in w
 _PREFIX = re.compile(r"(?i)^(\d+\s*[-.:=)]\s*(?=[^\W\d])|(stage|stadium|grade|class|type|group|arm) +)")
 """The code in "1. Male", which Stata's `numlabel` writes, and the noun in "Stage II"."""
 _ANSWER_WITH_REMARK = re.compile(r"^([^\W\d]{2,})\s*(?:[,;:(]| -).*")
-"""Such as "Yes, daily". Without the comma, "no pain" is no answer to a question."""
+"""Matches "Yes, daily". The punctuation keeps a label such as "no pain" from counting as no."""
 
 
 def meaning_of(label: str) -> str:

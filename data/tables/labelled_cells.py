@@ -8,7 +8,7 @@ from typing import Any
 
 from numpy.typing import NDArray
 
-from fedbus.data.tables.marks import DASHES, NONE, is_gap
+from fedbus.data.tables.marks import DASHES, GAPS, NONE
 from fedbus.data.tables.notation import unit_of
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, NumberColumn, QuantityLabel, YesNoColumn
 from fedbus.data.tables.table import Cells, Table, distinct_cells
@@ -34,7 +34,8 @@ def names_listed(column: Declared) -> tuple[str, ...]:
 
 def listed_marks(column: Declared) -> frozenset[str]:
     """Return the marks such as `NA` that are categories, in lower case. Beside a listed `-`, `--` is a word too."""
-    marks = frozenset(name.strip().lower() for name in names_listed(column) if name.strip() and is_gap(name))
+    names = {name.strip().lower() for name in names_listed(column)}
+    marks = GAPS.intersection(names) - {""}
     return marks | DASHES if marks & DASHES else marks
 
 

@@ -37,8 +37,8 @@ _SENTENCES: dict[DoubtKind, str] = {
     "results that depend on these numbers are wrong.",
     "codes": "The sites seem to use different codes for {columns}. If so, the results that depend on these codes are "
     "wrong.",
-    "reversed": "The codes of {columns} may be reversed or different at one site, whose usual value is uncommon at the "
-    "others.",
+    "reversed": "The codes of {columns} may be reversed or different at one site: its most frequent value is uncommon "
+    "at the others.",
     "constant": "At some site, all or nearly all rows have the same value in {columns}, unlike at other sites. It "
     "may have other patients, or use that value for 'not recorded'.",
     "spellings": "The sites may use other spellings or codes for the categories of {columns}, so that one category "

@@ -32,7 +32,9 @@ def method_sentences(study: StudyModel, run: Circumstances) -> Iterator[str]:
 def without_false_claim(method: Sequence[str], minimum: int) -> list[str]:
     """Return stored sentences. Those of c3590a83f say that no row left its site, even if sites had no minimum."""
     exceptions = "waived", "applied to the total", "size of 1 to"
-    had_minimum = minimum > 1 and not any(words in sentence for sentence in method for words in exceptions)
+    text = " ".join(method)
+    has_exception = any(words in text for words in exceptions)
+    had_minimum = minimum > 1 and not has_exception
     return [sentence if had_minimum else sentence.removesuffix(f" {_NO_ROW_LEFT}") for sentence in method]
 
 

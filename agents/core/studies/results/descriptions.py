@@ -68,7 +68,7 @@ class CurvePoint(Frozen):
 
 
 class KnownTime(Frozen):
-    """What is known of a time. It is exact if both limits are equal, and not reached if it has neither.
+    """A time between two limits. Equal limits give an exact time, and no limits mean that it was not reached.
 
     Attributes:
         is_later: whether a time without a ``latest`` limit cannot be ``earliest`` itself.
