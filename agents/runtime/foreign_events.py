@@ -74,7 +74,7 @@ class RunRules:
 
     async def why_impossible(self, history: History, data: Payload) -> str | None:
         """Return why an event cannot follow those in ``history``, or None if it can."""
-        if type(data).__module__ != events.__name__:
+        if not type(data).__module__.startswith(f"{events.__name__}."):
             # An application has declared this type for its own purposes.
             return None
         if isinstance(data, events.RunStarted):

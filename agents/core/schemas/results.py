@@ -1,4 +1,4 @@
-"""The records that the events in ``events.py`` have as fields, such as the metrics of an update or a model's score.
+"""The records that the events in ``events/`` have as fields, such as the metrics of an update or a model's score.
 
 Most are measurements of a client, the gateway or the evaluator. Every value has bounds, because clients are not
 trusted.

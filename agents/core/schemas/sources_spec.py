@@ -1,6 +1,6 @@
 """Declare the settings that name the files of a run: its data, its model and any code.
 
-They are declared like those in ``run_config.py``, but are not part of a ``RunConfig``, because paths mean nothing on
+They are declared like those in ``run_config/``, but are not part of a ``RunConfig``, because paths mean nothing on
 other machines.
 """
 

@@ -7,7 +7,7 @@ import { flatten, isForImages, type RunStart } from './settings_table';
 
 /**
  * Return whether clients train on all labelled examples, or only on the misclassified ones. Mirrors RunConfig.steps in
- * agents/core/schemas/run_config.py.
+ * agents/core/schemas/run_config/run.py.
  */
 export function trainsOnAll(start: RunStart | null): boolean {
   const settings = flatten(start?.config);

@@ -40,7 +40,7 @@ def test_all_public_names_exist_and_no_others() -> None:
 
 
 def test_fedbus_events_has_every_event_of_a_run() -> None:
-    declared = {event.__name__ for event in payloads() if event.__module__ == "fedbus.agents.core.schemas.events"}
+    declared = {event.__name__ for event in payloads() if event.__module__.startswith("fedbus.agents.core.")}
     assert set(fedbus.events.__all__) == declared - {"OpenRunsCheckpoint"}
 
 

@@ -1,24 +1,30 @@
-"""Declare the settings of a run: ``RunConfig``, and the tables in it. The event ``run.started`` stores them.
-
-A run is identified by the digest of its settings as JSON. So never set ``always_stored`` for a new setting, and never
-reorder the fields.
-"""
+"""``RunConfig``: the settings that belong to no table, the tables, and what follows from them."""
 
 from __future__ import annotations
 
 import math
-from typing import Annotated, Any, Literal, NamedTuple, Self, get_args
+from typing import Annotated, Literal, Self, get_args
 
-from pydantic import AfterValidator, ConfigDict, Field, ValidationInfo, field_validator, model_validator
+from pydantic import AfterValidator, field_validator, model_validator
 
 from fedbus.agents.core.schemas import run_kinds
 from fedbus.agents.core.schemas.attacks import NO_ATTACK, AttackKind, AttackSpec
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
-from fedbus.agents.core.schemas.corrections import SHORTCUTS, Corrections
+from fedbus.agents.core.schemas.corrections import SHORTCUTS
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, MAX_CRITERION, Criterion
 from fedbus.agents.core.schemas.fits import MAX_ROW_EPSILON, MIN_ROW_EPSILON, PLAN, SUMS, FitName, RunFit
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM, MASKED, ProtectionSpec, switched
 from fedbus.agents.core.schemas.real_users import MAX_WEIGHT
+from fedbus.agents.core.schemas.run_config.closing import AsynchronousSpec, QuorumSpec
+from fedbus.agents.core.schemas.run_config.labelling import (
+    LabellingSpec,
+)
+from fedbus.agents.core.schemas.run_config.training import (
+    DEFAULT_BATCH_SIZE,
+    Select,
+    Steps,
+    TrainingSpec,
+)
 from fedbus.agents.core.schemas.setting import setting
 from fedbus.agents.core.schemas.site_limits import MAX_SHARED_MIN_COUNT, MAX_SITES
 from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND, VisitorSpec
@@ -30,37 +36,18 @@ from fedbus.bus.schemas.values import (
     Name,
     Sha256,
     SiteName,
-    optional,
 )
 from fedbus.data.wording import number_of
 
-Select = Literal["mismatched", "all"]
-"""Labelled examples to train on: those whose prediction differs from their label, or all."""
-LabelSource = Literal["truth", "model", "recorded", "openai", "own"]
-OWN_LABELLER: LabelSource = "own"
 NormAction = Literal["refuse", "clip"]
 Conflict = tuple[str, str]
 """Why settings cannot work together, and what to do."""
-DEFAULT_BATCH_SIZE = 10
 MAX_ROUNDS = 10_000
 """Most rounds of a run that has a last round."""
 SCAFFOLD = "scaffold"
 """Name of the strategy that gives clients a control variate."""
 MAX_PARAMS = 64
 """Most values that a run passes to own code."""
-LEARNING_RATE = 0.05
-"""A default that suits image classification."""
-LEARNING_RATE_DECAY = 0.85
-"""Default factor by which the learning rate shrinks after each round."""
-DEFAULT_LABEL_MODEL = "gpt-6-luna"
-"""Model that labels images by default. Events and exported settings name their model, so a new default changes no old
-run."""
-CONVNEXT = "timm/convnext_tiny.fb_in22k_ft_in1k"
-"""The image classifier that labels the photos of the main job."""
-SIGLIP = "google/siglip2-base-patch16-224"
-"""The model of images and texts that labels photos with the user's own classes."""
-MAX_LABEL_MODEL = 1_000
-"""Maximum characters of the name of a model that labels. It can be the path of a folder."""
 UNCLIPPED = "Every client can ruin the model of a run, unless the run has --clip-to-median 1.5 or a robust strategy."
 """The warning that commands print when they open the gateway to other people's clients."""
 CriterionText = Annotated[str, AfterValidator(lambda text: str(Criterion.parse(text)))]
@@ -72,344 +59,6 @@ _NEEDS_FILES = "a run at sites starts from a schema or from code, which are file
 def noun_for_examples(kind: str) -> str:
     """Return the noun for the examples of a task type, in texts for users."""
     return "images" if kind == DEFAULT_TASK_TYPE else "examples"
-
-
-class LabellingSpec(Frozen):
-    """Source of the labels, and settings of the model that labels.
-
-    The provider ``model`` can be written together with its model, as ``model:NAME``.
-    """
-
-    # ``_is_classifier`` has to see the default of ``model`` too.
-    model_config = ConfigDict(validate_default=True)
-
-    provider: LabelSource = setting(
-        "truth",
-        "Source of the labels: truth (the dataset's labels), model or model:NAME (an image classifier, or a model of "
-        "images and texts, on the labeller's machine), recorded (a file), openai (a vision model behind an API) or "
-        "own (your own agent).",
-        option="--labeller",
-        is_main=True,
-        always_stored=True,
-    )
-    model: str = setting(
-        DEFAULT_LABEL_MODEL,
-        "With the labeller openai: the name of a vision model. With the labeller model: a name on the Hugging Face "
-        f"hub, such as {CONVNEXT} for ImageNet's classes or {SIGLIP} for your own, or a folder written by "
-        "save_pretrained.",
-        max_length=MAX_LABEL_MODEL,
-        option="--label-model",
-        label="Model that labels",
-        labellers=("model", "openai"),
-        always_stored=True,
-    )
-    error_rate: float = setting(
-        0.05,
-        "With the labeller truth: fraction of labels replaced by wrong ones.",
-        ge=0,
-        le=1,
-        default_text="0.05 for the bundled sample, 0 for other data",
-        option="--label-noise",
-        label="Wrong labels",
-        labellers=("truth",),
-        always_stored=True,
-    )
-    images_per_request: int = setting(
-        5,
-        "With the labeller openai: images in one request. Other servers than OpenAI's get one, unless "
-        "FEDBUS_LABELLER_SEES_ALL_IMAGES is set.",
-        ge=1,
-        le=50,
-        labellers=("openai",),
-        always_stored=True,
-    )
-    concurrency: int = setting(
-        4,
-        "With the labeller openai: requests at the same time.",
-        ge=1,
-        le=64,
-        option="--label-concurrency",
-        labellers=("openai",),
-        always_stored=True,
-    )
-    detail: Literal["low", "high"] = setting(
-        "low",
-        "With the labeller openai: resolution of the images, low or high.",
-        option="--label-detail",
-        labellers=("openai",),
-        always_stored=True,
-    )
-
-    @model_validator(mode="before")
-    @classmethod
-    def _split_provider(cls, value: Any) -> Any:
-        """Convert the provider ``model:NAME`` to the provider ``model`` and its model."""
-        provider = value.get("provider") if isinstance(value, dict) else None
-        if isinstance(provider, str) and provider.startswith("model:"):
-            return {**value, "provider": "model", "model": provider.removeprefix("model:")}
-        return value
-
-    @field_validator("model")
-    @classmethod
-    def _is_classifier(cls, model: str, info: ValidationInfo) -> str:
-        """Reject the default of the provider ``openai`` for the provider ``model``, which has none."""
-        if info.data.get("provider") == "model" and model in ("", DEFAULT_LABEL_MODEL):
-            raise ValueError(
-                f"the labeller 'model' needs the name of an image classifier, such as {CONVNEXT}, or {SIGLIP} for your "
-                "own classes"
-            )
-        return model
-
-
-class AugmentationSpec(Frozen):
-    """Ranges of the random changes that create the augmented copies of an image.
-
-    All values are integers, so that every engine computes the same pixels. ``sin``, ``cos`` and ``inverse_scale`` are
-    fixed-point numbers with 16 fractional bits.
-    """
-
-    flip: bool = Field(
-        default=True, description="mirror half of the copies horizontally; runs turn it off for grey or oblong images"
-    )
-    shift: int = Field(default=2, ge=0, le=1024, description="largest shift in either direction, pixels")
-    cos: tuple[int, ...] = Field(min_length=1, max_length=361, description="cosines of the rotations to choose from")
-    sin: tuple[int, ...] = Field(min_length=1, max_length=361, description="sines of the same rotations")
-    inverse_scale: tuple[int, ...] = Field(
-        min_length=1, max_length=361, description="inverses of the zoom factors to choose from"
-    )
-    brightness: int = Field(default=20, ge=0, le=255, description="largest change of a pixel's value")
-    contrast: int = Field(default=38, ge=0, le=255, description="largest change of the gain, in 1/256")
-    per_image: bool = optional(
-        False, "an image has the same copies in all rounds and runs, so that frozen layers run only once for each"
-    )
-
-
-class Steps(NamedTuple):
-    """How a client turns a user's examples into training steps.
-
-    With a ``batch_size``, a step is a batch of so many examples, in an order drawn from the task's seed. Without one, a
-    step is a single image with ``augmentations`` augmented copies.
-    """
-
-    select: Select
-    batch_size: int | None
-    augmentations: int
-
-
-class LocalMethods(Frozen):
-    """Changes to the steps of a client's SGD, which ``agents/core/learning/local_method.py`` computes.
-
-    They need artifacts whose optimizer is SGD, because they are applied to the parameters between two steps.
-    """
-
-    momentum: float = setting(0.0, "Momentum of the clients' SGD.", ge=0, lt=1, group="Methods")
-    weight_decay: float = setting(0.0, "Weight decay (L2 penalty) of the clients' SGD.", ge=0, le=1, group="Methods")
-    proximal: float = setting(
-        0.0,
-        "Strength of the term that keeps clients near the round's model in FedProx (arXiv 1812.06127).",
-        ge=0,
-        le=1_000,
-        group="Methods",
-    )
-    personal: tuple[str, ...] = setting(
-        (),
-        "Trained parameters whose names begin with one of these stay with their user and are not averaged, as in "
-        "FedPer (arXiv 1912.00818).",
-        max_length=64,
-        metavar="NAME",
-        group="Methods",
-    )
-    ditto: float = setting(
-        0.0,
-        "Each user also trains a personal model, which a term of this strength keeps near the round's model, as in "
-        "Ditto (arXiv 2012.04221). 0: no personal model.",
-        ge=0,
-        le=1_000,
-        group="Methods",
-    )
-
-    @property
-    def has_personal_models(self) -> bool:
-        """Whether each user has a personal model, or personal layers."""
-        return bool(self.personal) or self.ditto > 0
-
-
-class StragglerSpec(Frozen):
-    """Slow clients that finish only a part of their epochs, as in the experiments of FedProx.
-
-    Source: Li et al., Federated Optimization in Heterogeneous Networks (2020, arXiv 1812.06127), section 5.2.
-    """
-
-    fraction: float = setting(
-        ...,
-        "Fraction of each round's users who are slow, and train only some of the epochs.",
-        gt=0,
-        le=1,
-        option="--stragglers",
-    )
-    drop: bool = setting(
-        False,
-        "With stragglers: slow users get no task, as if the server dropped their updates.",
-        option="--drop-stragglers",
-        always_stored=True,
-    )
-
-
-class TrainingSpec(LocalMethods):
-    """Settings of the training on a client."""
-
-    epochs: int = setting(
-        1,
-        "Passes of a client over the selected examples in each task.",
-        ge=1,
-        le=100,
-        default_text="3 if only a new head is trained, else 1",
-        always_stored=True,
-    )
-    augmentations: int = setting(
-        6,
-        "Augmented copies of each misclassified image that is trained on.",
-        ge=0,
-        le=63,
-        default_text="6, or 0 with batches",
-        label="Augmented copies",
-        always_stored=True,
-    )
-    select: Select | None = setting(
-        None,
-        "Examples to train on: misclassified (prediction differs from label) or all.",
-        default_text="misclassified for image classifiers that already know their classes, else all",
-        name="train_on",
-        old_option="--select",
-        spellings={"misclassified": "mismatched"},
-    )
-    batch_size: int | None = setting(
-        None,
-        "Examples in a training step. Training on misclassified images has no batch size: each step takes one "
-        "image and its augmented copies.",
-        ge=1,
-        le=MAX_EXAMPLES_PER_USER,
-        default_text=str(DEFAULT_BATCH_SIZE),
-    )
-    learning_rate: float = setting(
-        LEARNING_RATE,
-        "Learning rate of the clients in round 1.",
-        gt=0,
-        le=100,
-        default_text="that of the artifacts",
-        always_stored=True,
-    )
-    learning_rate_decay: float = setting(
-        LEARNING_RATE_DECAY, "Multiply the learning rate by this after every round.", gt=0, le=1, always_stored=True
-    )
-    augmentation: AugmentationSpec = setting(
-        ...,
-        "Ranges of the random changes to augmented copies.",
-        why_no_option="fedbus chooses the ranges for the model's images",
-    )
-    encoding: str = setting(
-        "float32",
-        "Encoding of uploaded updates: float32, float16, int8, topk:FRACTION or topk:FRACTION/ROW_LENGTH.",
-        max_length=32,
-        always_stored=True,
-    )
-    # Slow clients then contribute less work instead of none, as in FedProx. Each client takes at least one step.
-    time_limit_s: float | None = setting(
-        None,
-        "Seconds after which a client ends its training with the current step, and uploads what it has trained. "
-        "A site's own code fails instead.",
-        gt=0,
-        le=86_400,
-        option="--time-limit",
-    )
-    stragglers: StragglerSpec | None = setting(
-        None, "Slow clients that train only some of the epochs.", group="Experiments"
-    )
-    corrections: Corrections = setting(
-        "exact",
-        "How a ViT trains on misclassified images: exact, fast or fastest. With fast, an image weighs as much as all "
-        "its copies. Clients may then skip half the patches of a copy, and repeat the other images in a single step. "
-        "With fastest, they may skip three quarters, and images without a label.",
-    )
-
-
-class QuorumSpec(Frozen):
-    """Conditions under which a round closes."""
-
-    fraction: float = setting(
-        1.0,
-        "Fraction of a round's users whose updates close it. Below 1, the result depends on timing. A round "
-        "also waits for every connected site.",
-        gt=0,
-        le=1,
-        option="--quorum",
-        first_screen=6,
-        is_main=True,
-        always_stored=True,
-    )
-    grace_s: float = setting(
-        0.0,
-        "Seconds to wait for further updates after the quorum.",
-        ge=0,
-        le=3_600,
-        option="--grace",
-        always_stored=True,
-    )
-    deadline_s: float = setting(
-        300.0,
-        "Seconds after which a round without its quorum is extended, or fails. At sites: after which a round with "
-        "its quorum leaves an absent site out. With visitors: after which a silent one loses its place at the latest.",
-        gt=0,
-        le=86_400,
-        option="--deadline",
-        first_screen=7,
-        always_stored=True,
-    )
-    extensions: int = setting(
-        2,
-        "How many times in a row the deadline is extended although no client made progress.",
-        ge=0,
-        le=100,
-        always_stored=True,
-    )
-
-
-class AsynchronousSpec(Frozen):
-    """When an asynchronous run makes a new model, and how much old updates count.
-
-    Source: Nguyen et al., Federated Learning with Buffered Asynchronous Aggregation (2022, arXiv 2106.06639), known as
-    FedBuff. A run with only ``period_s`` is also called semi-synchronous.
-
-    The staleness of an update is the number of models that were published since the one that it was trained from.
-    """
-
-    buffer: int | None = setting(
-        None,
-        "Train asynchronously: make a new model from this many updates, without waiting for slow clients.",
-        ge=1,
-        le=100_000,
-        always_stored=True,
-    )
-    period_s: float | None = setting(
-        None,
-        "Train asynchronously: make a new model after this many seconds from the updates so far, or from the next "
-        "one if there are none. With visitors: close a round then with its quorum, by default 2.",
-        gt=0,
-        le=86_400,
-        option="--period",
-        always_stored=True,
-    )
-    staleness_exponent: float = setting(
-        0.5,
-        "With a buffer or period: multiply an update that is T models old by (1 + T)^-exponent.",
-        ge=0,
-        le=10,
-        always_stored=True,
-    )
-    # An update that is 10 models old still counts for 30 % with the default exponent.
-    max_staleness: int = setting(
-        10, "With a buffer or period: reject updates that are more models old.", ge=0, le=10_000, always_stored=True
-    )
 
 
 class RunConfig(Frozen):
