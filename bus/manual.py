@@ -36,6 +36,8 @@ _RENAMED = {
     "docs/python.md": "docs/use/python.md",
 }
 """Pages of released versions that their file name alone does not find."""
+_IN_EXAMPLES = re.compile(r"/(lab|lab_teachers|lesson|rare_class|slow_devices|smollm|spam_filter|text)\.md$")
+"""Pages that a wheel lacks, because they lie beside their code. The index says where."""
 
 
 def is_checkout() -> bool:
@@ -66,6 +68,8 @@ def moved_page(earlier: str, pages: Iterable[str]) -> str | None:
     """Return the present path of a page that an earlier invitation or message names."""
     if earlier in _RENAMED:
         return _RENAMED[earlier]
+    if _IN_EXAMPLES.search(earlier):
+        return "docs/README.md"
     ending = _EARLIER_FOLDER.sub("/", earlier)
     return next((page for page in pages if page.endswith(ending)), None)
 

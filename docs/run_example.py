@@ -17,14 +17,15 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 DOCS = Path(__file__).parent
+FOLDER = DOCS.parent / "examples"
 EXAMPLES = {
     "logistic_regression": (DOCS / "start/tutorial.md", "## The same for vectors"),
     "photos": (DOCS / "browsers/vit.md", "## Your own classes"),
-    "rare_class": (DOCS / "research/rare_class.md", ""),
-    "slow_devices": (DOCS / "research/slow_devices.md", ""),
-    "smollm": (DOCS / "use/smollm.md", ""),
-    "spam_filter": (DOCS / "use/spam_filter.md", ""),
-    "text": (DOCS / "use/text.md", ""),
+    "rare_class": (FOLDER / "rare_class.md", ""),
+    "slow_devices": (FOLDER / "slow_devices.md", ""),
+    "smollm": (FOLDER / "smollm.md", ""),
+    "spam_filter": (FOLDER / "spam_filter.md", ""),
+    "text": (FOLDER / "text.md", ""),
     "vit": (DOCS / "browsers/vit.md", ""),
 }
 """The page of each example, and the heading from which it is run."""
@@ -109,8 +110,8 @@ class Reader:
         Raises:
             FailedError: a command or program failed.
         """
-        for program in DOCS.glob("examples/*.py"):
-            if f"/examples/{program.name})" in page:
+        for program in FOLDER.glob("*.py"):
+            if f"{program.name})" in page:
                 (self.folder / program.name).write_bytes(program.read_bytes())
         for block in blocks(page):
             if block.not_run:

@@ -34,7 +34,7 @@ from tests.browser.system import DEADLINE_S, System, whole_system
 from tests.support.builders import config
 from tests.support.small_data import sources
 
-EXAMPLES = Path(__file__).parents[2] / "docs" / "examples" / "any_page"
+EXAMPLES = Path(__file__).parents[2] / "examples" / "any_page"
 PERCEPTRON = DEFAULT_ARTIFACTS.with_name("perceptron")
 """The smallest of the shipped models."""
 HELPERS = ("own", "north")

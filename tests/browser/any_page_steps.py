@@ -1,4 +1,4 @@
-"""What a visitor does on the pages of docs/examples/any_page, and what they must see."""
+"""What a visitor does on the pages of examples/any_page, and what they must see."""
 
 from __future__ import annotations
 

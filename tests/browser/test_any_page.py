@@ -1,4 +1,4 @@
-"""The pages of docs/examples/any_page work on another site than the gateway's, whatever headers that site sends."""
+"""The pages of examples/any_page work on another site than the gateway's, whatever headers that site sends."""
 
 from __future__ import annotations
 

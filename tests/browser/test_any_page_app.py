@@ -1,4 +1,4 @@
-"""The app of docs/examples/any_page works with Vite and React, and with the package from a gateway's tarball."""
+"""The app of examples/any_page works with Vite and React, and with the package from a gateway's tarball."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Run every command and program in README and docs as printed, in order, on a machine without extras.
+"""Run every command and program in README, docs and examples as printed, in order, on a machine without extras.
 
 Tests set the environment but never add options to a command: the system chooses ports, and Debian's Fashion-MNIST is
 hidden.
@@ -23,8 +23,8 @@ from tokenizers.pre_tokenizers import Whitespace
 from tests.commands.conftest import ROOT, write_own_modules
 from tests.unit.data.pictures import picture, save
 
-PAGES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")])
-ELSEWHERE = {"docs/use/python.md", "docs/use/smollm.md", "docs/use/agents.md", "docs/use/recipes.md"}
+PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("examples/**/*.md")])
+ELSEWHERE = {"docs/use/python.md", "examples/smollm.md", "docs/use/agents.md", "docs/use/recipes.md"}
 """Pages that need more than one folder, or whose results are checked. Other modules of this folder run them."""
 STARTS = re.compile(r"^fedbus (up|broker)\b", re.MULTILINE)
 """Matches a block that starts a fedbus, as some pages do."""
@@ -33,10 +33,11 @@ NEEDED = ("fedbus up --clients native:2", "fedbus up")
 FINISHED = "a finished run, here `shop`"
 """Marks a page that needs a run from earlier."""
 FULL_SIZE = {
-    *(f"docs/use/{name}.md" for name in ("data", "models", "own_code", "results", "runs", "spam_filter", "text")),
+    *(f"docs/use/{name}.md" for name in ("data", "models", "own_code", "results", "runs")),
     *(f"docs/research/{name}.md" for name in ("compare", "protected_runs", "replay", "simulate", "strategies")),
-    *(f"docs/research/{name}.md" for name in ("attacks", "cluster", "rare_class", "slow_devices")),
-    *(f"docs/teaching/{name}.md" for name in ("lab", "lesson")),
+    *(f"docs/research/{name}.md" for name in ("attacks", "cluster")),
+    *(f"examples/{name}.md" for name in ("rare_class", "slow_devices", "spam_filter", "text")),
+    *(f"examples/teaching/{name}.md" for name in ("lab", "lesson")),
     "docs/browsers/vit.md",
     "docs/reference/edge_site.md",
     "docs/start/tutorial.md",

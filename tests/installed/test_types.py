@@ -44,7 +44,7 @@ def project(folder: Path) -> Path:
 
 
 def add_programs_of_manual(project: Path) -> None:
-    for page in [ROOT / "README.md", *ROOT.glob("docs/**/*.md")]:
+    for page in [ROOT / "README.md", *ROOT.glob("docs/**/*.md"), *ROOT.glob("examples/**/*.md")]:
         blocks = re.findall(r"```python\n(.*?)```", page.read_text(), re.DOTALL)
         for number, block in enumerate(blocks):
             if IMPORTS_FEDBUS.search(block) and not IMPORTS_UNKNOWN.search(block):

@@ -9,7 +9,7 @@ import pytest
 
 ROOT = Path(__file__).parents[3]
 README = (ROOT / "browser_client" / "package" / "README.md").read_text()
-EXAMPLES = ROOT / "docs" / "examples" / "any_page"
+EXAMPLES = ROOT / "examples" / "any_page"
 
 
 @pytest.mark.parametrize(
