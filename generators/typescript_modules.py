@@ -23,8 +23,6 @@ from fedbus.agents.core.client_protocol.messages import (
 )
 from fedbus.agents.core.client_protocol.presence import SILENT_HEARTBEATS
 from fedbus.agents.core.client_protocol.run_lines import RunLine
-from fedbus.agents.core.fits.families import family_named
-from fedbus.agents.core.fits.formula import MISSING
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.learning.task import MAX_JOINED
 from fedbus.agents.core.learning.task_types import TRAITS, TaskTraits
@@ -33,7 +31,6 @@ from fedbus.agents.core.privacy.audit import Audit
 from fedbus.agents.core.privacy.masks import LARGEST_REPORTED_LOSS
 from fedbus.agents.core.rounds.answer_round import UPDATES_PER_EXAMPLE
 from fedbus.agents.core.rounds.clearly_worse import STANDARD_ERRORS
-from fedbus.agents.core.rounds.fit_settings import OF_AVERAGING
 from fedbus.agents.core.schemas import protection
 from fedbus.agents.core.schemas.corrections import NOT_PREDICTED, SHORTCUTS
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, DEFAULT_CRITERION
@@ -88,6 +85,9 @@ from fedbus.data.tables.marks import GAPS, NO, NONE, YES
 from fedbus.data.tables.questions import WORDINGS
 from fedbus.data.tables.schema import FamilyName
 from fedbus.data.tokens import BYTES, PADDING
+from fedbus.statistics.fit_settings import OF_AVERAGING
+from fedbus.statistics.fits.families import family_named
+from fedbus.statistics.fits.formula import MISSING
 from fedbus.tools.analysis.report.class_text import UNEVEN_RATIO
 from fedbus.tools.dashboard.data_folder import ID, Entry
 from fedbus.tools.dashboard.data_jobs import JobStatus

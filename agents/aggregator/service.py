@@ -12,7 +12,6 @@ from weakref import WeakSet
 from fedbus.agents.aggregator.distributed_aggregation import DistributedAggregation
 from fedbus.agents.aggregator.progress_listener import ProgressListener
 from fedbus.agents.aggregator.update_fetcher import fetch_in_order
-from fedbus.agents.core.fits.interface import FitFailedError
 from fedbus.agents.core.rounds.aggregation import RoundAggregation, RunAggregation
 from fedbus.agents.core.rounds.state import RoundState
 from fedbus.agents.core.rounds.submissions import PendingUpdate
@@ -40,6 +39,7 @@ from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.payload import GATEWAY, Payload
+from fedbus.statistics.fits.interface import FitFailedError
 
 log = logging.getLogger(__name__)
 

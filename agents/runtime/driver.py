@@ -23,7 +23,6 @@ from uuid import uuid4
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.fits.interface import Solved
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.rounds.aggregation import MakeModel, RoundAggregation, RoundError
 from fedbus.agents.core.rounds.intents import AssignTasks, PlanRound, ReadDataset
@@ -44,6 +43,7 @@ from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.schemas.envelope import Event
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Frozen, Ref
+from fedbus.statistics.fits.interface import Solved
 
 T = TypeVar("T")
 LOST_OBJECT = (ObjectMissingError, ObjectCorruptError)

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from fedbus.agents.core.fits.calibration import pooled_calibration
+from fedbus.agents.core.learning.calibration import pooled_calibration
 from fedbus.agents.core.learning.evaluation import details_of, evaluation_of
 from fedbus.agents.core.learning.ranges import MAX_RANGES
 from fedbus.agents.core.learning.score_sums import PooledSums, with_training

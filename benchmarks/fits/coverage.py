@@ -13,13 +13,13 @@ from typing import NamedTuple
 import numpy as np
 
 from benchmarks.common import write
-from fedbus.agents.core.fits.formula import Formula, Rows, Variable
-from fedbus.agents.core.fits.interface import UNIT, Floats
-from fedbus.agents.core.fits.noisy.fit import NoisyFit
-from fedbus.agents.core.fits.noisy.forecast import widening
-from fedbus.agents.core.fits.registry import fit_named
+from fedbus.agents.core.learning.integer_sums import UNIT, Floats
 from fedbus.agents.core.privacy.row_budget import cost_of, with_noise
 from fedbus.agents.core.schemas.fits import Effect, FitName
+from fedbus.statistics.fits.formula import Formula, Rows, Variable
+from fedbus.statistics.fits.noisy.fit import NoisyFit
+from fedbus.statistics.fits.noisy.forecast import widening
+from fedbus.statistics.fits.registry import fit_named
 
 SITES = 5
 WARDS = {"a": 0.0, "b": 0.4, "c": -0.5, "d": 0.8}

@@ -9,8 +9,8 @@ import subprocess
 
 from benchmarks.common import write
 from benchmarks.peers.environments import environment, python_of
-from fedbus.agents.core.fits.noisy_plan import SHARES
 from fedbus.agents.core.privacy.row_budget import NOISE_DELTA, SUMMARY_SHARE, cost_of, deviation_for, epsilon_affordable
+from fedbus.statistics.fits.noisy_plan import SHARES
 
 
 def costs_of(epsilon: float) -> list[float]:

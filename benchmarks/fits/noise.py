@@ -19,12 +19,7 @@ import numpy as np
 
 from benchmarks import tables
 from benchmarks.common import write
-from fedbus.agents.core.fits.formula import Rows, formula_of
-from fedbus.agents.core.fits.interface import UNIT
-from fedbus.agents.core.fits.model import TableModel, read_model
-from fedbus.agents.core.fits.noisy.fit import NoisyFit
-from fedbus.agents.core.fits.registry import fit_named
-from fedbus.agents.core.fits.row_terms import log_probabilities
+from fedbus.agents.core.learning.integer_sums import UNIT
 from fedbus.agents.core.privacy.masks import RandomBytes
 from fedbus.agents.core.privacy.row_budget import cost_of, with_noise
 from fedbus.data.dataset import DatasetManifest
@@ -32,6 +27,11 @@ from fedbus.data.sites.reading import open_source
 from fedbus.data.sites.schema_files import read_schema
 from fedbus.data.sites.single_cells import cells_of, values_of
 from fedbus.data.sites.split_rule import Split
+from fedbus.statistics.fits.formula import Rows, formula_of
+from fedbus.statistics.fits.model import TableModel, read_model
+from fedbus.statistics.fits.noisy.fit import NoisyFit
+from fedbus.statistics.fits.registry import fit_named
+from fedbus.statistics.fits.row_terms import log_probabilities
 from fedbus.tools.sites.budget import RowBudget
 from fedbus.tools.sites.common_schema import merged_schema
 from fedbus.tools.sites.learner import SiteSetup

@@ -24,13 +24,13 @@ import numpy as np
 from benchmarks.common import write
 from benchmarks.fits.studies import sites_in
 from benchmarks.tables import LABELS, Array, Rows, boosting, read_site, score, write_schema
-from fedbus.agents.core.fits.formula import Rows as FitRows
-from fedbus.agents.core.fits.formula import Variable, formula_of
-from fedbus.agents.core.fits.local import fitted_alone
-from fedbus.agents.core.fits.model import TableModel
-from fedbus.agents.core.fits.row_terms import log_probabilities
 from fedbus.agents.core.schemas.site_limits import MIN_COUNT
 from fedbus.data.sites.schema_files import read_schema
+from fedbus.statistics.fits.formula import Rows as FitRows
+from fedbus.statistics.fits.formula import Variable, formula_of
+from fedbus.statistics.fits.local import fitted_alone
+from fedbus.statistics.fits.model import TableModel
+from fedbus.statistics.fits.row_terms import log_probabilities
 
 PAIRS = 5
 QUARTILES = (0.25, 0.5, 0.75)

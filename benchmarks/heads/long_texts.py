@@ -21,9 +21,9 @@ import torch
 from scipy.special import softmax
 
 from benchmarks.heads.sources import ARTICLES, SOURCES, TEXT_ENCODER, Example
-from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.heads.discriminant import solve_head
 from fedbus.agents.core.learning.class_sums import ClassSums, unit_rows
+from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.artifacts.sources.text_models import load_text_classifier
 from fedbus.data.tokens import PADDING, open_tokenizer
 

@@ -14,8 +14,8 @@ from scipy.special import softmax
 
 import fedbus
 from benchmarks.heads.sources import Example, Source
-from fedbus.agents.core.fits.interface import Floats, Integers
 from fedbus.agents.core.learning.features import UserFeatures
+from fedbus.agents.core.learning.integer_sums import Floats, Integers
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.engines import choose, open_remembering

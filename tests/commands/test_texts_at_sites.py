@@ -13,8 +13,8 @@ import numpy as np
 import pytest
 
 import fedbus
-from fedbus.agents.core.fits.interface import UNIT
 from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape
+from fedbus.agents.core.learning.integer_sums import UNIT
 from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, UpdateSubmitted, UserEvaluated, UserJoined
 from fedbus.agents.runtime.connection import read_connection
 from fedbus.artifacts.manifest import FROM_NAMES_KEY, MANIFEST_NAME

@@ -14,6 +14,7 @@ from packaging.utils import canonicalize_name
 
 from fedbus.bus.process.site_packages import package_of
 from tests.installed.conftest import ROOT
+from tests.support.packages import PACKAGES
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 EXTRAS = [line for lines in PROJECT["optional-dependencies"].values() for line in lines]
@@ -52,9 +53,7 @@ def test_pip_brings_only_the_maintained_onnxruntime() -> None:
 
 def test_each_imported_package_is_declared() -> None:
     imported = set()
-    for path in (
-        path for name in ("agents", "artifacts", "bus", "data", "fedbus/tools") for path in (ROOT / name).rglob("*.py")
-    ):
+    for path in (path for name in PACKAGES for path in (ROOT / name).rglob("*.py")):
         for node in ast.walk(ast.parse(path.read_text())):
             if isinstance(node, ast.Import):
                 imported.update(alias.name.partition(".")[0] for alias in node.names)

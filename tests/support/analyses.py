@@ -2,10 +2,11 @@
 
 import numpy as np
 
-from fedbus.agents.core.fits.interface import UNIT, as_integers
-from fedbus.agents.core.studies.expressions import ColumnValue, Frame
-from fedbus.agents.core.studies.limits import MAX_STUDY_ROUNDS
-from fedbus.agents.core.studies.plan import PlanVariable, StudyPlan
+from fedbus.agents.core.learning.integer_sums import UNIT
+from fedbus.statistics.fits.interface import as_integers
+from fedbus.statistics.studies.expressions import ColumnValue, Frame
+from fedbus.statistics.studies.limits import MAX_STUDY_ROUNDS
+from fedbus.statistics.studies.plan import PlanVariable, StudyPlan
 
 
 def variable(name, *levels):

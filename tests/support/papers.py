@@ -1,9 +1,9 @@
 """Make up the result of a study with all that is hard to draw."""
 
-from fedbus.agents.core.studies import plan
-from fedbus.agents.core.studies.results import RefusedResult, StudyResult, comparisons, descriptions
-from fedbus.agents.core.studies.results.inference import significance, wald_estimate
-from fedbus.agents.core.studies.results.models import Coefficient, ModelResult
+from fedbus.statistics.studies import plan
+from fedbus.statistics.studies.results import RefusedResult, StudyResult, comparisons, descriptions
+from fedbus.statistics.studies.results.inference import significance, wald_estimate
+from fedbus.statistics.studies.results.models import Coefficient, ModelResult
 from tests.support.analyses import variable
 
 HOSTILE = '=<b>&"</main>\x1b[/red] ' + "W" * 60

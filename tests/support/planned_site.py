@@ -6,16 +6,16 @@ import tempfile
 from dataclasses import replace
 from pathlib import Path
 
-from fedbus.agents.core.fits.interface import UNIT
+from fedbus.agents.core.learning.integer_sums import UNIT
 from fedbus.agents.core.privacy.client_rules import ClientPolicy
 from fedbus.agents.core.rounds.task_specs import round_spec
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.core.studies.fit import StudyFit
-from fedbus.agents.core.studies.model import first_model
 from fedbus.artifacts.fit_manifest import StudyManifest
 from fedbus.artifacts.manifest import TRAINABLE
 from fedbus.data.sites.summary import Summary
+from fedbus.statistics.studies.fit import StudyFit
+from fedbus.statistics.studies.model import first_model
 from fedbus.tools.plans.reading import read_plan
 from fedbus.tools.run_control.fit_start import model_file
 from fedbus.tools.run_control.run_file import resolve_choices

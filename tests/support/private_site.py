@@ -9,12 +9,7 @@ from pathlib import Path
 import numpy as np
 import pandas as pd
 
-from fedbus.agents.core.fits.formula import formula_of
-from fedbus.agents.core.fits.interface import UNIT
-from fedbus.agents.core.fits.model import TableModel
-from fedbus.agents.core.fits.noisy.fit import state_of
-from fedbus.agents.core.fits.noisy_plan import ROUNDS
-from fedbus.agents.core.fits.noisy_state import Features, NoisyPredictor, NoisyState
+from fedbus.agents.core.learning.integer_sums import UNIT
 from fedbus.agents.core.privacy.masks import key_stream
 from fedbus.agents.core.rounds.task_specs import round_spec
 from fedbus.agents.core.schemas.events import RunStarted, TaskAssigned
@@ -22,6 +17,11 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.bus.interface import JSON_TYPE, reference_to
 from fedbus.data.sites.schema_files import read_schema
 from fedbus.data.tables.schema import ClassLabel, NumberColumn, SchemaFile
+from fedbus.statistics.fits.formula import formula_of
+from fedbus.statistics.fits.model import TableModel
+from fedbus.statistics.fits.noisy.fit import state_of
+from fedbus.statistics.fits.noisy_plan import ROUNDS
+from fedbus.statistics.fits.noisy_state import Features, NoisyPredictor, NoisyState
 from fedbus.tools.run_control.fit_start import write_fit
 from fedbus.tools.run_control.run_file import resolve_choices
 from fedbus.tools.sites.budget import RowBudget

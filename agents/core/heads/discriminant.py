@@ -13,9 +13,9 @@ from typing import NamedTuple
 
 import numpy as np
 
-from fedbus.agents.core.fits.algebra import applied, dot, inverse_factor, product, row_sums
-from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.learning.algebra import applied, dot, inverse_factor, product, row_sums
 from fedbus.agents.core.learning.class_sums import ClassSums, lengths_of
+from fedbus.agents.core.learning.integer_sums import Floats
 
 SHRINKAGE = 0.3
 """Added to the diagonal of the scatter. It suits features of length 1, and does not grow with the examples."""

@@ -13,11 +13,11 @@ from dataclasses import dataclass, replace
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.fits.interface import Floats, Integers
 from fedbus.agents.core.heads.discriminant import FOR_PROBABILITIES, solve_head
 from fedbus.agents.core.heads.gate import doubted
 from fedbus.agents.core.heads.parts import Parts, means_of, part_type, parts_of, sender_of, total_of
 from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape, lengths_of, unit_rows
+from fedbus.agents.core.learning.integer_sums import Floats, Integers
 from fedbus.agents.core.schemas.class_sums import HeadCounts, Removal
 from fedbus.bus.errors import ObjectCorruptError
 

@@ -12,8 +12,8 @@ import math
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.learning.class_sums import ClassSums
+from fedbus.agents.core.learning.integer_sums import Floats
 
 Parts = NDArray[np.void]
 """An array with the fields of ``part_type``."""

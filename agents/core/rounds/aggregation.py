@@ -12,7 +12,6 @@ from datetime import datetime
 from functools import cached_property
 from itertools import islice
 
-from fedbus.agents.core.fits.interface import Solved
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.rounds.attacks.forging import under_attack
 from fedbus.agents.core.rounds.defences import rejects_outliers
@@ -50,6 +49,7 @@ from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingErro
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import MAX_SHORT_TEXT, Ref
+from fedbus.statistics.fits.interface import Solved
 
 RoundError = StrategyBrokenError | ObjectMissingError | ObjectCorruptError | UnusableSumError
 """The errors after which a round can have no model."""

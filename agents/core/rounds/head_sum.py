@@ -11,13 +11,13 @@ from functools import cached_property
 
 import numpy as np
 
-from fedbus.agents.core.fits.algebra import SingularError
-from fedbus.agents.core.fits.interface import UNIT
 from fedbus.agents.core.heads.gate import with_limited_weight
 from fedbus.agents.core.heads.memory import HeadMemory
 from fedbus.agents.core.heads.parts import Parts, parts_of
+from fedbus.agents.core.learning.algebra import SingularError
 from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape, ImpossibleSumsError
 from fedbus.agents.core.learning.encodings import Buffer
+from fedbus.agents.core.learning.integer_sums import UNIT
 from fedbus.agents.core.learning.label_weights import weighs_labels
 from fedbus.agents.core.rounds.integer_sum import IntegerSum, MaskedIntegerSum
 from fedbus.agents.core.rounds.server_update import AggregatedModel

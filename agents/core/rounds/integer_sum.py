@@ -9,8 +9,8 @@ from functools import cached_property
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.fits.interface import Integers, Solved
 from fedbus.agents.core.learning.encodings import REPORT_LENGTH, Buffer, UpdateSizeError, encoded_size
+from fedbus.agents.core.learning.integer_sums import Integers
 from fedbus.agents.core.privacy.accounting import terms_of
 from fedbus.agents.core.rounds.round_sum import RoundSum
 from fedbus.agents.core.rounds.server_update import AggregatedModel
@@ -18,6 +18,7 @@ from fedbus.agents.core.rounds.submissions import PendingUpdate
 from fedbus.agents.core.rounds.unmasking import MaskedRoundSum, UnusableSumError, without_masks
 from fedbus.agents.core.rounds.update_scaling import NormLimit
 from fedbus.agents.core.schemas.protection import MAX_CLIP_NORM, RoundPrivacy
+from fedbus.statistics.fits.interface import Solved
 
 
 class IntegerSum(RoundSum, ABC):

@@ -16,7 +16,6 @@ from fedbus.agents.core.learning.scores import MIN_EXAMPLES, halves_of
 from fedbus.agents.core.learning.task_types import check_task_type, traits_of
 from fedbus.agents.core.rounds.attacks.hostile_users import check_attack
 from fedbus.agents.core.rounds.class_sum_settings import class_sum_conflicts
-from fedbus.agents.core.rounds.fit_settings import fit_conflicts
 from fedbus.agents.core.rounds.protected_settings import check_protection
 from fedbus.agents.core.rounds.site_settings import site_conflicts
 from fedbus.agents.core.rounds.visitor_settings import visitor_conflicts
@@ -27,6 +26,7 @@ from fedbus.agents.core.strategies.strategy import attributed_to_strategy, needs
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE, OWN_CODE, SURVIVAL
 from fedbus.bus.errors import FedbusError
 from fedbus.data.wording import number_of
+from fedbus.statistics.fit_settings import fit_conflicts
 
 
 class SettingsConflictError(FedbusError):

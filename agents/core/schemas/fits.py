@@ -1,6 +1,6 @@
 """The values that the events and the result of a fit contain.
 
-``fedbus.agents.core.fits`` explains the method and its terms. The type ``Loss`` is used here for any finite number.
+``fedbus.statistics.fits`` explains the method and its terms. The type ``Loss`` is used here for any finite number.
 """
 
 from __future__ import annotations

@@ -38,7 +38,6 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.core.schemas.real_users import EXCUSED
 from fedbus.agents.core.schemas.results import Halves, Score
-from fedbus.agents.core.studies.results import StudyResult
 from fedbus.agents.core.views.best import ScoredRound, best_round, comparable_rounds, name_of, rounds_in
 from fedbus.agents.core.views.classes import ClassResults
 from fedbus.agents.core.views.cost import RunCost
@@ -50,6 +49,7 @@ from fedbus.agents.core.views.visitors import VisitorsView
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref
+from fedbus.statistics.studies.results import StudyResult
 
 LATEST_UPDATES = 6
 """Number of latest updates that a view keeps for display."""

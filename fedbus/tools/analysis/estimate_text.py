@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from typing import NamedTuple
 
-from fedbus.agents.core.studies.results.inference import Estimate, Significance
+from fedbus.statistics.studies.results.inference import Estimate, Significance
 from fedbus.tools.analysis.text_tables import NONE
 
 _SMALLEST_P = 0.001

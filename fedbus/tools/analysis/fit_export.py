@@ -9,8 +9,6 @@ from textwrap import indent
 
 import onnx
 
-from fedbus.agents.core.fits.families import family_named
-from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.artifacts.exported.inference import MODEL_SPEC_KEY, TASK_TYPE_KEY
 from fedbus.artifacts.exported.table_program import has_plain_cells, table_usage
@@ -20,6 +18,8 @@ from fedbus.bus.process.files import write_atomically
 from fedbus.data.tables.encode import fillings_of
 from fedbus.data.tables.schema import TableSchema
 from fedbus.data.wording import markdown_text
+from fedbus.statistics.fits.families import family_named
+from fedbus.statistics.fits.model import TableModel
 from fedbus.tools.analysis.fit_graph import graph_of
 from fedbus.tools.analysis.fit_tables import COEFFICIENTS, result_in_words
 

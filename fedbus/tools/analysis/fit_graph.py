@@ -16,13 +16,13 @@ import numpy as np
 from numpy.typing import NDArray
 from onnx import ModelProto, NodeProto, TensorProto, helper, numpy_helper
 
-from fedbus.agents.core.fits.basis import Curve, Levels, Slope
-from fedbus.agents.core.fits.families import family_of
-from fedbus.agents.core.fits.interface import Floats
-from fedbus.agents.core.fits.model import TableModel
-from fedbus.agents.core.fits.registry import fit_named
+from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.artifacts.graph_names import INPUTS
 from fedbus.artifacts.graphs import IR_VERSION
+from fedbus.statistics.fits.basis import Curve, Levels, Slope
+from fedbus.statistics.fits.families import family_of
+from fedbus.statistics.fits.model import TableModel
+from fedbus.statistics.fits.registry import fit_named
 
 _OPSET = 17
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from pathlib import Path
 
-from fedbus.agents.core.fits.model import read_model
 from fedbus.artifacts.code_manifest import CodeManifest
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.exported.code_model import ENCODED, USAGE, write_tensors
@@ -36,6 +35,7 @@ from fedbus.bus.process.outputs import check_output
 from fedbus.data.dataset import SCHEMA_NAME
 from fedbus.data.tables.schema import schema_file
 from fedbus.data.wording import markdown_text
+from fedbus.statistics.fits.model import read_model
 from fedbus.tools.analysis.fit_tables import write_coefficients
 from fedbus.tools.analysis.model_description import EXPORT_MARK, describe_precision, describe_predicting, introduction
 from fedbus.tools.analysis.run_model import ExportFormat, RunModel

@@ -13,13 +13,13 @@ from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset, on_server
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.engines import choose, open_engine
-from fedbus.agents.runtime.fit_examples import FitScorer
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.errors import MalformedRecordingError
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.problems import describe_error
+from fedbus.statistics.fit_examples import FitScorer
 from fedbus.tools.analysis.replay import HeldOut, find_object
 from fedbus.tools.analysis.replay.recorded import Objects, first_start
 

@@ -17,7 +17,6 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal, NamedTuple
 
-from fedbus.agents.core.fits.interface import Solved
 from fedbus.agents.core.rounds.aggregation import RoundAggregation, RunAggregation
 from fedbus.agents.core.rounds.attacks.hostile_users import select_hostile
 from fedbus.agents.core.rounds.run_protection import protection_of
@@ -36,6 +35,7 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.wording import some_of
+from fedbus.statistics.fits.interface import Solved
 from fedbus.tools.analysis.replay import HeldOut
 from fedbus.tools.analysis.replay.recorded import Objects, find_model, find_object, recorded_start
 from fedbus.tools.analysis.replay_evaluation import opened_held_out

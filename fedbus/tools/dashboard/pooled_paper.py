@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from fedbus.agents.core.studies.expressions import SiteIndex, nodes_of
-from fedbus.agents.core.studies.plan import Entry, SiteEffectsEntry, StudyPlan
-from fedbus.agents.core.studies.plan_checks import variables_of
-from fedbus.agents.core.studies.results import AnalysisResult, RefusedResult
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.statistics.studies.expressions import SiteIndex, nodes_of
+from fedbus.statistics.studies.plan import Entry, SiteEffectsEntry, StudyPlan
+from fedbus.statistics.studies.plan_checks import variables_of
+from fedbus.statistics.studies.results import AnalysisResult, RefusedResult
 from fedbus.tools.analysis.paper.document import Paper
 
 _REFUSED = RefusedResult(reasons=("It has no result. The study's coordinator knows why.",))

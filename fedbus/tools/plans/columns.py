@@ -11,8 +11,6 @@ from collections.abc import Mapping
 from datetime import date
 from typing import Literal
 
-from fedbus.agents.core.studies.expressions import ColumnValue
-from fedbus.agents.core.studies.plan import DeclaredColumn
 from fedbus.data.sites.codings import other_codings
 from fedbus.data.sites.column_types import guessed_type, with_common_type
 from fedbus.data.sites.merged_spellings import distinct_spellings
@@ -25,6 +23,8 @@ from fedbus.data.sites.sums import BySite, SiteColumn, by_value, difference, num
 from fedbus.data.tables.questions import WORDINGS
 from fedbus.data.tables.spellings import spelling
 from fedbus.data.wording import listed, quoted
+from fedbus.statistics.studies.expressions import ColumnValue
+from fedbus.statistics.studies.plan import DeclaredColumn
 from fedbus.tools.plans.comparison import codings_in_words, may_be_labels, unlisted_in_words, withheld_in_words
 from fedbus.tools.plans.mistakes import MistakeError, nearest
 from fedbus.tools.plans.plan_file import Declaration

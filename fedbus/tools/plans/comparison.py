@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 
 from fedbus.agents.core.schemas.fits import LARGEST_CODE
-from fedbus.agents.core.studies.doubts import ColumnDoubt, DoubtKind, doubts_in_words
-from fedbus.agents.core.studies.plan import DeclaredColumn
 from fedbus.data.sites.codings import other_codings, report_reversed
 from fedbus.data.sites.column_types import with_common_type
 from fedbus.data.sites.merged_columns import report_spellings
@@ -21,6 +19,8 @@ from fedbus.data.sites.sums import BySite, by_value, numbers_among, sites_by_val
 from fedbus.data.sites.units import report_constants, without_other_units
 from fedbus.data.tables.spellings import folded
 from fedbus.data.wording import Note, listed, quoted
+from fedbus.statistics.studies.doubts import ColumnDoubt, DoubtKind, doubts_in_words
+from fedbus.statistics.studies.plan import DeclaredColumn
 from fedbus.tools.plans.values import code_text
 
 _SHOWN_SITES = 20

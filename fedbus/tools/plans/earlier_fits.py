@@ -9,10 +9,10 @@ import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from fedbus.agents.core.studies.expressions import columns_of
-from fedbus.agents.core.studies.models.design import INTERCEPT
 from fedbus.data.encodings import read_limited_text
 from fedbus.data.wording import quoted
+from fedbus.statistics.studies.expressions import columns_of
+from fedbus.statistics.studies.models.design import INTERCEPT
 from fedbus.tools.plans.formulas import ModelFormula
 from fedbus.tools.plans.mistakes import MistakeError, each, nearest
 from fedbus.tools.plans.predictors import GivenCoefficient, level_named

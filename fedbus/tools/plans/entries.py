@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from fedbus.agents.core.studies.comparisons.site_effects import FEWEST_ABLE_MASKED_SITES, FEWEST_ABLE_SITES
-from fedbus.agents.core.studies.plan import (
+from fedbus.statistics.studies.comparisons.site_effects import FEWEST_ABLE_MASKED_SITES, FEWEST_ABLE_SITES
+from fedbus.statistics.studies.plan import (
     BaselineEntry,
     CalibrationEntry,
     CurvesEntry,

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 from itertools import pairwise, product
 
-from fedbus.agents.core.studies.expressions import Bands, Constant, Expression, Groups
-from fedbus.agents.core.studies.limits import MAX_LEVELS
 from fedbus.data.wording import number_of, short
+from fedbus.statistics.studies.expressions import Bands, Constant, Expression, Groups
+from fedbus.statistics.studies.limits import MAX_LEVELS
 from fedbus.tools.plans.literals import codes_in, is_switched_on, number_at, numbers_at
 from fedbus.tools.plans.mistakes import MistakeError, each, located
 from fedbus.tools.plans.syntax import Node

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from fedbus.agents.core.studies.expressions import ColumnValue, Expression, SiteIndex, nodes_of
-from fedbus.agents.core.studies.limits import MAX_MODEL_COEFFICIENTS
-from fedbus.agents.core.studies.models.design import design_width, term_name
-from fedbus.agents.core.studies.plan import PlanTerm, PlanVariable, Regression
 from fedbus.data.wording import quoted, short
+from fedbus.statistics.studies.expressions import ColumnValue, Expression, SiteIndex, nodes_of
+from fedbus.statistics.studies.limits import MAX_MODEL_COEFFICIENTS
+from fedbus.statistics.studies.models.design import design_width, term_name
+from fedbus.statistics.studies.plan import PlanTerm, PlanVariable, Regression
 from fedbus.tools.plans.factors import as_factor
 from fedbus.tools.plans.functions import ROLES
 from fedbus.tools.plans.mistakes import MistakeError, Mistakes, Place, each, located, nearest

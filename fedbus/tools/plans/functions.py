@@ -6,8 +6,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import cast
 
-from fedbus.agents.core.studies.expressions import Constant, FunctionName, Missing
 from fedbus.data.wording import quoted
+from fedbus.statistics.studies.expressions import Constant, FunctionName, Missing
 from fedbus.tools.plans import factors
 from fedbus.tools.plans.literals import number_at
 from fedbus.tools.plans.mistakes import MistakeError, each, nearest

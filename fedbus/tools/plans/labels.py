@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from fedbus.agents.core.studies.limits import MAX_TEXT
+from fedbus.statistics.studies.limits import MAX_TEXT
 from fedbus.tools.plans.literals import codes_in
 from fedbus.tools.plans.mistakes import MistakeError
 from fedbus.tools.plans.syntax import COMPARISONS, Node

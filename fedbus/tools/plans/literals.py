@@ -7,8 +7,8 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from fedbus.agents.core.studies.limits import MAX_LISTED_VALUES
 from fedbus.data.wording import short
+from fedbus.statistics.studies.limits import MAX_LISTED_VALUES
 from fedbus.tools.plans.mistakes import MistakeError
 from fedbus.tools.plans.syntax import Node
 from fedbus.tools.plans.values import Code, code_text

@@ -12,8 +12,8 @@ from typing import NamedTuple, TypeVar
 
 from pydantic import ValidationError
 
-from fedbus.agents.core.studies.plan_checks import PlanError
 from fedbus.data.wording import and_more, listed, number_of, one_line, quoted, short
+from fedbus.statistics.studies.plan_checks import PlanError
 
 Item = TypeVar("Item")
 Result = TypeVar("Result")

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import NamedTuple, get_args
 
-from fedbus.agents.core.studies.plan import ModelFamily, PlanVariable
 from fedbus.data.sites.outcome_words import may_name_opposite_of_event, names_opposite_of_event, reference_first
 from fedbus.data.wording import listed, quoted
+from fedbus.statistics.studies.plan import ModelFamily, PlanVariable
 from fedbus.tools.plans.mistakes import MistakeError, Mistakes, Place, located, nearest
 from fedbus.tools.plans.scope import Scope
 from fedbus.tools.plans.syntax import Node

@@ -9,8 +9,8 @@ from typing import Annotated, Any, Literal, TypeVar
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationError
 
-from fedbus.agents.core.studies.limits import MAX_LEVELS, MAX_LISTED_VALUES, MAX_NAME, MAX_TERMS, MAX_TEXT
 from fedbus.data.wording import quoted
+from fedbus.statistics.studies.limits import MAX_LEVELS, MAX_LISTED_VALUES, MAX_NAME, MAX_TERMS, MAX_TEXT
 from fedbus.tools.plans.mistakes import MistakeError, Mistakes, Place, nearest
 
 _OTHER_WORDS = {

@@ -8,14 +8,14 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from fedbus.agents.core.studies.doubts import ColumnDoubt, names_in_words
-from fedbus.agents.core.studies.limits import MAX_ANALYSES, MAX_CRITERIA
-from fedbus.agents.core.studies.plan import Entry, FlowEntry, PlanVariable, StudyPlan
-from fedbus.agents.core.studies.plan_checks import NAME_PART, PlanError, check_entry, check_plan, columns_used
 from fedbus.data.encodings import decode
 from fedbus.data.sites.summary import Summary
 from fedbus.data.toml_text import parse_toml
 from fedbus.data.wording import Note, listed
+from fedbus.statistics.studies.doubts import ColumnDoubt, names_in_words
+from fedbus.statistics.studies.limits import MAX_ANALYSES, MAX_CRITERIA
+from fedbus.statistics.studies.plan import Entry, FlowEntry, PlanVariable, StudyPlan
+from fedbus.statistics.studies.plan_checks import NAME_PART, PlanError, check_entry, check_plan, columns_used
 from fedbus.tools.plans.comparison import SiteComparison, details_of
 from fedbus.tools.plans.entries import EntryReader
 from fedbus.tools.plans.formulas import check_varies

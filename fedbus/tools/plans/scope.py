@@ -7,14 +7,14 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from graphlib import CycleError, TopologicalSorter
 
-from fedbus.agents.core.studies.expressions import Constant, Expression, SiteIndex
-from fedbus.agents.core.studies.limits import MAX_COLUMNS, MAX_NODES, MAX_TEXT
-from fedbus.agents.core.studies.plan import DeclaredColumn, PlanVariable
-from fedbus.agents.core.studies.plan_checks import PlanError, checked_size
 from fedbus.data.sites.merging import columns_by_name
 from fedbus.data.sites.summary import Summary
 from fedbus.data.tables.spellings import plain
 from fedbus.data.wording import Note, listed, quoted
+from fedbus.statistics.studies.expressions import Constant, Expression, SiteIndex
+from fedbus.statistics.studies.limits import MAX_COLUMNS, MAX_NODES, MAX_TEXT
+from fedbus.statistics.studies.plan import DeclaredColumn, PlanVariable
+from fedbus.statistics.studies.plan_checks import PlanError, checked_size
 from fedbus.tools.plans.columns import PlanColumn
 from fedbus.tools.plans.functions import value_of
 from fedbus.tools.plans.labels import Labeller

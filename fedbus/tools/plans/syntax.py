@@ -13,8 +13,8 @@ from typing import Literal, NamedTuple
 
 import numpy as np
 
-from fedbus.agents.core.studies.limits import MAX_NESTING, MAX_TEXT
 from fedbus.data.wording import quoted
+from fedbus.statistics.studies.limits import MAX_NESTING, MAX_TEXT
 from fedbus.tools.plans.mistakes import MistakeError, Place, nearest
 
 SITE = "site"

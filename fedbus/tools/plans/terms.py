@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from fedbus.agents.core.studies.limits import MAX_INTERACTION, MAX_TERMS
+from fedbus.statistics.studies.limits import MAX_INTERACTION, MAX_TERMS
 from fedbus.tools.plans.mistakes import MistakeError, each, located
 from fedbus.tools.plans.syntax import Node
 

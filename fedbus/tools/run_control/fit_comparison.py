@@ -6,8 +6,6 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from fedbus.agents.core.rounds.protection_notices import Notice
 from fedbus.agents.core.schemas.real_users import SiteState
-from fedbus.agents.core.studies.doubts import ColumnDoubt
-from fedbus.agents.core.studies.plan import DeclaredColumn
 from fedbus.bus.interface import Objects
 from fedbus.data.sites.open_points import on_centuries
 from fedbus.data.tables.schema import (
@@ -19,6 +17,8 @@ from fedbus.data.tables.schema import (
     QuantityLabel,
     TableSchema,
 )
+from fedbus.statistics.studies.doubts import ColumnDoubt
+from fedbus.statistics.studies.plan import DeclaredColumn
 from fedbus.tools.plans.comparison import SiteComparison
 from fedbus.tools.run_control.data_checks import DataMismatchError
 from fedbus.tools.run_control.resolving import PreparedRun

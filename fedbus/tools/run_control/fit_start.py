@@ -8,10 +8,6 @@ from __future__ import annotations
 import hashlib
 from pathlib import Path
 
-from fedbus.agents.core.fits.families import family_of
-from fedbus.agents.core.fits.formula import Formula, formula_of
-from fedbus.agents.core.fits.interface import Solved
-from fedbus.agents.core.fits.registry import fit_named
 from fedbus.agents.core.schemas.fits import FitName
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.artifacts.label_scale import quantity_of
@@ -19,6 +15,10 @@ from fedbus.artifacts.manifest import TRAINABLE, ArtifactFile
 from fedbus.artifacts.model_specs import VectorSpec
 from fedbus.bus.interface import JSON_TYPE
 from fedbus.data.dataset import DatasetManifest
+from fedbus.statistics.fits.families import family_of
+from fedbus.statistics.fits.formula import Formula, formula_of
+from fedbus.statistics.fits.interface import Solved
+from fedbus.statistics.fits.registry import fit_named
 from fedbus.tools.run_control.data_checks import DataMismatchError
 
 

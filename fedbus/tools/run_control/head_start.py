@@ -11,10 +11,10 @@ from pathlib import Path
 
 import numpy as np
 
-from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.heads.memory import HeadMemory
 from fedbus.agents.core.learning.class_sums import HeadShape
 from fedbus.agents.core.learning.features import UserFeatures
+from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.agents.core.learning.interfaces import Tensor
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.rounds.class_sum_settings import head_shape, sums_in_update

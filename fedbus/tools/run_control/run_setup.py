@@ -168,8 +168,8 @@ async def _first_sums(bus: EventBus, config: RunConfig, sources: StoredSources) 
 
         return await first_sums_of_study(bus.objects, config, sources)
     # Imported here, because other runs need no solver.
-    from fedbus.agents.core.fits.model import read_model
-    from fedbus.agents.core.fits.run_fit import fit_of
+    from fedbus.statistics.fits.model import read_model
+    from fedbus.statistics.fits.run_fit import fit_of
 
     with suppress(ValidationError):
         manifest = FitManifest.model_validate_json(await bus.objects.get(sources.artifacts))

@@ -16,11 +16,6 @@ from statistics import mean, median
 
 from pydantic import ValidationError
 
-from fedbus.agents.core.fits.formula import Formula, formula_of
-from fedbus.agents.core.fits.model import read_model
-from fedbus.agents.core.fits.noisy.fit import NoisyFit, noisy_fit_of
-from fedbus.agents.core.fits.noisy.forecast import HELD_OUT_SHARE, cost_in_words, exact_rows, roughly
-from fedbus.agents.core.fits.registry import fit_named
 from fedbus.agents.core.privacy.row_budget import cost_of, epsilon_affordable
 from fedbus.agents.core.rounds.protection_notices import Notice
 from fedbus.agents.core.schemas.fits import MIN_ROW_EPSILON
@@ -32,6 +27,11 @@ from fedbus.bus.interface import Objects
 from fedbus.data.dataset import DatasetManifest
 from fedbus.data.sites.summary import Summary
 from fedbus.data.wording import listed
+from fedbus.statistics.fits.formula import Formula, formula_of
+from fedbus.statistics.fits.model import read_model
+from fedbus.statistics.fits.noisy.fit import NoisyFit, noisy_fit_of
+from fedbus.statistics.fits.noisy.forecast import HELD_OUT_SHARE, cost_in_words, exact_rows, roughly
+from fedbus.statistics.fits.registry import fit_named
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_sources import RunObjects, SiteSources
 

@@ -7,9 +7,6 @@ from contextlib import suppress
 
 from pydantic import ValidationError
 
-from fedbus.agents.core.fits.families import family_of
-from fedbus.agents.core.fits.formula import Formula
-from fedbus.agents.core.fits.model import read_model
 from fedbus.agents.core.rounds.protection_notices import Notice
 from fedbus.agents.core.schemas.real_users import SiteState
 from fedbus.bus.interface import Objects
@@ -18,6 +15,9 @@ from fedbus.data.sites.summary import Summary
 from fedbus.data.tables.marks import YES
 from fedbus.data.tables.spellings import folded
 from fedbus.data.wording import number_of, one_line
+from fedbus.statistics.fits.families import family_of
+from fedbus.statistics.fits.formula import Formula
+from fedbus.statistics.fits.model import read_model
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.site_budgets import base_model_of
 

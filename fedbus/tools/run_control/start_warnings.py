@@ -15,11 +15,11 @@ from pydantic import ValidationError
 from fedbus.agents.core.rounds.protection_notices import Notice
 from fedbus.agents.core.schemas.real_users import SiteState
 from fedbus.agents.core.schemas.run_dataset import MAX_FINDING_LENGTH, RunDataset, lines_of
-from fedbus.agents.core.studies.doubts import ColumnDoubt, doubts_in_words
 from fedbus.bus.interface import Objects, put_document
 from fedbus.data.findings import MAX_FINDINGS
 from fedbus.data.sites.summary import Summary
 from fedbus.data.wording import number_of, one_line, short
+from fedbus.statistics.studies.doubts import ColumnDoubt, doubts_in_words
 from fedbus.tools.plans.comparison import details_of
 from fedbus.tools.run_control.data_notices import DataNotice
 from fedbus.tools.run_control.resolving import PreparedRun

@@ -18,17 +18,17 @@ from fedbus.agents.core.schemas.fits import MAX_SUMS, FitProgress
 from fedbus.agents.core.schemas.real_users import SiteState
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import lines_of
-from fedbus.agents.core.studies.expressions import ColumnValue, Groups, SiteIndex, nodes_of
-from fedbus.agents.core.studies.fit import StudyFit
-from fedbus.agents.core.studies.model import first_model, read_study
-from fedbus.agents.core.studies.plan import StudyPlan
-from fedbus.agents.core.studies.plan_checks import PlanError, variables_of
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.artifacts.fit_manifest import StudyManifest
 from fedbus.artifacts.manifest import MAX_NAME_LENGTH, TRAINABLE
 from fedbus.bus.client import Bus
 from fedbus.bus.interface import EventBus, Objects
 from fedbus.data.wording import listed
+from fedbus.statistics.studies.expressions import ColumnValue, Groups, SiteIndex, nodes_of
+from fedbus.statistics.studies.fit import StudyFit
+from fedbus.statistics.studies.model import first_model, read_study
+from fedbus.statistics.studies.plan import StudyPlan
+from fedbus.statistics.studies.plan_checks import PlanError, variables_of
 from fedbus.tools.plans.comparison import SiteComparison
 from fedbus.tools.plans.reading import checked_plan
 from fedbus.tools.run_control.fit_start import model_file

@@ -12,18 +12,18 @@ from functools import cached_property
 
 import numpy as np
 
-from fedbus.agents.core.fits.contributor import Contributor
-from fedbus.agents.core.fits.interface import SumsTooLargeError, as_integers
-from fedbus.agents.core.fits.registry import fit_named
 from fedbus.agents.core.learning.task import NO_DELTA, TaskResult
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.fits import FitName
 from fedbus.agents.core.schemas.run_dataset import on_server
-from fedbus.agents.runtime.fit_examples import FitScorer
-from fedbus.agents.runtime.prepared_rows import PreparedRows
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.bus.memory.objects import find
 from fedbus.data.user_dataset import decode_examples
+from fedbus.statistics.fit_examples import FitScorer
+from fedbus.statistics.fits.contributor import Contributor
+from fedbus.statistics.fits.interface import SumsTooLargeError, as_integers
+from fedbus.statistics.fits.registry import fit_named
+from fedbus.statistics.prepared_rows import PreparedRows
 from fedbus.tools.simulation.custom_training import metrics_of
 from fedbus.tools.simulation.learner import RunData, SimulatedLearner
 from fedbus.tools.simulation.round_data import (

@@ -15,7 +15,6 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from fedbus.agents.core.studies.results import StudyResult
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_input import as_trained
 from fedbus.artifacts.weights import whole_model_roles
@@ -26,6 +25,7 @@ from fedbus.bus.process.files import replacing
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.image_format import GreyRange
 from fedbus.data.tables.schema import SchemaFile
+from fedbus.statistics.studies.results import StudyResult
 from fedbus.tools.analysis.fit_result import result_in
 from fedbus.tools.analysis.model_export import check_folder, possible_formats, write_model
 from fedbus.tools.analysis.paper.document import Paper

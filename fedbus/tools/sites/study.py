@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterator, Sequence
 
-from fedbus.agents.core.fits.families import family_named
 from fedbus.agents.core.schemas.events import UserJoined
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
@@ -13,6 +12,7 @@ from fedbus.agents.core.schemas.setting_tables import flat
 from fedbus.agents.core.schemas.written_settings import file_names
 from fedbus.data.tables.schema import CategoryColumn, Column
 from fedbus.data.wording import number_of, one_line, quoted, some_of
+from fedbus.statistics.fits.families import family_named
 from fedbus.tools.sites.audit import SHOWN_DIGEST
 from fedbus.tools.sites.learner import SiteRun
 

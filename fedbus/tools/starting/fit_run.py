@@ -9,14 +9,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import cast
 
-from fedbus.agents.core.fits.families import family_of
-from fedbus.agents.core.rounds.fit_settings import FIXED, OF_AVERAGING
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import SettingField
 from fedbus.agents.core.schemas.fits import FITS, PLAN, FitName
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.data.dataset import DatasetManifest
+from fedbus.statistics.fit_settings import FIXED, OF_AVERAGING
+from fedbus.statistics.fits.families import family_of
 from fedbus.tools.run_control.fit_start import planned_fit
 from fedbus.tools.starting.request import DEMO, RunRequest
 

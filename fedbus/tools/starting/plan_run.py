@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from fedbus.agents.core.rounds.fit_settings import FIXED
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.fits import PLAN
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.artifacts.task_type_names import STUDY
+from fedbus.statistics.fit_settings import FIXED
 from fedbus.tools.run_control.resolving import STORED_OBJECTS, PreparedRun, resolve_and_check
 from fedbus.tools.run_control.run_sources import SiteSources
 from fedbus.tools.simulation.update_size import check_update_size

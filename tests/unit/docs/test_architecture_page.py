@@ -6,6 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+from tests.support.packages import PACKAGES
+
 ROOT = Path(__file__).parents[3]
 
 
@@ -23,8 +25,6 @@ def test_the_page_is_up_to_date() -> None:
 
 def test_every_package_is_on_the_page() -> None:
     page = (ROOT / "docs/project/architecture.md").read_text()
-    packages = [
-        path.parent for folder in ("bus", "agents", "fedbus/tools") for path in (ROOT / folder).rglob("__init__.py")
-    ]
+    packages = [path.parent for folder in PACKAGES for path in (ROOT / folder).rglob("__init__.py")]
     assert len(packages) > 15
     assert [path for path in packages if f"| `{path.relative_to(ROOT)}` |" not in page] == []

@@ -7,14 +7,11 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
+from tests.support.packages import PACKAGES
 from tests.unit.docs.sources import nodes_of
 
 ROOT = Path(__file__).parents[3]
-SOURCES = [
-    path
-    for building in ("bus", "agents", "artifacts", "data", "fedbus/tools")
-    for path in (ROOT / building).rglob("*.py")
-]
+SOURCES = [path for building in PACKAGES for path in (ROOT / building).rglob("*.py")]
 _SUBJECT = re.compile(r"(ev|dlq|hb|progress|token)\.[\w*>{]")
 _MAY_HAVE_SUBJECT = re.compile(r"""["'}](ev|dlq|hb|progress|token)\.""")
 

@@ -7,10 +7,12 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.packages import PACKAGES
+
 ROOT = Path(__file__).parents[3]
 SOURCES = [
     *ROOT.glob("fedbus/*.py"),
-    *(path for folder in ("agents", "artifacts", "data", "fedbus/tools") for path in (ROOT / folder).rglob("*.py")),
+    *(path for folder in PACKAGES for path in (ROOT / folder).rglob("*.py")),
     *(path for path in (ROOT / "browser_client/src").rglob("*.ts*") if path.parent.name != "generated"),
 ]
 

@@ -16,10 +16,10 @@ from fedbus.bus.manual import POINTER, manual_pages, moved_page, with_local_page
 from fedbus.bus.process.logs import JsonFormatter, LineFormatter
 from fedbus.data.wording import OTHER_DATA
 from fedbus.tools.cli.shared.console import PlainConsole
+from tests.support.packages import PACKAGES
 from tests.unit.docs.sources import nodes_of
 from tests.unit.docs.test_links import ROOT, anchors
 
-PACKAGES = ("agents", "artifacts", "bus", "data", "fedbus/tools")
 MODULES = [*ROOT.glob("fedbus/*.py"), *(path for name in PACKAGES for path in (ROOT / name).rglob("*.py"))]
 OTHER_FILES = [*ROOT.glob("browser_client/src/**/*.ts*"), *ROOT.glob("fedbus/services/*")]
 MENTION = re.compile(r'(?:"(?P<heading>[\w ]+)" in )?(?P<page>docs/[\w/-]+\.md)(?:#(?P<anchor>[\w-]+))?')

@@ -10,10 +10,10 @@ from rich.console import Console
 import fedbus
 from fedbus.agents.core.schemas.fits import FitAnswer
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.core.studies.method import method_sentences, without_false_claim
-from fedbus.agents.core.studies.model import first_model
-from fedbus.agents.core.studies.reasons import Circumstances
 from fedbus.agents.runtime import driver
+from fedbus.statistics.studies.method import method_sentences, without_false_claim
+from fedbus.statistics.studies.model import first_model
+from fedbus.statistics.studies.reasons import Circumstances
 from fedbus.tools.analysis.paper.terminal import study_summary
 from tests.support.planned_trial import MAIN, SITES, VARIABLES, WHOLE, trial_rows, write_trial
 

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 import fedbus
-from fedbus.agents.core.studies.results import StudyResult
+from fedbus.statistics.studies.results import StudyResult
 from fedbus.tools.analysis.paper.document import Paper
 from fedbus.tools.analysis.replay.dry_run import DryRun
 from fedbus.tools.sites.common_schema import merged_schema

@@ -9,8 +9,8 @@ from typer.testing import CliRunner
 
 import fedbus
 from fedbus.agents.core.schemas.run_dataset import MAX_FINDING_LENGTH, lines_of
-from fedbus.agents.core.studies.doubts import ColumnDoubt
 from fedbus.data.findings import MAX_FINDINGS
+from fedbus.statistics.studies.doubts import ColumnDoubt
 from fedbus.tools.cli.main import app
 from fedbus.tools.run_control.start_warnings import as_findings
 from fedbus.tools.sites.common_schema import merged_schema

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 import fedbus
-from fedbus.agents.core.studies.plan_checks import PlanError
+from fedbus.statistics.studies.plan_checks import PlanError
 from tests.support.true_tables import CASES, FORMATS, ROWS, Written, write_site
 
 PAIRS = [(FORMATS[index], FORMATS[(index + 1) % len(FORMATS)]) for index in range(0, len(FORMATS), 2)]

@@ -6,8 +6,8 @@ import contextlib
 from collections.abc import Iterator
 from datetime import date, timedelta
 
-from fedbus.agents.core.studies.expressions import Groups
-from fedbus.agents.core.studies.plan import (
+from fedbus.statistics.studies.expressions import Groups
+from fedbus.statistics.studies.plan import (
     BaselineEntry,
     CurvesEntry,
     DeclaredColumn,
@@ -17,8 +17,8 @@ from fedbus.agents.core.studies.plan import (
     SiteEffectsEntry,
     ValidationEntry,
 )
-from fedbus.agents.core.studies.plan_checks import variables_of
-from fedbus.agents.core.studies.results import StudyResult
+from fedbus.statistics.studies.plan_checks import variables_of
+from fedbus.statistics.studies.results import StudyResult
 from fedbus.tools.analysis.paper.blocks import Grid, Row, Table
 from fedbus.tools.analysis.paper.entries import criteria_text, term_text
 

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from functools import partial
 
-from fedbus.agents.core.studies.plan import CalibrationEntry, ModelEntry, SiteEffectsEntry, ValidationEntry
-from fedbus.agents.core.studies.results import StudyResult
-from fedbus.agents.core.studies.results.comparisons import (
+from fedbus.data.wording import number_of
+from fedbus.statistics.studies.plan import CalibrationEntry, ModelEntry, SiteEffectsEntry, ValidationEntry
+from fedbus.statistics.studies.results import StudyResult
+from fedbus.statistics.studies.results.comparisons import (
     CalibrationResult,
     MetaAnalysis,
     SiteEffectsResult,
     ValidationResult,
 )
-from fedbus.agents.core.studies.results.models import Coefficient, ModelResult
-from fedbus.data.wording import number_of
+from fedbus.statistics.studies.results.models import Coefficient, ModelResult
 from fedbus.tools.analysis.estimate_text import interval_of, interval_text, number_text, round_text, significance_text
 from fedbus.tools.analysis.paper.blocks import Block, Figure, Grid, Row, Table
 from fedbus.tools.analysis.paper.entries import (

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Any, Literal, NamedTuple
 
-from fedbus.agents.core.studies import plan
-from fedbus.agents.core.studies.results import StudyResult
-from fedbus.agents.core.studies.results.comparisons import CalibrationResult, SiteEffectsResult, ValidationResult
-from fedbus.agents.core.studies.results.descriptions import BaselineResult, CurvesResult, FlowResult
-from fedbus.agents.core.studies.results.inference import Described, Estimate
-from fedbus.agents.core.studies.results.models import ModelResult, ShownCount
+from fedbus.statistics.studies import plan
+from fedbus.statistics.studies.results import StudyResult
+from fedbus.statistics.studies.results.comparisons import CalibrationResult, SiteEffectsResult, ValidationResult
+from fedbus.statistics.studies.results.descriptions import BaselineResult, CurvesResult, FlowResult
+from fedbus.statistics.studies.results.inference import Described, Estimate
+from fedbus.statistics.studies.results.models import ModelResult, ShownCount
 from fedbus.tools.analysis.estimate_text import interval_of, ratio_of
 from fedbus.tools.analysis.paper.entries import criteria_text, sentences, short_name
 from fedbus.tools.analysis.paper.medians import survival_text, time_text

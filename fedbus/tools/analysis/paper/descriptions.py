@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from functools import partial
 from itertools import groupby
 
-from fedbus.agents.core.studies.plan import BaselineEntry, CurvesEntry, FlowEntry
-from fedbus.agents.core.studies.results import StudyResult
-from fedbus.agents.core.studies.results.descriptions import (
+from fedbus.statistics.studies.plan import BaselineEntry, CurvesEntry, FlowEntry
+from fedbus.statistics.studies.results import StudyResult
+from fedbus.statistics.studies.results.descriptions import (
     BaselineCell,
     BaselineLine,
     BaselineResult,

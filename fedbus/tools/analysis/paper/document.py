@@ -7,13 +7,13 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from fedbus.agents.core.studies.method import without_false_claim
-from fedbus.agents.core.studies.plan import ModelEntry
-from fedbus.agents.core.studies.results import StudyResult
-from fedbus.agents.core.studies.results.inference import Described
-from fedbus.agents.core.studies.results.models import ModelResult
 from fedbus.agents.core.views.run import RunView
 from fedbus.data.wording import number_of
+from fedbus.statistics.studies.method import without_false_claim
+from fedbus.statistics.studies.plan import ModelEntry
+from fedbus.statistics.studies.results import StudyResult
+from fedbus.statistics.studies.results.inference import Described
+from fedbus.statistics.studies.results.models import ModelResult
 from fedbus.tools.analysis.paper.appendix import plan_table
 from fedbus.tools.analysis.paper.blocks import Block, block_html
 from fedbus.tools.analysis.paper.comparisons import exposure_figures, site_figures, validation_blocks

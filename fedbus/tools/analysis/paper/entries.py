@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import TypeVar
 
-from fedbus.agents.core.studies.plan import Entry, PlanTerm, PlanVariable
-from fedbus.agents.core.studies.results import StudyResult
 from fedbus.data.wording import number_of
+from fedbus.statistics.studies.plan import Entry, PlanTerm, PlanVariable
+from fedbus.statistics.studies.results import StudyResult
 
 EntryT = TypeVar("EntryT")
 ResultT = TypeVar("ResultT")

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fedbus.agents.core.studies.plan import CurvesEntry
-from fedbus.agents.core.studies.results.descriptions import CurvesResult, KnownTime, Medians
+from fedbus.statistics.studies.plan import CurvesEntry
+from fedbus.statistics.studies.results.descriptions import CurvesResult, KnownTime, Medians
 from fedbus.tools.analysis.estimate_text import round_text
 from fedbus.tools.analysis.paper.blocks import Grid, Row, Table
 from fedbus.tools.analysis.paper.entries import sentences, subgroup_text

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from itertools import groupby
 
-from fedbus.agents.core.studies.plan import CalibrationEntry, ModelEntry, PlanVariable, Regression, ValidationEntry
-from fedbus.agents.core.studies.results.inference import Estimate, Significance
-from fedbus.agents.core.studies.results.models import Coefficient, ModelResult, ShownCount
 from fedbus.data.wording import number_of
+from fedbus.statistics.studies.plan import CalibrationEntry, ModelEntry, PlanVariable, Regression, ValidationEntry
+from fedbus.statistics.studies.results.inference import Estimate, Significance
+from fedbus.statistics.studies.results.models import Coefficient, ModelResult, ShownCount
 from fedbus.tools.analysis.estimate_text import (
     decimals_for,
     interval_of,

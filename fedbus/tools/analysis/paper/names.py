@@ -10,8 +10,8 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import pairwise, product
 
-from fedbus.agents.core.studies.expressions import Bands, Call, Constant, Expression, Groups
-from fedbus.agents.core.studies.plan import (
+from fedbus.statistics.studies.expressions import Bands, Call, Constant, Expression, Groups
+from fedbus.statistics.studies.plan import (
     BaselineEntry,
     CurvesEntry,
     Entry,
@@ -20,10 +20,10 @@ from fedbus.agents.core.studies.plan import (
     PlanVariable,
     SiteEffectsEntry,
 )
-from fedbus.agents.core.studies.results import AnalysisResult, RefusedResult, StudyResult
-from fedbus.agents.core.studies.results.comparisons import SiteEffectsResult
-from fedbus.agents.core.studies.results.descriptions import BaselineResult, CurvesResult
-from fedbus.agents.core.studies.results.models import ModelResult
+from fedbus.statistics.studies.results import AnalysisResult, RefusedResult, StudyResult
+from fedbus.statistics.studies.results.comparisons import SiteEffectsResult
+from fedbus.statistics.studies.results.descriptions import BaselineResult, CurvesResult
+from fedbus.statistics.studies.results.models import ModelResult
 from fedbus.tools.analysis.paper.entries import term_text
 
 _Names = dict[str, str]

@@ -7,12 +7,12 @@ from itertools import groupby
 
 from rich.table import Table
 
-from fedbus.agents.core.studies.plan import CurvesEntry, ModelEntry, SiteEffectsEntry, ValidationEntry
-from fedbus.agents.core.studies.results import StudyResult
-from fedbus.agents.core.studies.results.comparisons import SiteEffectsResult, ValidationResult
-from fedbus.agents.core.studies.results.descriptions import CurvesResult
-from fedbus.agents.core.studies.results.models import ModelResult
 from fedbus.data.wording import number_of, one_line
+from fedbus.statistics.studies.plan import CurvesEntry, ModelEntry, SiteEffectsEntry, ValidationEntry
+from fedbus.statistics.studies.results import StudyResult
+from fedbus.statistics.studies.results.comparisons import SiteEffectsResult, ValidationResult
+from fedbus.statistics.studies.results.descriptions import CurvesResult
+from fedbus.statistics.studies.results.models import ModelResult
 from fedbus.tools.analysis.estimate_text import interval_of, interval_text, significance_text
 from fedbus.tools.analysis.paper.entries import finished, sentences, size_text, subgroup_text, tally
 from fedbus.tools.analysis.paper.medians import survival_text, time_text

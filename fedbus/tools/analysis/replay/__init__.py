@@ -24,13 +24,13 @@ from fedbus.agents.core.schemas.events import ModelPublished, RoundFailed, RunSt
 from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.strategies.registry import create_strategy
-from fedbus.agents.core.studies.results import StudyResult
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.retention import first_kept_round
 from fedbus.bus.errors import FedbusError, MalformedRecordingError
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.problems import describe_error
+from fedbus.statistics.studies.results import StudyResult
 from fedbus.tools.analysis.fit_result import result_in
 from fedbus.tools.analysis.replay.dispatching import DispatcherReplay
 from fedbus.tools.analysis.replay.evaluations import EvaluatorReplay, HeldOut

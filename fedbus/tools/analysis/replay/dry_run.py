@@ -12,7 +12,6 @@ from fedbus.agents.core.rounds.aggregation import RoundAggregation
 from fedbus.agents.core.schemas.events import ModelPublished
 from fedbus.agents.core.schemas.fits import FitProgress, FitResult, StudyEnd
 from fedbus.agents.core.schemas.task_spec import TaskSpec
-from fedbus.agents.core.studies.results import StudyResult
 from fedbus.agents.runtime.driver import Driver, bytes_of
 from fedbus.bus import interface
 from fedbus.bus.errors import FedbusError
@@ -20,6 +19,7 @@ from fedbus.bus.interface import JSON_TYPE, reference_to
 from fedbus.bus.schemas.envelope import Event
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Frozen, Ref
+from fedbus.statistics.studies.results import StudyResult
 from fedbus.tools.analysis.replay.study_numbers import have_same_numbers
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import math
 from typing import Any
 
-from fedbus.agents.core.studies.results import StudyResult
+from fedbus.statistics.studies.results import StudyResult
 
 _RELATIVE_TOLERANCE = 1e-9
 _ABSOLUTE_TOLERANCE = 1e-12

@@ -17,7 +17,6 @@ from fedbus.agents.core.schemas.measures import ACCURACY, AGREEMENT, Measure, Mo
 from fedbus.agents.core.schemas.protection import RoundPrivacy
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import Select
-from fedbus.agents.core.studies.results import StudyResult
 from fedbus.agents.core.views.agreement import Agreement
 from fedbus.agents.core.views.best import is_outdone, marks_for
 from fedbus.agents.core.views.comparison import Baseline, Comparison
@@ -29,6 +28,7 @@ from fedbus.agents.core.views.visitors import Pool
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.bus.schemas.values import Frozen, optional
 from fedbus.data.labeller_score import LabellerScore
+from fedbus.statistics.studies.results import StudyResult
 
 
 class _Numbered(Frozen):

@@ -10,7 +10,6 @@ from typing import Annotated
 import typer
 
 from fedbus.agents.core.schemas.fits import FitResult
-from fedbus.agents.core.studies.results import StudyResult
 from fedbus.agents.core.views.doubts import advice_on_rounds, earlier_result
 from fedbus.agents.core.views.metric import measures_text
 from fedbus.agents.core.views.refusals import refusal_of
@@ -18,6 +17,7 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_statistics import UserResults
 from fedbus.bus.interface import EventBus
 from fedbus.data.wording import number_of, one_line
+from fedbus.statistics.studies.results import StudyResult
 from fedbus.tools.analysis.fit_tables import effects_table, title_with_rows
 from fedbus.tools.analysis.paper.terminal import study_summary
 from fedbus.tools.analysis.report import (

@@ -12,14 +12,14 @@ from typing import NamedTuple
 
 import numpy as np
 
-from fedbus.agents.core.fits.description import LONGEST_NAME
-from fedbus.agents.core.fits.formula import LABEL, Formula
-from fedbus.agents.core.fits.table_fit import TableFit
 from fedbus.agents.core.learning.small_cells import Mask
 from fedbus.agents.core.schemas.fits import MAX_REMARKS, OBSTACLES, FitAnswer, Remark
 from fedbus.data.findings import CODES, REPEATED_PERSONS
 from fedbus.data.tables.schema import CategoryColumn, TableSchema, names_of
 from fedbus.data.wording import listed, quoted
+from fedbus.statistics.fits.description import LONGEST_NAME
+from fedbus.statistics.fits.formula import LABEL, Formula
+from fedbus.statistics.fits.table_fit import TableFit
 from fedbus.tools.sites.fits.outliers import capped, outlier_cells, with_usual_label
 from fedbus.tools.sites.fits.reading import ReadRows
 from fedbus.tools.sites.fits.rows import SiteRows, are_offered, exact_rows, guarded_rows

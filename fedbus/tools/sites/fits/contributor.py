@@ -12,16 +12,17 @@ from functools import cached_property, lru_cache
 
 import numpy as np
 
-from fedbus.agents.core.fits.basis import Basis
-from fedbus.agents.core.fits.contributor import Contributor
-from fedbus.agents.core.fits.derivatives import Derivatives, packed_length
-from fedbus.agents.core.fits.description import Description, Totals
-from fedbus.agents.core.fits.families import family_of
-from fedbus.agents.core.fits.interface import Floats, random_sums
-from fedbus.agents.core.fits.model import TableModel
-from fedbus.agents.core.fits.row_support import Support
+from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.agents.core.schemas.fits import MAX_STEPS
 from fedbus.data.sites.rare_values import grouped
+from fedbus.statistics.fits.basis import Basis
+from fedbus.statistics.fits.contributor import Contributor
+from fedbus.statistics.fits.derivatives import Derivatives, packed_length
+from fedbus.statistics.fits.description import Description, Totals
+from fedbus.statistics.fits.families import family_of
+from fedbus.statistics.fits.interface import random_sums
+from fedbus.statistics.fits.model import TableModel
+from fedbus.statistics.fits.row_support import Support
 from fedbus.tools.sites.fits.admission import Admission
 from fedbus.tools.sites.fits.guards import StepRecord, step_objection
 from fedbus.tools.sites.fits.projection import Projection, projection_of

@@ -6,11 +6,11 @@ import hashlib
 
 from pydantic import BaseModel
 
-from fedbus.agents.core.fits.row_support import EXTREME_PREDICTOR, Support
 from fedbus.agents.core.privacy.client_rules import statements_in
 from fedbus.agents.core.schemas.protection import FEWEST_MASKED_SITES
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.process.files import write_atomically
+from fedbus.statistics.fits.row_support import EXTREME_PREDICTOR, Support
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun
 
 

@@ -8,13 +8,6 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from fedbus.agents.core.fits.families import family_of
-from fedbus.agents.core.fits.formula import Formula, Rows, formula_of
-from fedbus.agents.core.fits.interface import FitFailedError, SumsTooLargeError, as_integers
-from fedbus.agents.core.fits.local import fitted_alone, without_held_out
-from fedbus.agents.core.fits.model import TableModel, read_model
-from fedbus.agents.core.fits.registry import fit_named
-from fedbus.agents.core.fits.shared_minimum import shared_minimum_fit_of
 from fedbus.agents.core.learning.task import NO_DELTA
 from fedbus.agents.core.learning.threads import one_thread
 from fedbus.agents.core.schemas.events import UserJoined
@@ -26,6 +19,13 @@ from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.tables.spellings import folded
 from fedbus.data.wording import listed
+from fedbus.statistics.fits.families import family_of
+from fedbus.statistics.fits.formula import Formula, Rows, formula_of
+from fedbus.statistics.fits.interface import FitFailedError, SumsTooLargeError, as_integers
+from fedbus.statistics.fits.local import fitted_alone, without_held_out
+from fedbus.statistics.fits.model import TableModel, read_model
+from fedbus.statistics.fits.registry import fit_named
+from fedbus.statistics.fits.shared_minimum import shared_minimum_fit_of
 from fedbus.tools.sites.fits.admission import admission_of
 from fedbus.tools.sites.fits.contributor import GuardedContributor
 from fedbus.tools.sites.fits.guards import check_total

@@ -10,7 +10,6 @@ from collections.abc import Iterator
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.fits.formula import LABEL, Rows
 from fedbus.agents.core.learning.small_cells import (
     Mask,
     dominating,
@@ -20,6 +19,7 @@ from fedbus.agents.core.learning.small_cells import (
     usual_value,
 )
 from fedbus.data.wording import number_of
+from fedbus.statistics.fits.formula import LABEL, Rows
 from fedbus.tools.sites.fits.small_cells import SmallCell, small_cell
 
 

@@ -15,13 +15,13 @@ from typing import NamedTuple
 
 import numpy as np
 
-from fedbus.agents.core.fits.basis import Basis, Curve, Levels
-from fedbus.agents.core.fits.derivatives import Derivatives
-from fedbus.agents.core.fits.formula import Rows, Variable
-from fedbus.agents.core.fits.interface import Floats
-from fedbus.agents.core.fits.merging_additive import LevelMerge
-from fedbus.agents.core.fits.row_support import ROWS_PER_PARAMETER, effective_count
+from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.data.sites.rare_values import grouped
+from fedbus.statistics.fits.basis import Basis, Curve, Levels
+from fedbus.statistics.fits.derivatives import Derivatives
+from fedbus.statistics.fits.formula import Rows, Variable
+from fedbus.statistics.fits.merging_additive import LevelMerge
+from fedbus.statistics.fits.row_support import ROWS_PER_PARAMETER, effective_count
 
 _SHARE_OF_DETAIL = 0.1
 """The part of the missing detail's variance that is penalised. All of it would be right only if that detail had no

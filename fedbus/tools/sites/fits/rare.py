@@ -10,11 +10,11 @@ from typing import NamedTuple
 
 import numpy as np
 
-from fedbus.agents.core.fits.formula import Rows, Variable
-from fedbus.agents.core.fits.interface import Floats
-from fedbus.agents.core.fits.merging_additive import LevelMerge
+from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.data.sites.rare_values import grouped
 from fedbus.data.sites.summary import FEW_VALUES
+from fedbus.statistics.fits.formula import Rows, Variable
+from fedbus.statistics.fits.merging_additive import LevelMerge
 
 
 class Merged(NamedTuple):

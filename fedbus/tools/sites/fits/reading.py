@@ -13,17 +13,17 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.fits.families import family_of
-from fedbus.agents.core.fits.formula import LABEL, Formula, Rows, Variable
-from fedbus.agents.core.fits.interface import LARGEST_TOTAL
+from fedbus.agents.core.learning.integer_sums import LARGEST_TOTAL
 from fedbus.agents.core.schemas.fits import CodedLabels
-from fedbus.agents.runtime.prepared_rows import PreparedRows
 from fedbus.data.class_names import as_classes
 from fedbus.data.findings import POOR_INPUTS, Finding
 from fedbus.data.sites.single_cells import ReadColumn, class_key, own_word_key, word_key
 from fedbus.data.sites.source import Division, SiteSource
 from fedbus.data.tables.table import Cells, Table, as_text
 from fedbus.data.wording import Note
+from fedbus.statistics.fits.families import family_of
+from fedbus.statistics.fits.formula import LABEL, Formula, Rows, Variable
+from fedbus.statistics.prepared_rows import PreparedRows
 from fedbus.tools.sites.data_files import opened_data
 from fedbus.tools.sites.encoder import Encoder
 from fedbus.tools.sites.learner import SiteRun, SiteSetup

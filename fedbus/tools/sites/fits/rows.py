@@ -10,11 +10,11 @@ from typing import Literal, NamedTuple
 
 import numpy as np
 
-from fedbus.agents.core.fits.formula import LABEL, Rows
-from fedbus.agents.core.fits.merging_additive import LevelMerge
-from fedbus.agents.core.fits.table_fit import TableFit
 from fedbus.agents.core.learning.small_cells import Mask
 from fedbus.data.wording import number_of
+from fedbus.statistics.fits.formula import LABEL, Rows
+from fedbus.statistics.fits.merging_additive import LevelMerge
+from fedbus.statistics.fits.table_fit import TableFit
 from fedbus.tools.sites.fits.rare import merge_rare_values, with_grouped_numbers
 from fedbus.tools.sites.fits.reading import ReadRows
 from fedbus.tools.sites.fits.small_cells import have_rare_word

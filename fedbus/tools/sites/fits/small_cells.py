@@ -11,14 +11,14 @@ from typing import NamedTuple
 
 import numpy as np
 
-from fedbus.agents.core.fits.description import LONGEST_NAME
-from fedbus.agents.core.fits.families import family_of
-from fedbus.agents.core.fits.formula import LABEL, MISSING, Variable
-from fedbus.agents.core.fits.interface import Floats
-from fedbus.agents.core.fits.row_support import fewest_rows
+from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.agents.core.learning.small_cells import Mask, are_small, is_nearly_constant, unusual_count, usual_value
 from fedbus.agents.core.schemas.fits import Remark, RemarkKind
 from fedbus.data.wording import number_of, quoted, some_of
+from fedbus.statistics.fits.description import LONGEST_NAME
+from fedbus.statistics.fits.families import family_of
+from fedbus.statistics.fits.formula import LABEL, MISSING, Variable
+from fedbus.statistics.fits.row_support import fewest_rows
 from fedbus.tools.sites.fits.reading import ReadRows, Words
 
 _SHOWN_CELLS = 20

@@ -9,14 +9,7 @@ from pathlib import Path
 
 import numpy as np
 
-from fedbus.agents.core.fits.families import family_of
-from fedbus.agents.core.fits.formula import formula_of
-from fedbus.agents.core.fits.interface import UNIT
-from fedbus.agents.core.fits.local import fitted_alone
-from fedbus.agents.core.fits.model import TableModel
-from fedbus.agents.core.fits.noisy.fit import state_of
-from fedbus.agents.core.fits.noisy.scores import bounded_scores, scores_in
-from fedbus.agents.core.fits.noisy_plan import ROUNDS
+from fedbus.agents.core.learning.integer_sums import UNIT
 from fedbus.agents.core.learning.task import NO_DELTA, TaskResult
 from fedbus.agents.core.learning.threads import one_thread
 from fedbus.agents.core.privacy.client_rules import statements_in
@@ -29,6 +22,13 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.tables.questions import WORDINGS
+from fedbus.statistics.fits.families import family_of
+from fedbus.statistics.fits.formula import formula_of
+from fedbus.statistics.fits.local import fitted_alone
+from fedbus.statistics.fits.model import TableModel
+from fedbus.statistics.fits.noisy.fit import state_of
+from fedbus.statistics.fits.noisy.scores import bounded_scores, scores_in
+from fedbus.statistics.fits.noisy_plan import ROUNDS
 from fedbus.tools.sites.budget import RowBudget
 from fedbus.tools.sites.fits.learner import checked_model
 from fedbus.tools.sites.fits.rare import with_grouped_numbers

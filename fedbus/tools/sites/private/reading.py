@@ -13,9 +13,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from fedbus.agents.core.fits.formula import Formula, Rows
-from fedbus.agents.core.fits.interface import Floats
-from fedbus.agents.core.fits.noisy.forecast import HELD_OUT_SHARE
+from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.data.sites.single_cells import Declared, ReadColumn, is_named_id, read_column
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.tables.days import have_short_year
@@ -25,6 +23,8 @@ from fedbus.data.tables.schema import CategoryColumn, ClassLabel, DateColumn, Qu
 from fedbus.data.tables.spellings import folded
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import number_of, quoted
+from fedbus.statistics.fits.formula import Formula, Rows
+from fedbus.statistics.fits.noisy.forecast import HELD_OUT_SHARE
 from fedbus.tools.sites.data_files import opened_data
 from fedbus.tools.sites.fixed_formats import read_formats
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup

@@ -18,7 +18,7 @@ from pathlib import Path
 
 import numpy as np
 
-from fedbus.agents.core.fits.interface import Floats, Integers
+from fedbus.agents.core.learning.integer_sums import Floats, Integers
 from fedbus.agents.core.privacy.row_budget import cost_of, epsilon_affordable, with_noise
 from fedbus.bus.process.files import write_atomically
 from fedbus.tools.sites.budget import ROUNDING, Account, RowBudget

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from pydantic import BaseModel, ValidationError
 
-from fedbus.agents.core.fits.interface import UNIT
+from fedbus.agents.core.learning.integer_sums import UNIT
 from fedbus.agents.core.privacy.row_budget import SUMMARY_SHARE, WORDS_DELTA, cost_of, deviation_for, with_noise
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.bus.process.files import write_atomically

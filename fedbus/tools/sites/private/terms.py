@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fedbus.agents.core.fits.families import family_named
-from fedbus.agents.core.fits.formula import formula_of
-from fedbus.agents.core.fits.noisy.fit import NoisyFit, noisy_fit_of
-from fedbus.agents.core.fits.noisy.forecast import cost_in_words
 from fedbus.agents.core.privacy.accounting import LARGEST_USEFUL_EPSILON
 from fedbus.agents.core.privacy.row_budget import cost_of, epsilon_spent
+from fedbus.statistics.fits.families import family_named
+from fedbus.statistics.fits.formula import formula_of
+from fedbus.statistics.fits.noisy.fit import NoisyFit, noisy_fit_of
+from fedbus.statistics.fits.noisy.forecast import cost_in_words
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
 from fedbus.tools.sites.private.releases import key_of, too_costly
 

@@ -10,7 +10,6 @@ from typing import NamedTuple
 
 import numpy as np
 
-from fedbus.agents.core.fits.description import LONGEST_NAME
 from fedbus.agents.core.schemas.fits import MAX_CODED_LABELS, CodedLabels
 from fedbus.data.sites.outcome_words import may_name_opposite_of_event, names_opposite_of_event
 from fedbus.data.sites.single_cells import cells_of, names_listed
@@ -18,6 +17,7 @@ from fedbus.data.tables.label_meanings import ALIVE, digest_of, meaning_of
 from fedbus.data.tables.schema import YesNoColumn
 from fedbus.data.tables.table import as_text
 from fedbus.data.tables.value_labels import ValueLabel, label_key
+from fedbus.statistics.fits.description import LONGEST_NAME
 from fedbus.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.tools.sites.questions.column import AskedColumn, OpenQuestion
 

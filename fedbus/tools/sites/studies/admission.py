@@ -12,18 +12,18 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from fedbus.agents.core.fits.row_support import Support
 from fedbus.agents.core.schemas.fits import BEYOND_APPROVAL, BEYOND_TOTAL, RemarkKind
-from fedbus.agents.core.studies.analysis import Part
-from fedbus.agents.core.studies.expressions import ColumnValue, columns_of
-from fedbus.agents.core.studies.model import StudyModel
-from fedbus.agents.core.studies.plan import ModelEntry, ValidationEntry
-from fedbus.agents.core.studies.plan_checks import columns_used, variables_of
-from fedbus.agents.core.studies.refusals import WRONG_NUMBERS, AnalysisRefusedError
-from fedbus.agents.core.studies.registry import AnyAnalysis, analysis_of
-from fedbus.agents.core.studies.subsets import SiteSubsets, Subset, masks_of
 from fedbus.data.tables.questions import Question
 from fedbus.data.wording import number_of, short
+from fedbus.statistics.fits.row_support import Support
+from fedbus.statistics.studies.analysis import Part
+from fedbus.statistics.studies.expressions import ColumnValue, columns_of
+from fedbus.statistics.studies.model import StudyModel
+from fedbus.statistics.studies.plan import ModelEntry, ValidationEntry
+from fedbus.statistics.studies.plan_checks import columns_used, variables_of
+from fedbus.statistics.studies.refusals import WRONG_NUMBERS, AnalysisRefusedError
+from fedbus.statistics.studies.registry import AnyAnalysis, analysis_of
+from fedbus.statistics.studies.subsets import SiteSubsets, Subset, masks_of
 from fedbus.tools.sites.fits.guards import step_objection
 from fedbus.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.tools.sites.released_subsets import AskedRows, ReleasedSubsets

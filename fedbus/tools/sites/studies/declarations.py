@@ -7,11 +7,11 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from fedbus.agents.core.studies.plan import DeclaredColumn, StudyPlan
 from fedbus.data.tables.questions import Question
 from fedbus.data.tables.schema import CategoryColumn, Column, DateColumn, NumberColumn, YesNoColumn
 from fedbus.data.tables.spellings import folded, word_key
 from fedbus.data.tables.table import Table
+from fedbus.statistics.studies.plan import DeclaredColumn, StudyPlan
 from fedbus.tools.sites.questions.asking import accepted_with, open_questions
 from fedbus.tools.sites.questions.column import Answers, AskedColumn, OpenQuestion
 

@@ -6,16 +6,16 @@ import logging
 import secrets
 from pathlib import Path
 
-from fedbus.agents.core.fits.interface import as_integers
-from fedbus.agents.core.fits.row_support import Support
 from fedbus.agents.core.learning.task import NO_DELTA
 from fedbus.agents.core.schemas.events import UserJoined
 from fedbus.agents.core.schemas.real_users import PROBLEMS, Problem
-from fedbus.agents.core.studies.contributor import StudyContributor
-from fedbus.agents.core.studies.fit import StudyFit
-from fedbus.agents.core.studies.limits import MAX_STUDY_ROUNDS
-from fedbus.agents.core.studies.refusals import AnalysisRefusedError
 from fedbus.bus.process.files import write_atomically
+from fedbus.statistics.fits.interface import as_integers
+from fedbus.statistics.fits.row_support import Support
+from fedbus.statistics.studies.contributor import StudyContributor
+from fedbus.statistics.studies.fit import StudyFit
+from fedbus.statistics.studies.limits import MAX_STUDY_ROUNDS
+from fedbus.statistics.studies.refusals import AnalysisRefusedError
 from fedbus.tools.sites.fits.guards import StepRecord, check_total, step_objection
 from fedbus.tools.sites.learner import LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained
 from fedbus.tools.sites.participant import OwnCells, Participant

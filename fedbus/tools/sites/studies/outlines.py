@@ -12,11 +12,11 @@ from collections.abc import Iterator
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.agents.core.schemas.fits import LARGEST_CODE, ColumnOutline
-from fedbus.agents.core.studies.plan import DeclaredColumn
 from fedbus.data.sites.region_columns import has_region_name
 from fedbus.data.sites.sums import number_in
+from fedbus.statistics.studies.plan import DeclaredColumn
 from fedbus.tools.sites.studies.admission import StudyAdmission
 
 _MOST_ROWS = 20_000

@@ -10,7 +10,8 @@ from typing import Any
 
 from pydantic import BaseModel
 
-from fedbus.agents.core.studies.expressions import (
+from fedbus.data.wording import short
+from fedbus.statistics.studies.expressions import (
     Among,
     Bands,
     Call,
@@ -21,9 +22,8 @@ from fedbus.agents.core.studies.expressions import (
     Missing,
     SiteIndex,
 )
-from fedbus.agents.core.studies.limits import MAX_NAME, MAX_TEXT
-from fedbus.agents.core.studies.plan import DeclaredColumn, PlanVariable, StudyPlan
-from fedbus.data.wording import short
+from fedbus.statistics.studies.limits import MAX_NAME, MAX_TEXT
+from fedbus.statistics.studies.plan import DeclaredColumn, PlanVariable, StudyPlan
 
 _COMPARISONS = {"==": "is", "!=": "is not", "<": "is below", "<=": "is at most", ">": "is above", ">=": "is at least"}
 _CONNECTIVES = {"&": "and", "|": "or"}

@@ -9,10 +9,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.agents.core.schemas.fits import CodedLabels, RemarkKind
-from fedbus.agents.core.studies.expressions import UNFIT, Frame, Mask
-from fedbus.agents.core.studies.plan import DeclaredColumn, StudyPlan
 from fedbus.data.checks.codes import codes_among
 from fedbus.data.checks.repeated_persons import repeated_persons_in
 from fedbus.data.sites.single_cells import ReadColumn, are_among, cells_of, read_column
@@ -24,6 +22,8 @@ from fedbus.data.tables.questions import Question
 from fedbus.data.tables.spellings import word_key
 from fedbus.data.tables.table import Table, as_text
 from fedbus.data.wording import listed, number_of, quoted
+from fedbus.statistics.studies.expressions import UNFIT, Frame, Mask
+from fedbus.statistics.studies.plan import DeclaredColumn, StudyPlan
 from fedbus.tools.sites import table_fit
 from fedbus.tools.sites.data_files import opened_data
 from fedbus.tools.sites.fits.small_cells import have_rare_word

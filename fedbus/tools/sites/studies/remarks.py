@@ -8,7 +8,6 @@ from itertools import islice
 
 import numpy as np
 
-from fedbus.agents.core.fits.description import LONGEST_NAME
 from fedbus.agents.core.schemas.fits import (
     BEYOND_APPROVAL,
     MAX_OUTLINES,
@@ -18,9 +17,10 @@ from fedbus.agents.core.schemas.fits import (
     FitAnswer,
     Remark,
 )
-from fedbus.agents.core.studies.plan import BaselineEntry, CurvesEntry, FlowEntry
 from fedbus.data.checks.repeated_persons import has_many_repeats
 from fedbus.data.wording import quoted, short
+from fedbus.statistics.fits.description import LONGEST_NAME
+from fedbus.statistics.studies.plan import BaselineEntry, CurvesEntry, FlowEntry
 from fedbus.tools.sites.participant import OwnCells
 from fedbus.tools.sites.questions.labels import fitting_a_join
 from fedbus.tools.sites.studies.admission import StudyAdmission

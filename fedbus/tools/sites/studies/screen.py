@@ -7,10 +7,12 @@ from collections.abc import Iterator, Mapping
 
 from pydantic import ValidationError
 
-from fedbus.agents.core.studies.expressions import ColumnValue
-from fedbus.agents.core.studies.limits import MAX_STUDY_ROUNDS
-from fedbus.agents.core.studies.model import StudyModel, read_study
-from fedbus.agents.core.studies.plan import (
+from fedbus.agents.core.views.contents import contents_of
+from fedbus.artifacts.manifest import TRAINABLE
+from fedbus.statistics.studies.expressions import ColumnValue
+from fedbus.statistics.studies.limits import MAX_STUDY_ROUNDS
+from fedbus.statistics.studies.model import StudyModel, read_study
+from fedbus.statistics.studies.plan import (
     BaselineEntry,
     CalibrationEntry,
     CurvesEntry,
@@ -26,9 +28,7 @@ from fedbus.agents.core.studies.plan import (
     StudyPlan,
     ValidationEntry,
 )
-from fedbus.agents.core.studies.registry import analysis_of
-from fedbus.agents.core.views.contents import contents_of
-from fedbus.artifacts.manifest import TRAINABLE
+from fedbus.statistics.studies.registry import analysis_of
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
 from fedbus.tools.sites.outdated import unreadable_error
 from fedbus.tools.sites.studies.numbering import numbered

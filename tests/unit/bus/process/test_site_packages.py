@@ -24,8 +24,8 @@ FOUND_AT_RUN_TIME = ("fedbus.agents.core.learning.task_types", "fedbus.agents.ru
 EXCUSED = {
     # Only the coordinator gets there.
     f"{CLI}.sites.site_audit": {f"{CLI}.server.audit_trail"},
-    "fedbus.agents.core.fits.effects": {"scipy"},
-    "fedbus.agents.core.studies.results.inference": {"scipy"},
+    "fedbus.statistics.fits.effects": {"scipy"},
+    "fedbus.statistics.studies.results.inference": {"scipy"},
     "fedbus.data.tokens": {"huggingface_hub", "transformers"},
     # The error for such a file names the package, when the site starts.
     "fedbus.data.formats.arrays": {"h5py", "scipy", "torch"},

@@ -4,10 +4,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from fedbus.agents.core.studies.expressions import SiteIndex
-from fedbus.agents.core.studies.plan import SiteEffectsEntry
-from fedbus.agents.core.studies.results import RefusedResult
 from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.statistics.studies.expressions import SiteIndex
+from fedbus.statistics.studies.plan import SiteEffectsEntry
+from fedbus.statistics.studies.results import RefusedResult
 from fedbus.tools.dashboard.pooled_paper import pooled_paper
 from tests.support.papers import ARM, awkward_study
 

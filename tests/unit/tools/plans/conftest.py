@@ -4,10 +4,10 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from fedbus.agents.core.studies.expressions import Frame, values_of
-from fedbus.agents.core.studies.plan_checks import PlanError
 from fedbus.data.sites.reading import open_source
 from fedbus.data.sites.summary import summarise
+from fedbus.statistics.studies.expressions import Frame, values_of
+from fedbus.statistics.studies.plan_checks import PlanError
 from fedbus.tools.plans.reading import read_plan
 
 

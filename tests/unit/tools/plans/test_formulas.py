@@ -1,7 +1,7 @@
 import numpy as np
 import pytest
 
-from fedbus.agents.core.studies.models.design import design_columns
+from fedbus.statistics.studies.models.design import design_columns
 from tests.unit.tools.plans.conftest import model, section
 
 NAMES_IN_R = {

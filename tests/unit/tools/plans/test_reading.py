@@ -2,8 +2,8 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.core.studies import limits
-from fedbus.agents.core.studies.plan import StudyPlan
+from fedbus.statistics.studies import limits
+from fedbus.statistics.studies.plan import StudyPlan
 from fedbus.tools.plans.reading import MAX_PLAN_BYTES
 from tests.unit.tools.plans.conftest import Analyst, model, patients, section
 

@@ -11,8 +11,7 @@ import pandas as pd
 import pytest
 
 from benchmarks.fits.epsilon import costs_of
-from fedbus.agents.core.fits.interface import UNIT
-from fedbus.agents.core.fits.noisy_plan import ROUNDS, SHARES
+from fedbus.agents.core.learning.integer_sums import UNIT
 from fedbus.agents.core.privacy.row_budget import epsilon_spent
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.schemas.protection import ProtectionSpec
@@ -21,6 +20,7 @@ from fedbus.data.sites.single_cells import cells_of, numbers_of
 from fedbus.data.tables.data_frames import table_of_frame
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.schema import QuantityLabel, SchemaFile
+from fedbus.statistics.fits.noisy_plan import ROUNDS, SHARES
 from fedbus.tools.sites.budget import RowBudget
 from fedbus.tools.sites.common_schema import merged_schema
 from fedbus.tools.sites.learner import SiteProblemError, SiteSetup

@@ -9,17 +9,17 @@ import numpy as np
 import pytest
 from pydantic import ValidationError
 
-from fedbus.agents.core.fits.basis import Basis, Curve, Levels, Slope
-from fedbus.agents.core.fits.derivatives import Derivatives, packed_length
-from fedbus.agents.core.fits.formula import Formula, Rows, Variable
-from fedbus.agents.core.fits.interface import FitFailedError
-from fedbus.agents.core.fits.model import TableModel
-from fedbus.agents.core.fits.registry import fit_named
+from fedbus.statistics.fits.basis import Basis, Curve, Levels, Slope
+from fedbus.statistics.fits.derivatives import Derivatives, packed_length
+from fedbus.statistics.fits.formula import Formula, Rows, Variable
+from fedbus.statistics.fits.interface import FitFailedError
+from fedbus.statistics.fits.model import TableModel
+from fedbus.statistics.fits.registry import fit_named
 from fedbus.tools.sites.fits.contributor import GuardedContributor
 from fedbus.tools.sites.fits.reading import ReadRows
 from fedbus.tools.sites.fits.rows import exact_rows, guarded_rows
 from fedbus.tools.sites.learner import SiteProblemError
-from tests.unit.agents.core.fits.test_solving import rows_of, solve
+from tests.unit.statistics.fits.test_solving import rows_of, solve
 
 A = Slope(input=0, centre=0, spread=1)
 LINE = Curve(input=0, knots=(-3, 3), median=0, has_flag=False)

@@ -9,12 +9,12 @@ import pandas as pd
 import pytest
 
 from fedbus.agents.core.schemas.fits import MAX_REMARKED_ANALYSES
-from fedbus.agents.core.studies.limits import MAX_ANALYSES, MAX_STUDY_ROUNDS
-from fedbus.agents.core.studies.model import first_model
-from fedbus.agents.core.studies.plan import StudyPlan
-from fedbus.agents.core.studies.subsets import shared_subsets
 from fedbus.agents.gateway.transport.request_body import MAX_BODY
 from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.statistics.studies.limits import MAX_ANALYSES, MAX_STUDY_ROUNDS
+from fedbus.statistics.studies.model import first_model
+from fedbus.statistics.studies.plan import StudyPlan
+from fedbus.statistics.studies.subsets import shared_subsets
 from fedbus.tools.sites import released_subsets
 from fedbus.tools.sites.budget import RowBudget
 from fedbus.tools.sites.file_versions import ParsedTables

@@ -11,9 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fedbus.agents.core.fits.site_readers import on_guessing_sites
 from fedbus.agents.core.schemas.fits import FitAnswer
-from fedbus.agents.core.studies.misread_columns import misread_columns
 from fedbus.artifacts.exported.table_program import table_usage
 from fedbus.data.sites.single_cells import read_column
 from fedbus.data.tables.column_arrays import object_column
@@ -24,6 +22,8 @@ from fedbus.data.tables.few_bits import as_typed
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, DateColumn, NumberColumn, TableSchema
 from fedbus.data.tables.table import Table
+from fedbus.statistics.fits.site_readers import on_guessing_sites
+from fedbus.statistics.studies.misread_columns import misread_columns
 from fedbus.tools.plans.reading import read_plan
 from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
 from fedbus.tools.sites.opening import first_summary

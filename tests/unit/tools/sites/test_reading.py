@@ -16,13 +16,13 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from fedbus.agents.core.fits.formula import formula_of
 from fedbus.data.formats.table_files import read_table
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.sites.split_rule import Split
 from fedbus.data.sites.units import has_other_scale
 from fedbus.data.tables.days import days_in
 from fedbus.data.tables.schema import NumberColumn
+from fedbus.statistics.fits.formula import formula_of
 from fedbus.tools.sites import data_files, memory
 from fedbus.tools.sites.data_files import opened_data
 from fedbus.tools.sites.doubts import doubts_of

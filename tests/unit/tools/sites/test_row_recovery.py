@@ -9,14 +9,14 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from fedbus.agents.core.fits.noisy_plan import COUNT_ROUNDS, ROUNDS, SHARES
-from fedbus.agents.core.fits.noisy_state import Features, Histogram
 from fedbus.agents.core.privacy.row_budget import SUMMARY_SHARE, best_guess, cost_of, deviation_for
 from fedbus.data.sites.noisy_summary import Noise, noisy_summary
 from fedbus.data.sites.reading import open_source
 from fedbus.data.sites.single_cells import cells_of, values_of
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, DateColumn, NumberColumn, YesNoColumn
+from fedbus.statistics.fits.noisy_plan import COUNT_ROUNDS, ROUNDS, SHARES
+from fedbus.statistics.fits.noisy_state import Features, Histogram
 from fedbus.tools.sites.learner import SiteProblemError
 from fedbus.tools.sites.opening import first_summary
 from tests.support.fits import cohort

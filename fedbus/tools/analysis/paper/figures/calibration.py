@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from fedbus.agents.core.studies.results.comparisons import RiskGroup
+from fedbus.statistics.studies.results.comparisons import RiskGroup
 from fedbus.tools.analysis.paper.figures.axes import draw_axes, left_margin, percent_ticks, spanning
 from fedbus.tools.analysis.paper.figures.panel import ACCENT, DASHES, GAP, Panel
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from fedbus.agents.core.studies.results.descriptions import FlowResult
 from fedbus.data.wording import number_of
+from fedbus.statistics.studies.results.descriptions import FlowResult
 from fedbus.tools.analysis.paper.figures.panel import ACCENT, GAP, SOFT, TALLEST, Panel
 
 _WIDEST = 560

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from fedbus.agents.core.studies.results.descriptions import CurvesResult, SurvivalCurve
+from fedbus.statistics.studies.results.descriptions import CurvesResult, SurvivalCurve
 from fedbus.tools.analysis.estimate_text import round_text, significance_text
 from fedbus.tools.analysis.paper.entries import capital, size_text
 from fedbus.tools.analysis.paper.figures.axes import Axis, draw_axes, left_margin, percent_ticks, round_step, spanning

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 from pydantic import ValidationError
 
-from fedbus.agents.core.fits.calibration import calibration_groups, mean_of
+from fedbus.agents.core.learning.calibration import calibration_groups, mean_of
 from fedbus.agents.core.learning.score_sums import PooledSums, classifier_sums, fits_classes, sums_of_halves
 from fedbus.agents.core.learning.scores import scores
 from fedbus.agents.core.learning.small_cells import are_shown

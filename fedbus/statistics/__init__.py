@@ -1,0 +1,1 @@
+"""Regressions and analysis plans, which runs compute from sums over the rows of their users."""

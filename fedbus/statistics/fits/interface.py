@@ -1,0 +1,111 @@
+"""Define the interface of a fit, and encode its sums."""
+
+from __future__ import annotations
+
+import secrets
+from abc import abstractmethod
+from collections.abc import Sequence
+from typing import NamedTuple, Protocol, Self, TypeVar
+
+import numpy as np
+
+from fedbus.agents.core.learning.integer_sums import LARGEST_TOTAL, UNIT, Floats, Integers
+from fedbus.agents.core.schemas.fits import FitResult
+from fedbus.agents.core.strategies.strategy import StrategyBrokenError
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.schemas.values import Frozen
+
+Examples = TypeVar("Examples", contravariant=True)
+
+
+class FitFailedError(StrategyBrokenError):
+    """The rows determine no `linear` or `additive` model. The message names the cause, which is usually a column.
+
+    Remove that column from the schema, or merge its rare categories, and start another run.
+    """
+
+    code = "fit_failed"
+
+
+class SumsTooLargeError(FedbusError):
+    """A sum of a fit exceeds 64 bits, because a number lies thousands of standard deviations from its column's mean.
+
+    Correct that number. If it stands for a gap, empty the cell.
+    """
+
+    code = "sums_too_large"
+
+
+class StudyOutcome(Frozen):
+    """What an aggregator needs of a ``StudyResult`` to store it, without importing the code of studies."""
+
+    @abstractmethod
+    def with_version(self, version: str) -> Self:
+        """Return it with the version of the fedbus that has computed it."""
+
+    @abstractmethod
+    def in_first_format(self) -> Self:
+        """Return it without the fields that sites of c3590a83f would reject."""
+
+
+class SolvedStudy(NamedTuple):
+    """A ``StudyEnd`` whose result is not stored yet."""
+
+    result: StudyOutcome
+    analyses: int
+    refused: int
+
+
+class Solved(NamedTuple):
+    """The outcome of one round of a fit.
+
+    Attributes:
+        model: the next model.
+        sums: how many numbers each contributor has to send for that model, if the fit goes on.
+        result: the final estimates, once the fit has ended.
+        begins_again: whether the contributors' rows have changed, so that the earlier steps are void.
+        study: the results of a plan, in place of ``result``.
+        server_state: what a plan keeps for its result, apart from the model.
+    """
+
+    model: bytes
+    sums: int = 0
+    result: FitResult | None = None
+    begins_again: bool = False
+    study: SolvedStudy | None = None
+    server_state: bytes | None = None
+
+
+class Fit(Protocol[Examples]):
+    """The two sides of a fit: each contributor calls ``sums``, and the aggregator calls ``solve`` with their total.
+
+    Neither has side effects. The serialised model contains all that the fit keeps between two rounds.
+    """
+
+    def sums(self, examples: Examples, model: bytes) -> Floats:
+        """Return the sums over a contributor's examples that this model asks for."""
+
+    def solve(self, total: Floats, model: bytes, absent: Sequence[str]) -> Solved:
+        """Return the next model, with the same bits on every processor. Raise FitFailedError if the fit fails.
+
+        Args:
+            total: the total of the contributors' sums for ``model``.
+            absent: the sites of the run that have not answered.
+        """
+
+
+def as_integers(sums: Floats, contributors: int) -> Integers:
+    """Return one contributor's sums in fixed point. Raise SumsTooLargeError if the total of all could overflow."""
+    if not (np.abs(sums) <= LARGEST_TOTAL / contributors).all():
+        raise SumsTooLargeError("a sum over the rows is too large", hint="look for a huge number, such as 99999999")
+    return np.rint(sums * UNIT).astype(np.int64)
+
+
+def random_sums(length: int, contributors: int) -> Floats:
+    """Return random numbers in place of refused sums, which make their total useless.
+
+    With zeros, secure aggregation would reveal a total of fewer sites than the others were promised.
+    """
+    # The fractions are uniform from -1 to 1. They are scaled to the most that one site may add without an overflow.
+    fractions = np.frombuffer(secrets.token_bytes(8 * length), np.int64) / 2.0**63
+    return np.asarray(fractions * (LARGEST_TOTAL / contributors))

@@ -1,0 +1,87 @@
+"""Fit logistic or multinomial regression, least squares or Cox's model, by maximum likelihood without a penalty."""
+
+from __future__ import annotations
+
+import numpy as np
+
+from fedbus.agents.core.learning.integer_sums import Floats
+from fedbus.data.wording import quoted
+from fedbus.statistics.fits import failures
+from fedbus.statistics.fits.basis import Levels, Slope, Term
+from fedbus.statistics.fits.description import Description, VariableSums
+from fedbus.statistics.fits.families import family_of
+from fedbus.statistics.fits.formula import Formula
+from fedbus.statistics.fits.interface import FitFailedError
+from fedbus.statistics.fits.model import StepOrigin, TableModel
+from fedbus.statistics.fits.newton import NewtonStep
+from fedbus.statistics.fits.table_fit import TableFit
+
+_SMALL_GAIN = 1e-6
+"""Limit of a last step's gain, the expected fall of the deviance. No estimate then moves by 0.001 standard errors."""
+_SMALL_MOVE = 0.01
+"""Limit of a coefficient's change in a last step. The gain alone would miss a column that separates the classes: the
+gain then tends to 0, while that column's coefficient grows by about 1 in every step."""
+
+
+class LinearFit(TableFit):
+    """Gives each number a slope, and compares each category with the first one."""
+
+    name = "linear"
+    has_curves = False
+    is_for_estimates = True
+
+    def fewest_coefficients(self, formula: Formula) -> int:
+        """Return the number of coefficients that the formula needs, before any rows are known."""
+        # Two levels are not counted: the reference, and the catch-all category "other", which often has no rows.
+        widths = [max(1, len(variable.levels) - 2) for variable in formula.inputs]
+        intercept = 1 if family_of(formula).has_intercept else 0
+        return formula.outputs * (intercept + sum(widths))
+
+    def title(self, formula: Formula) -> str:
+        """Return the name of the model."""
+        return family_of(formula).titles(formula).model
+
+    def _method(self, description: Description) -> str:
+        return family_of(description.formula).method(description)
+
+    def _terms(self, description: Description) -> list[Term]:
+        """Return a term for each input.
+
+        Raises:
+            FitFailedError: a class has no rows, an input is constant, or the rows are too few.
+        """
+        label = description.label
+        for name, count in zip(label.variable.levels, label.counts, strict=True):
+            if not count:
+                raise FitFailedError(f"no row of the fit has the class {quoted(name)}; remove it from the schema")
+        constant = [tally for tally in description.inputs if tally.is_constant]
+        if constant:
+            raise failures.constant(constant, description)
+        terms = [_term(index, tally, description.formula) for index, tally in enumerate(description.inputs)]
+        # The 1 counts the intercept.
+        width = 1 + sum(term.width for term in terms)
+        if description.totals.rows <= width:
+            raise failures.too_few_rows(description, f"{description.totals.rows} rows cannot fix {width} coefficients")
+        return terms
+
+    def _allowance(self, step: NewtonStep) -> Floats:
+        return step.inflation
+
+    def _stepped_back(self, model: TableModel, origin: StepOrigin) -> TableModel:
+        return model.halfway_to(origin)
+
+    def _has_converged(self, model: TableModel, step: NewtonStep) -> bool:
+        return step.gain < _SMALL_GAIN and bool(np.abs(step.change).max() < _SMALL_MOVE)
+
+
+def _term(index: int, tally: VariableSums, formula: Formula) -> Term:
+    """Return indicator columns for an input with categories, or else a slope."""
+    if tally.variable.levels:
+        reference, *others = tally.present_levels
+        return Levels(input=index, levels=tuple(others), reference=reference)
+    if not tally.is_flag:
+        return Slope(input=index, centre=tally.mean, spread=tally.deviation)
+    # Cox's model has no intercept, so its predicted hazard ratios compare with the centre. For a flag, that is "no".
+    centre = tally.mean if family_of(formula).has_intercept else 0.0
+    # A flag is not scaled, so that the limit of a step means the same for it as for a category.
+    return Slope(input=index, centre=centre, spread=1.0)

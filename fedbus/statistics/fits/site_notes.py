@@ -1,0 +1,84 @@
+"""Add the sites' remarks on their rows to a fit's result.
+
+All sites get the result, so a note on data counts the sites instead of naming them.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+
+from fedbus.agents.core.schemas.fits import ON_RULES, WARNING, FitAnswer, FitResult, Remark, RemarkKind
+from fedbus.data.wording import number_of, quoted, some_of
+from fedbus.statistics.fits.site_readers import UPGRADE
+
+_SHOWN_NAMES = 20
+
+
+def with_site_notes(result: FitResult, answers: Mapping[str, FitAnswer | None]) -> FitResult:
+    """Return the result with further notes, and all warnings first. A site of 9026a199 has no ``FitAnswer``."""
+    remarks = defaultdict[RemarkKind, list[Remark]](list)
+    for answer in filter(None, answers.values()):
+        for remark in answer.remarks:
+            remarks[remark.kind].append(remark)
+    outdated = [site for site, answer in answers.items() if answer is None]
+    notes = [*_with_upgrade(result.notes, outdated), *_on_remarks(remarks)]
+    notes.sort(key=lambda note: not note.startswith(WARNING))
+    return result.model_copy(update={"notes": tuple(notes)})
+
+
+def with_warnings(result: FitResult, warnings: Iterable[str]) -> FitResult:
+    """Return the result with further warnings. Only the one about the sites' rules stays ahead of them."""
+    notes = [*(WARNING + warning for warning in warnings), *result.notes]
+    notes.sort(key=lambda note: not note.startswith(WARNING + ON_RULES))
+    return result.model_copy(update={"notes": tuple(notes)})
+
+
+def _with_upgrade(notes: tuple[str, ...], outdated: list[str]) -> list[str]:
+    """Name the sites of an earlier version, within the warning about the rules if there is one."""
+    if not outdated:
+        return [*notes]
+    sites = some_of(outdated, _SHOWN_NAMES)
+    upgrade = f"Upgrade fedbus at {sites} ({UPGRADE}), and run the study again."
+    for index, note in enumerate(notes):
+        if note.startswith(WARNING + ON_RULES):
+            warning = f"{note} Sites of an earlier version change or drop rare values by themselves. {upgrade}"
+            return [warning, *notes[:index], *notes[index + 1 :]]
+    note = (
+        f"The earlier version of fedbus at {sites} does not count rows without an outcome, and treats cells that do "
+        f"not fit as gaps. To upgrade, see {UPGRADE}."
+    )
+    return [*notes, note]
+
+
+def _on_remarks(remarks: Mapping[RemarkKind, list[Remark]]) -> Iterator[str]:
+    if codes := remarks["codes"]:
+        yield (
+            f"{WARNING}A number such as 999 or 9 seems to mean 'missing' in {remarked_columns(codes)}, and the fit has "
+            "used it as a value. The site's log names it. Add it to the column's gap_codes in the schema."
+        )
+    if repeated := remarks["repeated"]:
+        inputs = [remark for remark in repeated if remark.column]
+        remove = f" Remove their number from the schema: {remarked_columns(inputs)}." if inputs else ""
+        yield (
+            f"{WARNING}Persons have several rows at {number_of(len(repeated), 'sites')}. The fit treats rows as "
+            f"independent, so its intervals and p-values may be far too small. Use one row for each person.{remove}"
+        )
+    if misfits := remarks["missing_misfits"]:
+        yield f"Cells that do not fit the schema count as gaps: {remarked_columns(misfits)}."
+
+
+def remarked_columns(remarks: list[Remark]) -> str:
+    """List the columns, each with its number of sites, and with its rows if the sites have counted them."""
+    by_column = defaultdict[str, list[Remark]](list)
+    for remark in remarks:
+        by_column[remark.column].append(remark)
+    texts = []
+    for column, of_column in by_column.items():
+        where = f"at {number_of(len(of_column), 'sites')}"
+        rows = sum(remark.rows or 0 for remark in of_column)
+        if rows:
+            are_all_counted = all(remark.rows for remark in of_column)
+            where = f"{'' if are_all_counted else 'over '}{number_of(rows, 'rows')} {where}"
+        texts.append(f"{quoted(column)} ({where})" if column else f"a column {where}")
+    return some_of(texts, _SHOWN_NAMES)

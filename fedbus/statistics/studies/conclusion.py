@@ -1,0 +1,99 @@
+"""Turn the last model of a study into its result, with sentences on the run and on what the sites have noticed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+
+from fedbus.agents.core.schemas.fits import Remark, RemarkKind
+from fedbus.data.wording import number_of, one_line, some_of
+from fedbus.statistics.fits.site_notes import remarked_columns
+from fedbus.statistics.fits.site_readers import on_guessing_sites, on_other_labels
+from fedbus.statistics.studies.differences import differences_in
+from fedbus.statistics.studies.doubts import doubts_in_words, is_among
+from fedbus.statistics.studies.method import method_sentences
+from fedbus.statistics.studies.misread_columns import misread_columns
+from fedbus.statistics.studies.model import Cause, SetAside, StudyModel
+from fedbus.statistics.studies.models.level_counts import with_level_counts
+from fedbus.statistics.studies.plan_checks import columns_used
+from fedbus.statistics.studies.reasons import Circumstances, reasons_for
+from fedbus.statistics.studies.refusals import WRONG_NUMBERS, AnalysisRefusedError
+from fedbus.statistics.studies.results import AnalysisResult, RefusedResult, StudyResult
+
+_SHOWN_ANALYSES = 10
+_WARNINGS: dict[RemarkKind, str] = {
+    "codes": "A number such as 999 or 9 seems to mean 'missing' in {columns}, and counts as a value in {analyses}. The "
+    "site's log names it. Declare it under [variables], as in missing = [999].",
+    "repeated": "Persons have several rows at {sites}, which count as independent in {analyses}. So intervals and "
+    "p-values may be far too small. Give each model a 'cluster', or select one row for each person.",
+    "mostly_gaps": "Most rows have a gap in {columns}. This concerns {analyses}.",
+    "missing_misfits": "Cells that do not fit the plan count as missing in {columns}. This concerns {analyses}.",
+}
+
+
+def conclusion_of(study: StudyModel, aside: SetAside, run: Circumstances) -> StudyResult:
+    """Return the result of a study whose analyses have all ended."""
+    misread = misread_columns(study.plan, run.answers)
+    results = tuple(_result_of(study, index, run, misread) for index in range(len(study.analyses)))
+    names = {
+        index: entry.name
+        for index, entry in enumerate(study.plan.entries)
+        if not isinstance(results[index], RefusedResult)
+    }
+    return StudyResult(
+        plan=study.plan,
+        results=tuple(with_level_counts(study.plan.entries, results, aside.sums, run.minimum)),
+        rounds=study.progress.rounds,
+        minimum=run.minimum,
+        method=tuple(method_sentences(study, run)),
+        warnings=(
+            *_on_readers(study, run),
+            *_differences(study, names, run),
+            *run.warnings,
+            *_warnings(names, run),
+        ),
+    )
+
+
+def _result_of(
+    study: StudyModel, index: int, run: Circumstances, misread: Mapping[str, str]
+) -> AnalysisResult | RefusedResult:
+    analysis = study.analyses[index]
+    causes = study.progress.analyses[index].causes
+    wrong = tuple(one_line(misread[name]) for name in columns_used(analysis.entry, study.plan) if name in misread)
+    try:
+        if not (causes or wrong):
+            return analysis.result(study.states[index], run.minimum)
+    except AnalysisRefusedError as error:
+        causes = (Cause(kind=error.refusal.kind, subject=error.refusal.subject),)
+    except WRONG_NUMBERS:
+        causes = (Cause(kind="wrong_numbers"),)
+    return RefusedResult(reasons=reasons_for(analysis, index, causes, run) or wrong)
+
+
+def _on_readers(study: StudyModel, run: Circumstances) -> list[str]:
+    names = {column.name: study.plan.names_of_values(column) for column in study.plan.columns}
+    return [*on_guessing_sites(run.answers), *map(one_line, on_other_labels(run.answers, names))]
+
+
+def _differences(study: StudyModel, indices: Iterable[int], run: Circumstances) -> Iterator[str]:
+    """Yield the differences between the sites in the analyses with these indices, unless the start has found them."""
+    used = {name for index in indices for name in columns_used(study.plan.entries[index], study.plan)}
+    doubts = differences_in(study.plan, run.answers.values(), used)
+    return doubts_in_words([doubt for doubt in doubts if not is_among(doubt, run.warnings)])
+
+
+def _warnings(names: dict[int, str], run: Circumstances) -> Iterator[str]:
+    """Yield the sites' findings in the analyses that have a result, whose ``names`` are given by index."""
+    for kind, warning in _WARNINGS.items():
+        remarks: list[Remark] = []
+        sites = set()
+        for site, answer in run.answers.items():
+            for remark in answer.remarks:
+                if remark.kind == kind and names.keys() & remark.analyses:
+                    remarks.append(remark)
+                    sites.add(site)
+        if remarks:
+            indices = {index for remark in remarks for index in remark.analyses}
+            analyses = some_of([name for index, name in names.items() if index in indices], _SHOWN_ANALYSES)
+            columns = remarked_columns(remarks)
+            yield one_line(warning.format(columns=columns, analyses=analyses, sites=number_of(len(sites), "sites")))

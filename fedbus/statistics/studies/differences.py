@@ -1,0 +1,70 @@
+"""Find other codes and units from the outlines in the sites' joins. This needs no summary."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from itertools import combinations
+
+from fedbus.agents.core.schemas.fits import ColumnOutline, FitAnswer
+from fedbus.statistics.studies.doubts import ColumnDoubt
+from fedbus.statistics.studies.plan import StudyPlan
+
+_FAR_SIZES = 3
+"""Difference of two sizes that suggests other units. It needs medians in a ratio above 4, and 8 always gives it."""
+
+
+def differences_in(plan: StudyPlan, answers: Iterable[FitAnswer], used: Collection[str]) -> Iterator[ColumnDoubt]:
+    """Yield the gravest doubt about each of the ``used`` columns."""
+    by_column = defaultdict[int, list[ColumnOutline]](list)
+    for answer in answers:
+        for outline in answer.outlines:
+            by_column[outline.column].append(outline)
+    for index, column in enumerate(plan.columns):
+        outlines = by_column[index] if column.name in used else []
+        if _have_other_codes(outlines):
+            yield ColumnDoubt("codes", column.name)
+        elif _have_other_units(outlines):
+            yield ColumnDoubt("units", column.name)
+        elif _are_reversed(outlines):
+            yield ColumnDoubt("reversed", column.name)
+        elif _is_constant_somewhere(outlines):
+            yield ColumnDoubt("constant", column.name)
+
+
+def _have_other_codes(outlines: Sequence[ColumnOutline]) -> bool:
+    """Evidence: two sites have different pairs of codes, or more codes that are shifted, and no site has them all.
+
+    Limits: it misses a site whose codes are rare. It is wrong if each site has only some arms of a trial.
+    """
+    codings = {outline.codes for outline in outlines if outline.codes}
+    for first, second in combinations(codings, 2):
+        is_covered = any({*codes} >= {*first, *second} for codes in codings)
+        if len(first) == len(second) and not is_covered:
+            shifts = {one - other for one, other in zip(first, second, strict=True)}
+            if len(first) == 2 or len(shifts) == 1:
+                return True
+    return False
+
+
+def _have_other_units(outlines: Sequence[ColumnOutline]) -> bool:
+    """Evidence: the medians of two sites are far apart. Limits: it misses small factors, as of pounds to kilograms."""
+    sizes = [outline.size for outline in outlines if outline.size is not None]
+    return bool(sizes) and max(sizes) - min(sizes) >= _FAR_SIZES
+
+
+def _are_reversed(outlines: Sequence[ColumnOutline]) -> bool:
+    """Evidence: a single site has another usual code than all others, and no site has even shares.
+
+    Limits: it misses codes that are about equally frequent, and is wrong about very different patients.
+    """
+    if any(outline.spread == "even" for outline in outlines):
+        return False
+    sites_by_usual = Counter(outline.usual for outline in outlines if outline.usual is not None)
+    return len(sites_by_usual) == 2 and min(sites_by_usual.values()) == 1
+
+
+def _is_constant_somewhere(outlines: Sequence[ColumnOutline]) -> bool:
+    """Evidence: a site has a single value, and most others have no usual one. A rare event alone is no evidence."""
+    sites = Counter(outline.spread for outline in outlines)
+    return sites["constant"] > 0 and sites["even"] > sites["uneven"]

@@ -1,0 +1,102 @@
+"""Select the rows of a regression at one site."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import numpy as np
+
+from fedbus.agents.core.learning.integer_sums import Floats
+from fedbus.statistics.fits.risk_sets import Indices
+from fedbus.statistics.studies.analysis import are_complete, are_selected
+from fedbus.statistics.studies.expressions import ColumnValue, Frame, Mask, values_of
+from fedbus.statistics.studies.models.design import DesignColumn, cell_name, column_values, factors_of
+from fedbus.statistics.studies.models.families import FAMILIES
+from fedbus.statistics.studies.plan import PlanVariable, Regression
+from fedbus.statistics.studies.refusals import AnalysisRefusedError
+
+
+class RegressionRows:
+    """The selected and complete rows, in the frame's order. Raises AnalysisRefusedError for an impossible value.
+
+    Attributes:
+        events: the events of Cox's model, and otherwise the outcome.
+        clusters: the index of each row's patient, if the regression has clusters.
+    """
+
+    def __init__(self, regression: Regression, criteria: Sequence[PlanVariable], frame: Frame) -> None:
+        self.regression = regression
+        self.family = FAMILIES[regression.family]
+        self._frame = frame
+        is_selected = are_selected(criteria, frame)
+        self.is_used = are_complete(_variables(regression), frame, is_selected)
+        self.incomplete = int(np.count_nonzero(is_selected & ~self.is_used))
+        self.outcome = self.values(regression.outcome)
+        self.events = self.values(regression.event) if regression.event else self.outcome
+        self.offset = self.values(regression.offset) if regression.offset else np.zeros(len(self))
+        self.clusters: Indices | None = None
+        if regression.cluster is not None:
+            _, self.clusters = np.unique(frame.columns[regression.cluster][self.is_used], return_inverse=True)
+        self.family.check(self.outcome, regression.outcome.text)
+        if (regression.event or self.family.is_binary) and not is_flag(self.events):
+            raise AnalysisRefusedError("not_binary", events_name(regression))
+
+    def __len__(self) -> int:
+        return len(self.outcome)
+
+    def values(self, variable: PlanVariable) -> Floats:
+        """Return a variable's value in each row."""
+        return values_of(variable.expression, self._frame)[self.is_used]
+
+    def design(self, columns: Sequence[DesignColumn]) -> Floats:
+        """Return the transposed design matrix [columns, n]."""
+        design = np.empty((len(columns), len(self)))
+        for index, values in enumerate(column_values(columns, self.values)):
+            design[index] = values
+        return design
+
+    def cells(self, factors: Sequence[PlanVariable]) -> Indices:
+        """Return each row's index in the flattened table of some factors' cells."""
+        cells = np.zeros(len(self), np.intp)
+        for factor in factors:
+            cells = cells * len(factor.levels) + self.values(factor).astype(np.intp)
+        return cells
+
+    def patients(self, among: Indices | None = None) -> int:
+        """Count the patients of some rows, or of all. Without clusters, each row is a patient."""
+        if self.clusters is None:
+            return len(self if among is None else among)
+        return int(np.count_nonzero(np.bincount(self.clusters if among is None else self.clusters[among])))
+
+    def by_patient(self, of_rows: Floats) -> Floats:
+        """Return the sum over each patient's rows."""
+        return of_rows if self.clusters is None else np.bincount(self.clusters, of_rows).astype(np.float64)
+
+    def subsets(self) -> dict[str, Mask]:
+        """Return the masks for ``Part.subsets``: all rows, and those of each level."""
+        subsets = {"": self.is_used}
+        for factor in factors_of(*self.regression.terms):
+            values = values_of(factor.expression, self._frame)
+            for level in range(len(factor.levels)):
+                subsets[cell_name([factor], [level])] = self.is_used & (values == level)
+        return subsets
+
+
+def events_name(regression: Regression) -> str:
+    """Return the text of the variable that has the events."""
+    return (regression.event or regression.outcome).text
+
+
+def is_flag(values: Floats) -> bool:
+    """Return whether all values are 0 or 1."""
+    return bool(((values == 0) | (values == 1)).all())
+
+
+def _variables(regression: Regression) -> list[PlanVariable]:
+    # Without its levels, an event coded as 1 and 2 is not merely unfit, and gets its own advice.
+    numbers = filter(None, [regression.outcome, regression.event, regression.offset])
+    variables = [variable.model_copy(update={"levels": ()}) for variable in numbers]
+    variables += [variable for term in regression.terms for variable in term.variables]
+    if (name := regression.cluster) is not None:
+        variables.append(PlanVariable(text=name, label=name, expression=ColumnValue(name=name)))
+    return list(dict.fromkeys([*variables, *regression.strata]))

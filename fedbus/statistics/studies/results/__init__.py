@@ -1,0 +1,77 @@
+"""The results of a study, from which its report, files and data frames follow."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import Annotated, Any, Literal
+
+from pydantic import Field
+
+from fedbus.bus.schemas.values import Frozen
+from fedbus.data.wording import one_line
+from fedbus.statistics.fits.interface import StudyOutcome
+from fedbus.statistics.fits.site_readers import on_guesses_at
+from fedbus.statistics.studies.plan import StudyPlan
+from fedbus.statistics.studies.results.comparisons import CalibrationResult, SiteEffectsResult, ValidationResult
+from fedbus.statistics.studies.results.descriptions import BaselineResult, CurvesResult, FlowResult
+from fedbus.statistics.studies.results.models import ModelResult
+
+_ON_VERSION = "The results were computed with fedbus"
+AnalysisResult = (
+    FlowResult | BaselineResult | ModelResult | SiteEffectsResult | CurvesResult | ValidationResult | CalibrationResult
+)
+
+
+class RefusedResult(Frozen):
+    """An analysis without a result. Each reason is a cause with its sites, and what to do."""
+
+    kind: Literal["refused"] = "refused"
+    reasons: tuple[str, ...]
+
+
+class StudyResult(StudyOutcome):
+    """A result for each entry of the plan, in its order.
+
+    Attributes:
+        minimum: tables of patients hide smaller counts.
+        method: sentences on the run itself: its sites, rounds, masks and rules.
+        warnings: what readers must see before any number.
+    """
+
+    plan: StudyPlan
+    results: tuple[Annotated[AnalysisResult | RefusedResult, Field(discriminator="kind")], ...]
+    rounds: int
+    minimum: int
+    method: tuple[str, ...]
+    warnings: tuple[str, ...] = ()
+
+    def with_version(self, version: str) -> StudyResult:
+        """Name the version after the first sentence of the methods. A replay does not compare sentences."""
+        method = *self.method[:1], f"{_ON_VERSION} {version}.", *self.method[1:]
+        return self.model_copy(update={"method": method})
+
+    def with_warning_if_early(self) -> StudyResult:
+        """Add the warning about its sites' reader to a result of c3590a83f, which names no version."""
+        if any(sentence.startswith(_ON_VERSION) for sentence in self.method):
+            return self
+        return self.model_copy(update={"warnings": (on_guesses_at("the sites of this study"), *self.warnings)})
+
+    def in_first_format(self) -> StudyResult:
+        """Leave out the medians of curves, and the counts of levels."""
+        later: dict[str, Any] = {"levels": True, "curves": {"__all__": {"medians"}}}
+        return StudyResult.model_validate(self.model_dump(exclude={"results": {"__all__": later}}))
+
+    @property
+    def refused(self) -> dict[str, RefusedResult]:
+        """The analyses without a result, by name."""
+        pairs = zip(self.plan.entries, self.results, strict=True)
+        return {entry.name: result for entry, result in pairs if isinstance(result, RefusedResult)}
+
+    @property
+    def refusals(self) -> list[str]:
+        """Each reason once, after the names of its analyses."""
+        names_by_reason = defaultdict[str, list[str]](list)
+        for name, result in self.refused.items():
+            for reason in result.reasons:
+                names_by_reason[reason].append(name)
+        return [one_line(f"{', '.join(names)}: {reason}") for reason, names in names_by_reason.items()]

@@ -1,0 +1,150 @@
+"""Find the analyses of a plan whose sets of rows are nearly equal.
+
+The difference of two sums describes the rows that only one of them has. Two sets are *close* if there are such rows,
+but fewer than the minimum, and if their sums share a column. Of two analyses with close sets, the later one is refused.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from functools import lru_cache
+from itertools import chain, groupby, islice, zip_longest
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from fedbus.agents.core.learning.integer_sums import Floats
+from fedbus.data.tables.spellings import folded
+from fedbus.statistics.studies.analysis import Analysis, Part
+from fedbus.statistics.studies.expressions import Frame, Mask, columns_of
+from fedbus.statistics.studies.plan import PlanVariable
+from fedbus.statistics.studies.plan_checks import variables_of
+from fedbus.statistics.studies.refusals import Refusal
+
+MAX_SHARED_SUBSETS = 1_000
+"""Most sets that are compared in the total of all sites. Their pairs then take 4 MB of an update."""
+_CACHED_PLANS = 4
+
+
+class Subset(NamedTuple):
+    """The index of an analysis, a key of its ``Part.subsets``, and the ``folded`` names of the summed columns."""
+
+    analysis: int
+    phrase: str
+    columns: frozenset[str]
+
+
+class ClosePair(NamedTuple):
+    """Two sets, and the number of rows that only one of them has."""
+
+    own: Subset
+    other: Subset
+    rows: int
+
+
+class SiteSubsets:
+    """Sets of one site's rows, with a bit for each row."""
+
+    def __init__(self, masks: Mapping[Subset, Mask], minimum: int) -> None:
+        self._subsets = [*masks]
+        self._owners = np.array([subset.analysis for subset in masks], int)
+        self._bits = np.array([np.packbits(mask) for mask in masks.values()])
+        self._sizes = np.array([np.count_nonzero(mask) for mask in masks.values()])
+        self._minimum = minimum
+
+    def differences(self, position: int) -> Floats:
+        """Return by how many rows one set differs from each set, up to the minimum. Unrelated sets have that."""
+        differences = np.full(len(self._subsets), float(self._minimum))
+        near_in_size = np.flatnonzero(np.abs(self._sizes - self._sizes[position]) < self._minimum).tolist()
+        columns = self._subsets[position].columns
+        related = [other for other in near_in_size if not columns.isdisjoint(self._subsets[other].columns)]
+        rows = np.bitwise_count(self._bits[related] ^ self._bits[position]).sum(axis=1)
+        differences[related] = np.minimum(rows, self._minimum)
+        return differences
+
+    def close_pair(self, analysis: int, others: Collection[int]) -> ClosePair | None:
+        """Return the first close pair within an analysis, or between it and the analyses ``others``."""
+        is_compared = np.isin(self._owners, [analysis, *others])
+        for position in np.flatnonzero(self._owners == analysis).tolist():
+            differences = self.differences(position)
+            is_close = is_compared & are_close(differences, self._minimum)
+            if is_close.any():
+                other = int(is_close.argmax())
+                return ClosePair(self._subsets[position], self._subsets[other], int(differences[other]))
+        return None
+
+
+class SharedSubsets:
+    """Compares the sets in the total of all sites. The plan alone decides which sets there are."""
+
+    def __init__(self, analyses: Sequence[Analysis[Any, Any]]) -> None:
+        self._plan = analyses[0].plan
+        no_rows = Frame({column.name: np.zeros(0) for column in self._plan.columns}, rows=0, site=0)
+        self._analyses = analyses
+        subsets = masks_of(analyses, [analysis.part_of(no_rows) for analysis in analyses])
+        by_analysis = [[*group] for _, group in groupby(subsets, lambda subset: subset.analysis)]
+        # The analyses take turns, so that the limit drops only the last sets of those with the most.
+        in_turns = filter(None, chain.from_iterable(zip_longest(*by_analysis)))
+        self._subsets: list[Subset] = [*islice(in_turns, MAX_SHARED_SUBSETS)]
+        self._pairs = np.tril_indices(len(self._subsets), -1)
+        self.length = len(self._pairs[0])
+
+    def differences(self, parts: Sequence[Part[Any] | None], rows: int, minimum: int) -> Floats:
+        """Return ``length`` counts for a site with so many rows. They are NaN for the parts that are None."""
+        if not self.length:
+            return np.zeros(0)
+        masks = masks_of(self._analyses, parts)
+        empty = np.zeros(rows, bool)
+        own = SiteSubsets({subset: masks.get(subset, empty) for subset in self._subsets}, minimum)
+        differences = np.array([*map(own.differences, range(len(self._subsets)))])
+        is_refused = np.array([parts[subset.analysis] is None for subset in self._subsets])
+        differences[is_refused] = np.nan
+        differences[:, is_refused] = np.nan
+        return differences[self._pairs]
+
+    def refusals(self, total: Floats, still_open: Collection[int], minimum: int) -> dict[int, Refusal]:
+        """Return the refusals among the open analyses by index. Each names the two sets of its pair."""
+        pairs = np.transpose(self._pairs)[are_close(total, minimum)].tolist()
+        by_analyses: dict[tuple[int, int], tuple[Subset, Subset]] = {}
+        for first, second in pairs:
+            other, own = sorted([self._subsets[first], self._subsets[second]])
+            by_analyses.setdefault((own.analysis, other.analysis), (own, other))
+        remaining = {*still_open}
+        refusals = {}
+        for (later, earlier), pair in sorted(by_analyses.items()):
+            if {later, earlier} <= remaining:
+                remaining.remove(later)
+                refusals[later] = Refusal(kind="close_subsets", subject=" and ".join(map(self._name, pair)))
+        return refusals
+
+    def _name(self, subset: Subset) -> str:
+        name = self._plan.entries[subset.analysis].name
+        return f"{name} ({subset.phrase})" if subset.phrase else name
+
+
+@lru_cache(_CACHED_PLANS)
+def shared_subsets(analyses: tuple[Analysis[Any, Any], ...]) -> SharedSubsets:
+    """Return the sets of a plan's analyses."""
+    return SharedSubsets(analyses)
+
+
+def masks_of(analyses: Sequence[Analysis[Any, Any]], parts: Sequence[Part[Any] | None]) -> dict[Subset, Mask]:
+    """Return the sets of a site's parts."""
+    masks = {}
+    for index, part in enumerate(parts):
+        if part is None:
+            continue
+        of_entry = _folded_columns(variables_of(analyses[index].entry))
+        for phrase, mask in part.subsets().items():
+            variables = part.summed_over(phrase)
+            masks[Subset(index, phrase, of_entry if variables is None else _folded_columns(variables))] = mask
+    return masks
+
+
+def _folded_columns(variables: Sequence[PlanVariable]) -> frozenset[str]:
+    return frozenset(map(folded, columns_of(*(variable.expression for variable in variables))))
+
+
+def are_close(differences: Floats, minimum: int) -> Mask:
+    """Return which numbers of differing rows are too small."""
+    return (differences > 0) & (differences < minimum)

@@ -1,0 +1,3 @@
+"""Name the folders with the product's Python code, for tests that read it."""
+
+PACKAGES = ("agents", "artifacts", "bus", "data", "fedbus/statistics", "fedbus/tools")

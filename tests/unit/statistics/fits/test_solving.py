@@ -1,0 +1,209 @@
+"""The arithmetic of fits, without events."""
+
+from __future__ import annotations
+
+import hashlib
+from itertools import permutations
+
+import numpy as np
+import pytest
+
+from fedbus.agents.core.learning import algebra
+from fedbus.agents.core.learning.calibration import pooled_calibration
+from fedbus.agents.core.learning.integer_sums import UNIT
+from fedbus.agents.core.schemas.fits import MAX_FIT_ROUNDS
+from fedbus.statistics.fits import basis, risk_sets
+from fedbus.statistics.fits.concordance import concordance
+from fedbus.statistics.fits.families import family_of
+from fedbus.statistics.fits.formula import Formula, Rows, Variable
+from fedbus.statistics.fits.interface import FitFailedError, SumsTooLargeError, as_integers
+from fedbus.statistics.fits.local import derivatives_at, without_held_out
+from fedbus.statistics.fits.model import read_model
+from fedbus.statistics.fits.registry import fit_named
+
+ILL = Variable(name="ill", levels=("no", "yes"))
+DIED = Variable(name="died", is_yes_no=True)
+FAMILIES = ("classes", "quantity", "survival")
+
+
+def rows_of(seed: int, family: str = "classes", count: int = 400, effect=lambda a: a) -> Rows:
+    """Return rows with the numbers a, b and c, of which c has no effect."""
+    random = np.random.default_rng(seed)
+    values = random.normal(size=(count, 3))
+    risk = effect(values[:, 0]) - 0.5 * values[:, 1]
+    inputs = tuple(Variable(name=name) for name in "abc")
+    if family == "classes":
+        return Rows.of_encoded(Formula(inputs=inputs, label=ILL), values, label=risk + random.logistic(size=count) > 0)
+    if family == "quantity":
+        formula = Formula(inputs=inputs, label=Variable(name="cost"))
+        return Rows.of_encoded(formula, values, label=risk + random.normal(size=count))
+    times = np.ceil(random.exponential(20 * np.exp(-risk)))
+    followed = random.integers(1, 80, count)
+    formula = Formula(inputs=inputs, label=Variable(name="days", centre=15, spread=15), event=DIED)
+    return Rows.of_encoded(formula, values, label=np.minimum(times, followed), event=times <= followed)
+
+
+def solve(name: str, parts: list, is_away=lambda number: False):
+    """Return the model, the result and the rounds. A part is rows or an owner, and the last one can be away."""
+    fit = fit_named(name)
+    contributors = [fit.contributor_of(part) if isinstance(part, Rows) else part for part in parts]
+    solved = fit.start(contributors[0].rows.formula)
+    for number in range(1, MAX_FIT_ROUNDS + 1):
+        present = contributors[:-1] if is_away(number) else contributors
+        total = sum(as_integers(fit.sums(contributor, solved.model), len(contributors)) for contributor in present)
+        assert len(total) == solved.sums
+        solved = fit.solve(total / UNIT, solved.model, ["last"] * is_away(number))
+        assert solved.begins_again == (number > 1 and is_away(number) != is_away(number - 1))
+        if solved.result:
+            return read_model(solved.model), solved.result, number
+    raise AssertionError("the fit has outlasted its rounds")
+
+
+def test_products_and_inverses_are_accurate_and_do_not_depend_on_the_order_of_the_additions():
+    random = np.random.default_rng(0)
+    left = random.normal(size=(230, 700)) * 10.0 ** random.integers(-3, 3, (230, 1))
+    order = random.permutation(700)
+    square = algebra.product(left, left.T)
+
+    assert square.tobytes() == algebra.product(left[:, order], left[:, order].T).tobytes()
+    np.testing.assert_allclose(square, left @ left.T, rtol=1e-9)
+    np.testing.assert_allclose(algebra.inverse(square), np.linalg.inv(square), rtol=1e-6)
+    left[200] = left[3] - left[150]
+    with pytest.raises(algebra.SingularError, match="200"):
+        algebra.inverse(left @ left.T)
+
+
+@pytest.mark.parametrize(("name", "digest"), [("linear", "9f2f96961da209e8"), ("additive", "c0aa5b1f6edbb2ca")])
+def test_the_same_sums_give_the_same_bits_on_every_machine_and_in_every_version(name, digest):
+    """Recordings replay only while this holds. Sums with few digits do not depend on the owner's processor."""
+    values = (np.random.PCG64(1).random_raw((900, 8)) % 61) / 10 - 3
+    formula = Formula(inputs=tuple(Variable(name=f"x{index}") for index in range(7)), label=ILL)
+    contributor = fit_named(name).contributor_of(
+        Rows.of_encoded(formula, values, label=values[:, 0] / 2 + values[:, 7] > 1.025)
+    )
+    exact_answer = contributor.sums_at
+    contributor.sums_at = lambda model: np.floor(exact_answer(model) * 4096 + 0.4871) / 4096
+
+    assert hashlib.sha256(solve(name, [contributor])[0].to_bytes()).hexdigest()[:16] == digest
+
+
+@pytest.mark.parametrize("name", ["linear", "additive"])
+def test_the_division_of_the_rows_does_not_change_the_model(name):
+    rows = rows_of(0)
+    by_class = rows[np.argsort(rows.labels)]
+    divided, _, rounds = solve(name, [by_class[:1], by_class[1:150], by_class[150:]])
+
+    np.testing.assert_allclose(divided.vector, solve(name, [rows])[0].vector, atol=1e-6)
+    assert rounds <= 10
+
+
+@pytest.mark.parametrize("family", FAMILIES)
+def test_the_size_of_the_blocks_does_not_change_the_model(family, monkeypatch):
+    whole = solve("linear", [rows_of(0, family)])[1]
+    monkeypatch.setattr(basis, "BLOCK_ROWS", 17)
+    monkeypatch.setattr(risk_sets, "BLOCK_ROWS", 17)
+
+    np.testing.assert_allclose(solve("linear", [rows_of(0, family)])[1].numbers()[1], whole.numbers()[1], atol=1e-9)
+
+
+@pytest.mark.parametrize("name", ["linear", "additive"])
+def test_a_fit_begins_again_when_an_owner_leaves_or_returns(name):
+    parts = [rows_of(seed) for seed in range(3)]
+    left = solve(name, parts, lambda number: number > 2)[1]
+    returned = solve(name, parts, lambda number: number == 3)[1]
+
+    assert left.effects == solve(name, parts[:2])[1].effects
+    assert left.warnings == ["The fit went on without last."]
+    assert returned == solve(name, parts)[1]
+    with pytest.raises(FitFailedError, match="has begun 4 times"):
+        solve(name, parts, lambda number: number % 2 == 0)
+
+
+def test_a_curve_finds_a_bend_and_its_band_has_the_truth():
+    _, result, _ = solve("additive", [rows_of(0, "quantity", 3000, np.abs)])
+    knots = [effect for effect in result.effects if effect.column == "a"]
+    truth = [abs(float(knot.level)) - abs(float(knot.reference)) for knot in knots]
+
+    assert len(knots) == 16
+    assert sum(knot.low <= value <= knot.high for knot, value in zip(knots, truth, strict=True)) >= 12
+    assert max(abs(knot.estimate - value) for knot, value in zip(knots[1:-1], truth[1:-1], strict=True)) < 0.25
+
+
+def test_an_additive_model_learns_from_gaps_and_names_a_constant_column():
+    rows = rows_of(0)
+    rows.columns[1, (rows.labels == 1) & (np.arange(400) % 3 == 0)] = np.nan
+    rows.columns[2] = 7
+    _, result, _ = solve("additive", [rows])
+
+    assert next(effect for effect in result.effects if effect.level == "(missing)").low > 1
+    assert result.description.rows == 400
+    assert result.notes[-1].endswith("constant or nearly so: c.")
+
+
+@pytest.mark.parametrize(
+    ("family", "column_c", "message"),
+    [
+        ("classes", lambda rows: 7, "the column 'c' is constant"),
+        ("quantity", lambda rows: 2 * rows.columns[1] + 1, "'c' follows exactly from 'b', so"),
+        ("classes", lambda rows: rows.columns[0] - rows.columns[1], "'c' follows exactly from 'a', 'b'"),
+        ("classes", lambda rows: rows.labels + rows.columns[2] / 20, "coefficient of 'c' keeps growing"),
+        ("classes", lambda rows: rows.labels * (rows.columns[2] > 1), "coefficient of 'c' keeps growing"),
+        ("classes", lambda rows: np.nan, r"no rows.* 800 rows.*\(c: 800\)"),
+        ("survival", lambda rows: rows.columns[0, 0], r"'c'.*constant within"),
+    ],
+)
+def test_a_linear_fit_names_the_column_that_stops_it(family, column_c, message):
+    parts = [rows_of(seed, family) for seed in range(2)]
+    for rows in parts:
+        rows.columns[2] = column_c(rows)
+    with pytest.raises(FitFailedError, match=message):
+        solve("linear", parts)
+
+
+def test_limits_are_refused_with_their_numbers():
+    wide = Formula(inputs=tuple(Variable(name=f"x{index}") for index in range(1000)), label=ILL)
+    with pytest.raises(FitFailedError, match=r"1,001 coefficients.* 1,000"):
+        fit_named("linear").start(wide)
+    for wrong in (2.0**29, np.nan):
+        with pytest.raises(SumsTooLargeError):
+            as_integers(np.array([wrong]), contributors=3)
+
+
+@pytest.mark.parametrize("family", FAMILIES)
+def test_the_scored_model_is_that_of_a_fit_without_the_held_out_rows(family):
+    own, *others = (rows_of(seed, family) for seed in range(3))
+    training, held_out = own[:320], own[320:]
+    together = solve("linear", [own, *others])[0]
+    expected = solve("linear", [training, *others])[0]
+    sent = derivatives_at(together, np.array(together.origin.coefficients), own)
+
+    def distance(model) -> float:
+        return float(np.std(model.predictors(held_out) - expected.predictors(held_out)))
+
+    assert distance(without_held_out(together, training, held_out, sent)) < 0.02 * distance(together)
+
+
+def test_the_concordance_counts_each_comparable_pair():
+    rows = rows_of(0, "survival", 80)
+    risks, times, events = rows.columns[0].round(), rows.labels, rows.outcome("event")
+    points = [
+        (1 + np.sign(risks[first] - risks[second])) / 2
+        for first, second in permutations(range(80), 2)
+        if events[first] and (times[first], False) < (times[second], not events[second])
+    ]
+    assert concordance(times, events, risks) == pytest.approx(np.mean(points))
+
+
+@pytest.mark.parametrize("family", FAMILIES)
+def test_a_true_model_is_calibrated_and_an_exaggerated_one_is_not(family):
+    training, *sites = (rows_of(seed, family, 4000) for seed in range(3))
+    model = solve("linear", [training])[0]
+
+    def largest_miss(factor: float) -> float:
+        scaled = model.with_vector(factor * model.vector)
+        groups = [group for rows in sites for group in family_of(model.formula).calibration(scaled, rows, training, 10)]
+        pooled = pooled_calibration(groups)
+        assert [group.rows for group in pooled] == [800] * 10
+        return max(abs(group.predicted - group.observed) for group in pooled)
+
+    assert largest_miss(1) < 0.1 < largest_miss(3)

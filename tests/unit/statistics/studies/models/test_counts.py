@@ -1,0 +1,66 @@
+"""Check which rows of a regression are small cells."""
+
+import numpy as np
+import pytest
+
+from fedbus.statistics.studies.expressions import Call
+from fedbus.statistics.studies.models.counts import RegressionCounts
+from fedbus.statistics.studies.models.likelihoods import Likelihood
+from fedbus.statistics.studies.models.rows import RegressionRows
+from fedbus.statistics.studies.plan import PlanTerm, PlanVariable
+from tests.support.analyses import frames_of
+from tests.unit.statistics.studies.models.made_up import column, entry_of, patients
+
+TABLE = patients()
+ROW = TABLE.index
+
+
+def small(tables, *terms, family="binomial", **options):
+    regression = entry_of(family, *terms, **options).regression
+    counts = RegressionCounts(regression)
+    total = sum(counts.of(RegressionRows(regression, (), frame)) for frame in frames_of(tables))
+    return dict(counts.small_cells(total, 10))
+
+
+def of_age(function):
+    expression = Call(function=function, operands=[column("age").expression])
+    return PlanTerm(variables=[PlanVariable(text=f"{function}(age)", label="", expression=expression)])
+
+
+@pytest.mark.parametrize("name", ["sex", "age", "ill"])
+def test_a_value_needs_the_minimum_of_rows_or_of_patients(name):
+    assert list(small([TABLE.assign(**{name: ROW < 9})], "sex", "age")) == [name]
+    assert list(small([TABLE.assign(**{name: ROW >= 9})], "sex", "age")) == [name]
+    assert not small([TABLE.assign(**{name: ROW < 10})], "sex", "age")
+    assert "9 patients" in small([TABLE.assign(**{name: ROW < 27})], "sex", "age", cluster="id")[name]
+
+
+def test_a_total_has_its_own_small_cells():
+    assert not small([TABLE.assign(sex=ROW < 5)] * 2, "sex")
+    assert list(small([TABLE.assign(age=0), TABLE[:3].assign(age=1)], "age")) == ["age"]
+
+
+def test_no_rows_are_too_few_but_an_empty_level_is_not():
+    assert small([TABLE[:0]], "arm", "age") == {"": "0 usable rows, and the rules need 20"}
+    assert not small([TABLE[TABLE.arm > 0]], "arm")
+
+
+@pytest.mark.parametrize(("first", "second"), [("arm", "sex"), ("arm", "age"), ("exposure", "age")])
+def test_an_interaction_has_small_cells_also_at_its_reference(first, second):
+    table = TABLE.assign(**{first: ROW < 300, second: ROW > 302})
+
+    assert list(small([table], first, second, f"{first}:{second}")) == [f"{first}:{second}"]
+
+
+def test_a_formula_must_not_let_a_few_rows_dominate():
+    table = TABLE.assign(age=np.where(ROW == 0, 110, TABLE.age))
+
+    assert list(small([table, TABLE], of_age("log"))) == []
+    assert list(small([table], of_age("exp"))) == ["exp(age)"]
+    assert list(small([table], family="poisson", offset=column("age"))) == ["age"]
+
+
+def test_the_support_of_a_step_counts_patients():
+    rows = RegressionRows(entry_of("binomial", cluster="id").regression, (), *frames_of([TABLE]))
+
+    assert Likelihood(rows).at(np.ones((1, 600)), np.zeros(1)).support().effective_rows == pytest.approx(200)
