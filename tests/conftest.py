@@ -28,7 +28,7 @@ from fedbus.bus.client import Bus
 from fedbus.bus.process import logs
 from fedbus.bus.process.garbage import THRESHOLD
 from fedbus.bus.recording.files import RecordingContent, load_recording
-from fedbus.tools.dashboard import data_jobs
+from fedbus.tools.system import side_programs
 from tests import warm_python
 from tests.division import mark_quick_tests, may_contain_quick_tests
 from tests.support import shared_sessions
@@ -47,7 +47,7 @@ os.environ["GOMAXPROCS"] = "1"
 os.environ["TORCH_FAKE_TENSOR_DISPATCH_CACHE"] = "0"
 
 # A preparation of data uses only idle processor time, and the other tests leave none.
-data_jobs.NICENESS = 0
+side_programs.NICENESS = 0
 
 # The tests' servers listen on loopback, which a proxy from the developer's environment cannot reach.
 os.environ["no_proxy"] = ",".join(

@@ -6,11 +6,9 @@ A process gets a ``JobRequest``, answers with ``JobStatus`` lines, and writes it
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 import os
 import signal
-import sys
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -19,6 +17,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from fedbus.bus.schemas.values import Frozen
+from fedbus.tools.system.side_programs import side_program
 
 SOURCE = "source"
 """Folder with the uploaded files. This name and the next ones are in the folder of an upload."""
@@ -33,13 +32,9 @@ UNLABELLED_FILE = "unlabelled"
 log = logging.getLogger(__name__)
 LONGEST_S = 3_600.0
 """Seconds after which a preparation is stopped. One of a hundred thousand photos takes some minutes."""
-MAX_LINE = 1 << 20
-"""Maximum bytes of one report of the process."""
 PREPARE_PROGRAM = "fedbus.tools.dashboard.data_worker"
 LABEL_PROGRAM = "fedbus.tools.dashboard.label_upload"
 """Programs that prepare data and label held-out photos."""
-NICENESS = 10
-"""How far their priority is below that of the gateway. Gateway and clients have deadlines, and go first."""
 _SECRETS = ("FEDBUS_", "NATS_", "OPENAI_", "OTEL_")
 """Prefixes of variables that ``PREPARE_PROGRAM`` does not get. It reads files from outside, and needs no login."""
 _FOR_LABELS = ("FEDBUS_LABELLER_", "FEDBUS_LABELS_", "OPENAI_")
@@ -179,35 +174,17 @@ async def run_process(job: Job, program: str, also: tuple[str, ...] = ()) -> Non
         return variable.startswith(also) or not variable.startswith(_SECRETS)
 
     environment = {name: value for name, value in os.environ.items() if is_passed(name)}
-    process = await asyncio.create_subprocess_exec(
-        # -P keeps the current folder out of the import path.
-        *(sys.executable, "-P", "-m", program),
-        env=environment,
-        stdin=asyncio.subprocess.PIPE,
-        stdout=asyncio.subprocess.PIPE,
-        limit=MAX_LINE,
-    )
-    job.process = process
-    assert process.stdin is not None
-    assert process.stdout is not None
-    try:
+    async with side_program(program, job.request.model_dump_json(), environment) as (process, output):
+        job.process = process
         if job.is_stopped:
-            # ``stop`` was called while the process was being created, and could not kill it. ``finally`` does.
+            # ``stop`` was called while the process was being created, and could not kill it. Leaving the block does.
             return
-        with contextlib.suppress(ConnectionError, ProcessLookupError):
-            os.setpriority(os.PRIO_PROCESS, process.pid, os.getpriority(os.PRIO_PROCESS, 0) + NICENESS)
-            process.stdin.write(job.request.model_dump_json().encode() + b"\n")
-            await process.stdin.drain()
-        async for line in process.stdout:
+        async for line in output:
             try:
                 job.report = JobStatus.model_validate_json(line)
             except ValidationError:
                 log.warning("a preparation reported something unknown: %s", line[:200])
         code = await process.wait()
-    finally:
-        if process.returncode is None:
-            process.kill()
-            await process.wait()
     if code and job.report.problem is None and not job.is_stopped:
         log.error("the preparation of %s ended with code %s", job.id, code)
         reason = "the preparation failed unexpectedly; the gateway's log has the reason"

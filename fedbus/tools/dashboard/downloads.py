@@ -6,10 +6,7 @@ Another process writes each file, because the export of a large model takes seco
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import json
-import os
-import sys
 from pathlib import Path
 from typing import Literal
 
@@ -22,7 +19,7 @@ from fedbus.agents.core.client_protocol.site_data import SiteData
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.transport.access import GRANT
 from fedbus.bus.process.temporary_folders import temporary_folder
-from fedbus.tools.dashboard.data_jobs import NICENESS
+from fedbus.tools.system.side_programs import side_program
 
 FileName = Literal["model.zip", "rounds.csv", "report.html", "report-with-photos.html"]
 WRITER = "fedbus.tools.dashboard.write_download"
@@ -76,18 +73,9 @@ class Downloads:
         is_pooled = grant.bearer == "viewer"
         reader = {"is_pooled": is_pooled, "with_held_out": rights.allows(grant, "administration")}
         request = json.dumps({"broker": broker, "run": run, "round": round, "file": str(file), "reader": reader})
-        process = await asyncio.create_subprocess_exec(
-            *(sys.executable, "-P", "-m", WRITER), stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE
-        )
-        try:
-            # Lower the writer's priority, so that the gateway stays responsive.
-            with contextlib.suppress(ProcessLookupError):
-                os.setpriority(os.PRIO_PROCESS, process.pid, os.getpriority(os.PRIO_PROCESS, 0) + NICENESS)
-            reason, _ = await process.communicate(request.encode())
-        finally:
-            if process.returncode is None:
-                process.kill()
-                await process.wait()
+        async with side_program(WRITER, request) as (process, output):
+            reason = await output.read()
+            await process.wait()
         if process.returncode in (EXIT_REFUSED, EXIT_UNKNOWN):
             return PlainTextResponse(reason, 404 if process.returncode == EXIT_UNKNOWN else 400)
         if process.returncode:

@@ -34,7 +34,7 @@ def serve(work: Callable[[JobRequest, Callable[[JobStatus], None]], None]) -> No
         reports.write(f"{content.model_dump_json()}\n")
         reports.flush()
 
-    request = JobRequest.model_validate_json(sys.stdin.readline())
+    request = JobRequest.model_validate_json(sys.stdin.buffer.read())
     try:
         work(request, report)
     except FedbusError as error:

@@ -8,11 +8,9 @@ from __future__ import annotations
 
 import asyncio
 import os
-import subprocess
 import sys
-import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, suppress
 from itertools import islice
 from pathlib import Path
 
@@ -24,7 +22,6 @@ from fedbus.agents.labeller.providers import model_labeller
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.artifacts.model_input import ModelInput, read_model_input
-from fedbus.bus.process.children import die_with_parent
 from fedbus.bus.schemas.values import Frozen
 from fedbus.data.errors import ImageFileError
 from fedbus.data.formats.part_names import TEST
@@ -32,9 +29,7 @@ from fedbus.data.image_format import Resizing
 from fedbus.data.image_processors import FILE_NAME
 from fedbus.data.images.decoding import read_image
 from fedbus.data.images.recognising import image_suffixes
-
-_NICENESS = 10
-"""The second process should take only the time that the demo leaves."""
+from fedbus.tools.system.side_programs import unwatched_side_program
 
 
 class LabellingAhead(Frozen):
@@ -47,21 +42,11 @@ class LabellingAhead(Frozen):
     descriptions: dict[str, str]
 
 
-@contextmanager
-def labelling_ahead(job: LabellingAhead) -> Iterator[None]:
+def labelling_ahead(job: LabellingAhead) -> AbstractContextManager[None]:
     """Run the second process until the block ends."""
     # Otherwise, the idle threads of torch in the build would spin, and take the time of that process.
     os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")
-    command = [sys.executable, "-P", "-m", __name__]
-    quiet = subprocess.DEVNULL
-    with tempfile.TemporaryFile() as file:
-        file.write(job.model_dump_json().encode())
-        file.seek(0)
-        with subprocess.Popen(command, stdin=file, stdout=quiet, stderr=quiet, preexec_fn=die_with_parent) as process:
-            try:
-                yield
-            finally:
-                process.kill()
+    return unwatched_side_program(__name__, job.model_dump_json())
 
 
 async def _label(job: LabellingAhead) -> None:
@@ -94,5 +79,4 @@ def _images(folder: Path, expected: ModelInput) -> Iterator[NDArray[np.uint8]]:
 
 
 if __name__ == "__main__":
-    os.nice(_NICENESS)
     asyncio.run(_label(LabellingAhead.model_validate_json(sys.stdin.buffer.read())))

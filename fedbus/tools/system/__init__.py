@@ -5,6 +5,7 @@ first.
 
 - The server: ``local_system``, ``edge``, ``brokers``, ``pruning`` and ``settings``.
 - Processes: ``processes`` supervises them, and ``launching`` starts them, on Linux through ``fork_server``.
+  ``side_programs`` runs single jobs, such as the preparation of an upload.
 - Clients: ``client_mix``, ``local_clients``, ``chromium``, ``browser_features``, ``browser_joining`` and ``snaps``.
 """
 
