@@ -64,10 +64,12 @@ if TYPE_CHECKING:
     from fedbus.own_agents.labelling import Labeller, UserExamples
     from fedbus.own_agents.notifying import Notifier
     from fedbus.recordings import Recording, load_recording, recording, replay
-    from fedbus.results import Event, Report, RunFailedError
+    from fedbus.results import Event, Report
+    from fedbus.run_failure import RunFailedError
     from fedbus.run_settings import ProtectionWarning
     from fedbus.session import Fedbus, Run, connect, local
-    from fedbus.simulation import Simulation, simulate
+    from fedbus.simulated_run import Simulation
+    from fedbus.simulation import simulate
     from fedbus.tools.analysis.replay import Difference, Replay
     from fedbus.tools.own_code.child.task import UserTask
 
@@ -134,9 +136,11 @@ _MODULES = {
     "fedbus.own_agents.notifying": ("Notifier",),
     "fedbus.run_settings": ("ProtectionWarning",),
     "fedbus.session": ("Fedbus", "Run", "connect", "local"),
-    "fedbus.simulation": ("Simulation", "simulate"),
+    "fedbus.simulation": ("simulate",),
+    "fedbus.simulated_run": ("Simulation",),
+    "fedbus.run_failure": ("RunFailedError",),
     "fedbus.recordings": ("Recording", "load_recording", "recording", "replay"),
-    "fedbus.results": ("Event", "Report", "RunFailedError"),
+    "fedbus.results": ("Event", "Report"),
 }
 """The public names by the module that defines them. A new one also belongs in ``__all__`` and in the imports above."""
 _AT_SITES = ("FedbusError", "RunConfig", "UserTask", "__version__", "events", "strategies")

@@ -19,7 +19,7 @@ from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.strategies.registry import name_of
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.data.wording import number_of
-from fedbus.results import RunFailedError
+from fedbus.run_failure import RunFailedError
 from fedbus.run_settings import Settings, log_doubts, prepared_run, request_of, warn_of
 from fedbus.tools.analysis.result_table import ResultTable, as_frame
 from fedbus.tools.analysis.text_tables import as_html, as_latex, as_markdown

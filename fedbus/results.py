@@ -6,14 +6,13 @@ import contextlib
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.views.best import name_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
-from fedbus.bus.errors import FedbusError
 from fedbus.bus.manual import with_local_pages
 from fedbus.bus.process.logs import escaped
 from fedbus.bus.schemas.envelope import Stored
@@ -28,20 +27,6 @@ from fedbus.tools.analysis.report.rounds_text import model_headings, model_rows
 from fedbus.tools.analysis.report.text import choice_line, result_line
 from fedbus.tools.analysis.report.visitor_text import visitor_lines
 from fedbus.tools.analysis.text_tables import NONE, TextTable, as_html
-
-if TYPE_CHECKING:
-    from fedbus.simulation import Simulation
-
-
-class RunFailedError(FedbusError):
-    """The run that a program waits for (`await run.wait()`) has failed; the message contains the reason.
-
-    Attributes:
-        run: The failed run if it was simulated, with its events and tables.
-    """
-
-    code = "run_failed"
-    run: Simulation | None = None
 
 
 @dataclass(frozen=True)

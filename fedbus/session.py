@@ -32,7 +32,8 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.bus.schemas.subjects import events_of, events_of_type, valid_token
 from fedbus.recordings import Recording, load_recording
-from fedbus.results import Event, Report, RunFailedError, public_event, report_of, study_html
+from fedbus.results import Event, Report, public_event, report_of, study_html
+from fedbus.run_failure import RunFailedError
 from fedbus.run_settings import Settings, config_or_settings, prepared_run, warn_of, write_label_list
 from fedbus.tools.analysis.report import read_details
 from fedbus.tools.analysis.report.details import note_fit_result

@@ -46,7 +46,7 @@ from fedbus.own_agents.errors import AgentFunctionError
 from fedbus.recordings import Recording, load_recording
 from fedbus.results import Event, public_event
 from fedbus.run_settings import Settings, prepared_run
-from fedbus.simulation import Simulation
+from fedbus.simulated_run import Simulation
 from fedbus.tools.run_control.run_data import user_name
 from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.simulation.blocking import run_to_end
