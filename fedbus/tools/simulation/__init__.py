@@ -1,12 +1,12 @@
 """Simulate a whole run in one process, with the rules of the agents and without a broker.
 
 Open ``simulate`` first, which puts the parts together. The ``SimulatedRun`` in ``run`` applies the rules. It hands the
-tasks of each round to a *crew*: this process, its workers, or a cluster. There, a learner trains each user.
+tasks of each round to an *executor*: this process, its workers, or a cluster. There, a learner trains each user.
 ``arrivals`` decides when the updates come back, if need be in the *virtual time* of a *fleet*, the simulated devices of
 all users. A *trace* is a file with measurements of real devices. The option ``devices`` names a fleet, whereas
 ``device`` is the processor on which torch trains.
 
-- Crews: ``crews``, ``workers``, ``worker_pool``, ``processes`` and ``cluster``.
+- Executors: ``executors``, ``workers``, ``worker_pool``, ``processes`` and ``cluster``.
 - Learners: ``learner``, ``custom_training`` and the modules named ``…_learner``. ``round_data`` has their inputs.
 - Fleets: ``fleet``, ``devices`` (drawn at random), ``traces`` and ``device_faults``.
 - Other parties: ``held_out_evaluations`` and ``helpers``.

@@ -10,7 +10,7 @@ from itertools import repeat
 
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UploadTimings
-from fedbus.tools.simulation.crews import Crew
+from fedbus.tools.simulation.executors import Executor
 from fedbus.tools.simulation.fleet import Fleet
 from fedbus.tools.simulation.round_data import RoundInputs, TrainedUpdate
 
@@ -46,9 +46,9 @@ class InOrder:
         """Return the present time."""
         return datetime.now(UTC)
 
-    def begin(self, tasks: Sequence[TaskAssigned], shared: RoundInputs, crew: Crew) -> None:
+    def begin(self, tasks: Sequence[TaskAssigned], shared: RoundInputs, executor: Executor) -> None:
         """Have the tasks trained."""
-        updates = crew.train(tasks, shared)
+        updates = executor.train(tasks, shared)
         self._coming = map(Arrival, tasks, updates, repeat(shared.spec.base_model.sha256))
 
     def next(self, until: datetime | None) -> Arrival | None:
@@ -78,7 +78,7 @@ class VirtualTime:
         """Return the virtual time."""
         return self.start + timedelta(seconds=self._now_s)
 
-    def begin(self, tasks: Sequence[TaskAssigned], shared: RoundInputs, crew: Crew) -> None:
+    def begin(self, tasks: Sequence[TaskAssigned], shared: RoundInputs, executor: Executor) -> None:
         """Train the tasks that devices finish, and note when their updates arrive."""
         begins = {}
         for task in tasks:
@@ -88,10 +88,10 @@ class VirtualTime:
         attempted = [task for task in tasks if task.user in begins]
         limit_s = shared.spec.time_limit_s
         if limit_s is not None:
-            # A slow device stops training at the time limit. The crew imitates that with a limit on the examples.
+            # A slow device stops training at the time limit. The executor imitates that with a limit on the examples.
             most_trained = {task.user: self._most_trained(task, shared, limit_s) for task in attempted}
             shared = replace(shared, most_trained=most_trained)
-        for task, trained in zip(attempted, crew.train(attempted, shared), strict=True):
+        for task, trained in zip(attempted, executor.train(attempted, shared), strict=True):
             self._schedule(task, trained, shared, begins[task.user])
 
     def _most_trained(self, task: TaskAssigned, shared: RoundInputs, limit_s: float) -> float:

@@ -1,6 +1,6 @@
 """Produce the evaluator's events for a simulated run.
 
-A crew of processes scores each model in the background, while the next round trains.
+An executor of processes scores each model in the background, while the next round trains.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref
 from fedbus.tools.own_code.source import OwnCodeError
-from fedbus.tools.simulation.crews import ScoringCrew
+from fedbus.tools.simulation.executors import ScoringExecutor
 from fedbus.tools.simulation.kept_objects import KeptModels
 from fedbus.tools.simulation.round_data import RoundEnd, Scores
 
@@ -58,14 +58,14 @@ class HeldOutEvaluations:
         started: RunStarted,
         classes: tuple[str, ...],
         objects: MemoryObjects,
-        crew: ScoringCrew,
+        executor: ScoringExecutor,
         *,
         keeps_models: bool,
     ) -> None:
         self._started = started
         self._classes = classes
         self._objects = objects
-        self._crew = crew
+        self._executor = executor
         self._models = KeptModels(started, objects, keeps_all=keeps_models)
         self._waiting = deque[tuple[Ref, RoundEnd]]()
         """The models whose evaluation has begun, with their rounds."""
@@ -77,9 +77,9 @@ class HeldOutEvaluations:
         return bool(self._waiting)
 
     def begin(self, model: Ref, end: RoundEnd) -> None:
-        """Queue a round's model with the crew."""
+        """Queue a round's model with the executor."""
         if not self._repeats_base(model, end):
-            self._crew.evaluate(self._objects.read(model), end)
+            self._executor.evaluate(self._objects.read(model), end)
         self._waiting.append((model, end))
         self._models.add(end.round, model)
 
@@ -96,8 +96,8 @@ class HeldOutEvaluations:
         """Wait for the scores of the oldest waiting model, and return its event."""
         model, end = self._waiting.popleft()
         try:
-            # The crew returns its results in the order of ``begin``.
-            scores = self._base if self._repeats_base(model, end) else self._crew.scores()
+            # The executor returns its results in the order of ``begin``.
+            scores = self._base if self._repeats_base(model, end) else self._executor.scores()
         except OwnCodeError as error:
             # Tolerate only an exception that the code raises for the base model.
             if end.round or error.problem != "code_failed":

@@ -50,8 +50,8 @@ from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import MAX_SHORT_TEXT
 from fedbus.tools.simulation.arrivals import Arrival, Arrivals
-from fedbus.tools.simulation.crews import Crew
 from fedbus.tools.simulation.dataless_users import populate
+from fedbus.tools.simulation.executors import Executor
 from fedbus.tools.simulation.held_out_evaluations import Evaluations
 from fedbus.tools.simulation.helpers import SimulatedHelpers
 from fedbus.tools.simulation.kept_states import KeptStates
@@ -94,7 +94,7 @@ class SimulatedRun(Driver):
         objects: the run's objects.
         dataset: the run's dataset, which ``objects`` has too.
         arrivals: decides when updates arrive.
-        crew: the workers that train the tasks.
+        executor: the workers that train the tasks.
         evaluations: scores the models, and yields their events in order.
         keeps_updates: whether ``objects`` keeps the updates, for a recording that can be replayed.
         watch: called with each event.
@@ -109,7 +109,7 @@ class SimulatedRun(Driver):
         objects: MemoryObjects,
         dataset: RunDataset,
         arrivals: Arrivals,
-        crew: Crew,
+        executor: Executor,
         evaluations: Evaluations,
         *,
         keeps_updates: bool,
@@ -122,7 +122,7 @@ class SimulatedRun(Driver):
         self._objects = objects
         self._dataset = dataset
         self._arrivals = arrivals
-        self._crew = crew
+        self._executor = executor
         self._keeps_updates = keeps_updates
         self._watch = watch
         self._has_data = has_data
@@ -299,7 +299,7 @@ class SimulatedRun(Driver):
             predicts=predicts,
             summing=config if workers_may_sum else None,
         )
-        self._arrivals.begin(tasks, shared, self._crew)
+        self._arrivals.begin(tasks, shared, self._executor)
 
     # The gateway
 
@@ -330,7 +330,7 @@ class SimulatedRun(Driver):
             # With secure aggregation, ``_protection`` blanks the metrics and the times, as a real client would.
             metrics=self._protection.public_metrics(trained.metrics),
             client=arrival.client,
-            engine=self._crew.engine,
+            engine=self._executor.engine,
             norm=trained.norm,
             times=self._protection.public(arrival.times),
             state=self._states.add(trained.state),

@@ -1,6 +1,6 @@
 """Simulate a run from its settings and sources to its end, in one process and without a disk.
 
-This module checks the options, starts and labels the run on a bus in memory, and chooses the learner, the crew and the
+This module checks the options, starts and labels the run on a bus in memory, and chooses the learner, the executor and the
 arrivals of its ``SimulatedRun``.
 """
 
@@ -36,16 +36,16 @@ from fedbus.tools.run_control.run_sources import AnySources, RunSources
 from fedbus.tools.simulation.arrivals import Arrivals, InOrder, VirtualTime
 from fedbus.tools.simulation.blocking import run_to_end
 from fedbus.tools.simulation.cluster.connection import connect
-from fedbus.tools.simulation.cluster.crew import ClusterCrew
+from fedbus.tools.simulation.cluster.executor import ClusterExecutor
 from fedbus.tools.simulation.cluster.parcels import Parcels
 from fedbus.tools.simulation.code_learner import SimulatedCodeLearner
 from fedbus.tools.simulation.copied_sources import CopiedSources
-from fedbus.tools.simulation.crews import ScoringCrew
 from fedbus.tools.simulation.custom_training import CustomLearner, TrainUser, check_function_settings
 from fedbus.tools.simulation.dataless_users import start_population
 from fedbus.tools.simulation.devices import SimulatedFleet
 from fedbus.tools.simulation.devices_by_name import open_fleet, with_files
 from fedbus.tools.simulation.engine_choice import named_device, torch_device
+from fedbus.tools.simulation.executors import ScoringExecutor
 from fedbus.tools.simulation.fit_learner import SimulatedContributors
 from fedbus.tools.simulation.fleet import Fleet
 from fedbus.tools.simulation.held_out_evaluations import HeldOutEvaluations
@@ -154,21 +154,21 @@ def simulate(
             stack.callback(code.close)
         cluster = stack.enter_context(connect(options.cluster, options.workers)) if options.cluster else None
 
-        def crew_for(data: RunData) -> ScoringCrew:
-            """Return the crew. ``_carry_out`` calls this once the run has started and its data are stored."""
+        def executor_for(data: RunData) -> ScoringExecutor:
+            """Return the executor. ``_carry_out`` calls this once the run has started and its data are stored."""
             learner = partial(_learner, config, options.train, device, options.together)
             if cluster is not None:
                 parcels = Parcels()
                 remote_data = parcels.data(data)
                 remote_code = parcels.code(code) if code else None
-                return ClusterCrew(cluster, partial(learner, remote_data, remote_code), parcels, device)
+                return ClusterExecutor(cluster, partial(learner, remote_data, remote_code), parcels, device)
             workers = options.workers or available_cores()
             if device:
                 # Neither CUDA nor the threads of torch survive a fork.
                 workers = 1
             return stack.enter_context(Elastic(learner(data, code), workers))
 
-        return _carry_out(run, config, sources, options, copies, crew_for)
+        return _carry_out(run, config, sources, options, copies, executor_for)
 
 
 def _check_options(
@@ -225,7 +225,7 @@ def _carry_out(
     sources: AnySources,
     options: SimulationOptions,
     copies: CopiedSources | None,
-    crew_for: Callable[[RunData], ScoringCrew],
+    executor_for: Callable[[RunData], ScoringExecutor],
 ) -> SimulatedBus:
     """Start the run on a bus in memory, assemble its ``SimulatedRun``, and run all rounds."""
     folder = copies.artifacts if copies else _files(sources).artifacts
@@ -246,20 +246,20 @@ def _carry_out(
     dataset = RunDataset.model_validate_json(objects.read(started.dataset))
     manifest = parse_manifest(config.kind, objects.read(started.artifacts), config.fit)
     check_update_size(config, manifest.trainable_count)
-    crew = crew_for(RunData(config.kind, dataset, manifest, objects.contents, folder, options.pooled))
+    executor = executor_for(RunData(config.kind, dataset, manifest, objects.contents, folder, options.pooled))
     simulation = SimulatedRun(
         log,
         objects,
         dataset,
         arrivals,
-        crew,
-        HeldOutEvaluations(started, dataset.classes, objects, crew, keeps_models=options.keeps_updates),
+        executor,
+        HeldOutEvaluations(started, dataset.classes, objects, executor, keeps_models=options.keeps_updates),
         keeps_updates=options.keeps_updates,
         watch=options.watch,
         has_data=has_data,
         restarts=options.restarts,
     )
-    return SimulatedBus(started, simulation.finish(), bus, crew.time_shares())
+    return SimulatedBus(started, simulation.finish(), bus, executor.time_shares())
 
 
 def _description(config: RunConfig, options: SimulationOptions, devices: str | Fleet) -> Simulated:

@@ -98,13 +98,13 @@ def rehearse(
             bus.log.append(joined)
         began = time.monotonic()
         cpu_before = time.process_time()
-        crew = evaluations = sites
+        executor = evaluations = sites
         simulation = SimulatedRun(
             bus.log,
             objects,
             dataset,
             arrivals,
-            crew,
+            executor,
             evaluations,
             keeps_updates=options.keeps_updates,
             watch=options.watch,
@@ -163,7 +163,7 @@ def _budget_of(site: str, config: RunConfig, folder: Path) -> RowBudget | None:
 
 
 class _Sites:
-    """Trains and evaluates for a ``SimulatedRun``, as its ``Crew`` and its ``Evaluations``, by asking each site.
+    """Trains and evaluates for a ``SimulatedRun``, as its ``Executor`` and its ``Evaluations``, by asking each site.
 
     The run calls ``train`` for each round, and ``begin`` for each model, starting with the base model. It then
     publishes the events from ``next`` while any ``are_waiting``. Nothing cancels the work, so the sites get an empty

@@ -51,8 +51,8 @@ def workers_at_once(monkeypatch: pytest.MonkeyPatch):
 
 @pytest.mark.parametrize("users", ["abcdef", "ab"])
 def test_workers_take_over_after_a_whole_group(users: str):
-    with Elastic(PairLearner(), 2) as crew:
-        updates = [pair for pair, _, _ in crew.train(list(map(Task, users)), inputs(0))]
+    with Elastic(PairLearner(), 2) as executor:
+        updates = [pair for pair, _, _ in executor.train(list(map(Task, users)), inputs(0))]
     # Otherwise, workers would train the second user again.
     assert updates[:2] == ["ab", "ab"]
     assert len(updates) == len(users)
@@ -60,29 +60,29 @@ def test_workers_take_over_after_a_whole_group(users: str):
 
 def test_each_job_has_the_model_of_its_round_and_its_users_states_and_no_file_stays_open():
     users, files = "abcdefghijklmnopqrstuvwx", os.listdir("/dev/fd")
-    with Elastic(PairLearner(), 2) as crew:
+    with Elastic(PairLearner(), 2) as executor:
         for number in range(3):
             states = {user: f"{user}{number}".encode() for user in users[number::3]}
-            updates = list(crew.train(list(map(Task, users)), inputs(number, **states)))
+            updates = list(executor.train(list(map(Task, users)), inputs(number, **states)))
             assert [update[1:] for update in updates] == [(number, states.get(user)) for user in users]
-    del crew
+    del executor
     assert len(os.listdir("/dev/fd")) <= len(files)
 
 
 def test_short_rounds_return_from_the_workers(monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(PairLearner, "train", lambda _, tasks, shared: (os.getpid() for _ in tasks))
-    with Elastic(PairLearner(), 2) as crew:
-        assert set(crew.train(list(map(Task, "abcdef")), inputs(0))) > {os.getpid()}
+    with Elastic(PairLearner(), 2) as executor:
+        assert set(executor.train(list(map(Task, "abcdef")), inputs(0))) > {os.getpid()}
         monkeypatch.setattr("fedbus.tools.simulation.workers.ALONE_S", 1e6)
-        assert set(crew.train(list(map(Task, "abcdef")), inputs(1))) == {os.getpid()}
+        assert set(executor.train(list(map(Task, "abcdef")), inputs(1))) == {os.getpid()}
 
 
 def test_workers_start_although_few_files_may_be_open():
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (len(os.listdir("/dev/fd")) + 5, limits[1]))
     try:
-        with Elastic(PairLearner(), 4) as crew:
-            assert len(list(crew.train(list(map(Task, "abcdefgh")), inputs(0)))) == 8
+        with Elastic(PairLearner(), 4) as executor:
+            assert len(list(executor.train(list(map(Task, "abcdefgh")), inputs(0)))) == 8
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, limits)
 
@@ -97,8 +97,8 @@ def test_a_mailbox_without_room_ends_the_simulation_with_advice(monkeypatch: pyt
             return put(Mailbox(full.fileno()) if (os.getpid() != parent) == in_worker else mailbox, value)
 
     monkeypatch.setattr(Mailbox, "put", put_without_room)
-    with Elastic(PairLearner(), 2) as crew, pytest.raises(WorkerFailedError, match=r"no room.*fewer workers"):
-        list(crew.train(list(map(Task, "abcdefgh")), inputs(0)))
+    with Elastic(PairLearner(), 2) as executor, pytest.raises(WorkerFailedError, match=r"no room.*fewer workers"):
+        list(executor.train(list(map(Task, "abcdefgh")), inputs(0)))
 
 
 @pytest.mark.parametrize(

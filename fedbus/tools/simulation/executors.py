@@ -1,7 +1,7 @@
-"""Define the interface of a crew: whatever does the computing for a simulated run.
+"""Define the interface of an executor: whatever does the computing for a simulated run.
 
-``Elastic`` is the crew of this machine's processes, and ``ClusterCrew`` that of a Dask cluster. A rehearsal, which
-simulates a run at sites, has those sites as its crew.
+``Elastic`` is the executor of this machine's processes, and ``ClusterExecutor`` that of a Dask cluster. A rehearsal, which
+simulates a run at sites, has those sites as its executor.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from fedbus.tools.simulation.round_data import RoundEnd, RoundInputs, Scores, Tr
 from fedbus.tools.simulation.time_shares import TimeShares
 
 
-class Crew(Protocol):
+class Executor(Protocol):
     """Trains the tasks of a simulated run."""
 
     @property
@@ -25,7 +25,7 @@ class Crew(Protocol):
         """Yield the updates of the tasks in their order."""
 
 
-class ScoringCrew(Crew, Protocol):
+class ScoringExecutor(Executor, Protocol):
     """Also evaluates the run's models: the processes of this machine, or the workers of a cluster."""
 
     def evaluate(self, model: bytes, end: RoundEnd) -> None:

@@ -40,8 +40,8 @@ AHEAD = 4
 """Jobs for each slot whose results may wait in the caller's memory."""
 
 
-class ClusterCrew:
-    """Trains and evaluates on a cluster, as the simulation's ``ScoringCrew``.
+class ClusterExecutor:
+    """Trains and evaluates on a cluster, as the simulation's ``ScoringExecutor``.
 
     Args:
         opened: a function that creates the learner. It is pickled, and called once on each worker.
