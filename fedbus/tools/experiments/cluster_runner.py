@@ -1,6 +1,6 @@
 """Simulate the runs of an experiment on a Dask cluster, each as one job.
 
-The workers share no files with this machine. So a job carries the run's files (``Parcels``), its strategy and its
+The workers share no files with this machine. So a job carries the run's files (``Bundles``), its strategy and its
 labels, and returns the recording, which this process then writes.
 """
 
@@ -30,8 +30,8 @@ from fedbus.tools.experiments.runner import STOP_CHECK_S, Step, problem_of, reco
 from fedbus.tools.experiments.user_scores import users_file
 from fedbus.tools.simulation.arrivals import InOrder
 from fedbus.tools.simulation.blocking import run_to_end
+from fedbus.tools.simulation.cluster.bundles import Bundles, ClusterError, pickled
 from fedbus.tools.simulation.cluster.connection import Cluster
-from fedbus.tools.simulation.cluster.parcels import ClusterError, Parcels, pickled
 from fedbus.tools.simulation.devices_by_name import with_files
 from fedbus.tools.simulation.processes import WorkerFailedError
 from fedbus.tools.simulation.simulate import SimulationOptions, start_and_label
@@ -55,13 +55,13 @@ class ClusterRunner:
 
     def start(self, run: PlannedRun, path: Path, workers: int) -> None:
         """Submit a run with its files, its strategy and its labels. ``steps`` writes its recording to ``path``."""
-        parcels = Parcels()
+        bundles = Bundles()
         files: dict[str, Path] = {}
 
         def pack(name: str) -> str:
             """Add a file to the job, and note its path on the worker. Other names are ignored."""
             if Path(name).is_file():
-                files[name] = parcels.file(Path(name))
+                files[name] = bundles.file(Path(name))
             return name
 
         def report(news: _News) -> None:
@@ -69,7 +69,7 @@ class ClusterRunner:
 
         # The description of the simulated devices can name files.
         with_files(run.devices, pack)
-        remote_run = replace(run, sources=parcels.sources(run.sources))
+        remote_run = replace(run, sources=bundles.sources(run.sources))
         try:
             options = SimulationOptions(workers=1, labels=_labels_of(run), files=files)
         except FedbusError as error:
@@ -81,7 +81,7 @@ class ClusterRunner:
         self._paths[run.digest] = path
         job = pickled(partial(_simulate, remote_run, path.name, options, strategy), "the strategy")
         # ``report`` gets each score while the job runs, and the job's future when it has ended.
-        self._cluster.submit(job, parcels, run.speed.device, report).add_done_callback(report)
+        self._cluster.submit(job, bundles, run.speed.device, report).add_done_callback(report)
 
     def steps(self) -> Iterator[tuple[PlannedRun, Step | str]]:
         """Wait briefly, and yield a run with its news, if there is any."""

@@ -35,9 +35,9 @@ from fedbus.tools.run_control.run_commands import begin_run
 from fedbus.tools.run_control.run_sources import AnySources, RunSources
 from fedbus.tools.simulation.arrivals import Arrivals, InOrder, VirtualTime
 from fedbus.tools.simulation.blocking import run_to_end
+from fedbus.tools.simulation.cluster.bundles import Bundles
 from fedbus.tools.simulation.cluster.connection import connect
 from fedbus.tools.simulation.cluster.executor import ClusterExecutor
-from fedbus.tools.simulation.cluster.parcels import Parcels
 from fedbus.tools.simulation.code_learner import SimulatedCodeLearner
 from fedbus.tools.simulation.copied_sources import CopiedSources
 from fedbus.tools.simulation.custom_training import CustomLearner, TrainUser, check_function_settings
@@ -158,10 +158,10 @@ def simulate(
             """Return the executor. ``_carry_out`` calls this once the run has started and its data are stored."""
             learner = partial(_learner, config, options.train, device, options.together)
             if cluster is not None:
-                parcels = Parcels()
-                remote_data = parcels.data(data)
-                remote_code = parcels.code(code) if code else None
-                return ClusterExecutor(cluster, partial(learner, remote_data, remote_code), parcels, device)
+                bundles = Bundles()
+                remote_data = bundles.data(data)
+                remote_code = bundles.code(code) if code else None
+                return ClusterExecutor(cluster, partial(learner, remote_data, remote_code), bundles, device)
             workers = options.workers or available_cores()
             if device:
                 # Neither CUDA nor the threads of torch survive a fork.

@@ -29,7 +29,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.installation import import_package
 from fedbus.tools.simulation.blocking import run_to_end
 from fedbus.tools.simulation.cluster import worker as remote
-from fedbus.tools.simulation.cluster.parcels import ClusterError, Parcels
+from fedbus.tools.simulation.cluster.bundles import Bundles, ClusterError
 from fedbus.tools.simulation.processes import WorkerFailedError
 
 T = TypeVar("T")
@@ -43,7 +43,7 @@ REPLY_S = 60.0
 LOOK_S = 0.5
 """Seconds between two checks for new and lost workers."""
 KEPT_PIECES = 6
-"""Pieces that stay in the memory of the cluster. A run has about so many parcels: data, model, code and labels."""
+"""Pieces that stay in the memory of the cluster. A run has about so many bundles: data, model, code and labels."""
 _REQUIRED = ("fedbus", "Python", "onnxruntime")
 """Software that a worker must have in the same version. Other differences cause only a warning."""
 
@@ -68,13 +68,13 @@ class _Lack:
 
 @dataclass
 class _Worker:
-    """A Dask worker. ``slots`` is 0 if it cannot be used, and ``parcels`` has the digests of those on its disk."""
+    """A Dask worker. ``slots`` is 0 if it cannot be used, and ``bundles`` has the digests of those on its disk."""
 
     address: str
     name: str
     slots: int = 0
     has_gpu: bool = False
-    parcels: set[str] = field(default_factory=set)
+    bundles: set[str] = field(default_factory=set)
     jobs: set[asyncio.Task[bytes | str]] = field(default_factory=set)
     receiving: asyncio.Lock = field(default_factory=asyncio.Lock)
 
@@ -151,7 +151,7 @@ class Cluster:
         self._watchers: dict[str, Callable[[Any], object]] = {}
         """The function that gets the progress of each running job, by its key in Dask."""
         self._sent = WeakValueDictionary[tuple[str, int], Any]()
-        """The pieces of parcels that Dask holds for a transfer. Further workers copy them from each other."""
+        """The pieces of bundles that Dask holds for a transfer. Further workers copy them from each other."""
         self._last_pieces = deque[Any](maxlen=KEPT_PIECES)
         """References that keep recent pieces in the cluster, because those of ``_sent`` are weak."""
         self._changed = asyncio.Condition()
@@ -187,7 +187,7 @@ class Cluster:
         return min(slots, self._most or slots)
 
     def submit(
-        self, job: bytes, parcels: Parcels, device: str | None, watch: Callable[[Any], object] = lambda step: None
+        self, job: bytes, bundles: Bundles, device: str | None, watch: Callable[[Any], object] = lambda step: None
     ) -> Future[Any]:
         """Run a pickled function on a worker, which needs a GPU if ``device`` is one of CUDA.
 
@@ -195,7 +195,7 @@ class Cluster:
 
         The future raises the job's FedbusError, or ClusterError if no further job can work.
         """
-        return self._begin(self._repeat(job, parcels, str(device).startswith("cuda"), watch))
+        return self._begin(self._repeat(job, bundles, str(device).startswith("cuda"), watch))
 
     def _begin(self, work: Coroutine[Any, Any, T]) -> Future[T]:
         """Start a coroutine in the thread of Dask's client, and keep its future so that ``close`` can cancel it."""
@@ -265,7 +265,7 @@ class Cluster:
             return f"worker {worker.name} {difference}"
         # A GPU runs one job at a time, and a CPU one in each thread.
         worker.has_gpu = about["has_gpu"]
-        worker.parcels = set(about["has"])
+        worker.bundles = set(about["has"])
         worker.slots = 1 if worker.has_gpu else threads
         return ""
 
@@ -319,13 +319,13 @@ class Cluster:
         return min(free, key=lambda worker: len(worker.jobs), default=None)
 
     async def _on_free_worker(
-        self, job: bytes, parcels: Parcels, needs_gpu: bool, watch: Callable[[Any], object]
+        self, job: bytes, bundles: Bundles, needs_gpu: bool, watch: Callable[[Any], object]
     ) -> tuple[_Worker, bytes | str]:
         """Wait for a slot, and try a job there once. Return the worker, and the result of ``_attempt``."""
         async with self._changed:
             worker = await self._changed.wait_for(lambda: self._free_worker(needs_gpu))
             assert worker is not None
-            attempt = asyncio.create_task(self._attempt(worker, job, parcels, watch))
+            attempt = asyncio.create_task(self._attempt(worker, job, bundles, watch))
             worker.jobs.add(attempt)
         try:
             await asyncio.wait([attempt])
@@ -338,7 +338,7 @@ class Cluster:
             return worker, "the worker was lost"
         return worker, attempt.result()
 
-    async def _repeat(self, job: bytes, parcels: Parcels, needs_gpu: bool, watch: Callable[[Any], object]) -> Any:
+    async def _repeat(self, job: bytes, bundles: Bundles, needs_gpu: bool, watch: Callable[[Any], object]) -> Any:
         """Return the result of a job, after up to ``TRIES`` attempts.
 
         Only a lost worker or process uses up an attempt. A retry after a missing package or file is free. Such retries
@@ -346,7 +346,7 @@ class Cluster:
         """
         left = TRIES
         while left:
-            worker, reply = await self._on_free_worker(job, parcels, needs_gpu, watch)
+            worker, reply = await self._on_free_worker(job, bundles, needs_gpu, watch)
             if isinstance(reply, bytes):
                 result = pickle.loads(reply)
                 if not isinstance(result, FedbusError):
@@ -356,7 +356,7 @@ class Cluster:
                     continue
                 raise _with_worker(result, worker.name, lack)
             # The worker may have lost its files too.
-            worker.parcels.clear()
+            worker.bundles.clear()
             left -= 1
             if left and not self._failure:
                 self._warn_once(f"{worker.name}: {reply}, so its work is repeated")
@@ -369,17 +369,17 @@ class Cluster:
         )
 
     async def _attempt(
-        self, worker: _Worker, job: bytes, parcels: Parcels, watch: Callable[[Any], object]
+        self, worker: _Worker, job: bytes, bundles: Bundles, watch: Callable[[Any], object]
     ) -> bytes | str:
-        """Send a job and its parcels. Return its pickled result or error, or a text on why there is neither."""
+        """Send a job and its bundles. Return its pickled result or error, or a text on why there is neither."""
         key = f"fedbus-{uuid4().hex}"
         self._watchers[key] = watch
         try:
-            for digest in parcels:
-                await self._deliver(parcels, digest, worker)
+            for digest in bundles:
+                await self._deliver(bundles, digest, worker)
             # Dask copies bytes several times on their way, but no array.
             array = np.frombuffer(job, np.uint8)
-            reply: bytes | str = await self._call(worker, "carry_out", self._name, array, tuple(parcels), key=key)
+            reply: bytes | str = await self._call(worker, "carry_out", self._name, array, tuple(bundles), key=key)
         except ClusterError:
             raise
         except Exception as error:
@@ -405,21 +405,21 @@ class Cluster:
         finally:
             future.release()
 
-    async def _deliver(self, parcels: Parcels, digest: str, worker: _Worker) -> None:
-        """Send a parcel piece by piece, unless the worker has it. So no process holds all of it in memory."""
+    async def _deliver(self, bundles: Bundles, digest: str, worker: _Worker) -> None:
+        """Send a bundle piece by piece, unless the worker has it. So no process holds all of it in memory."""
         async with worker.receiving:
-            if digest in worker.parcels:
+            if digest in worker.bundles:
                 return
             transfer = uuid4().hex
-            pieces = await asyncio.to_thread(parcels.pieces, digest)
+            pieces = await asyncio.to_thread(bundles.pieces, digest)
             for index, piece in enumerate(pieces):
                 is_last = index == len(pieces) - 1
-                pack = partial(parcels.packed, digest, piece, is_last=is_last)
+                pack = partial(bundles.packed, digest, piece, is_last=is_last)
                 sent = await self._send((digest, index), pack, worker)
                 key = f"piece-{transfer}-{index}"
                 await self._call(worker, "store_piece", digest, transfer, sent, is_last, key=key)
-            worker.parcels.add(digest)
-            # Keep the last piece, so that later workers copy it within the cluster. Most parcels have only one piece.
+            worker.bundles.add(digest)
+            # Keep the last piece, so that later workers copy it within the cluster. Most bundles have only one piece.
             self._last_pieces.append(sent)
 
     async def _send(self, name: tuple[str, int], pack: Callable[[], bytes], worker: _Worker) -> Any:

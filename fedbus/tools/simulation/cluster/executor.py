@@ -20,8 +20,8 @@ from typing import Any
 
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.tools.simulation.cluster.bundles import Bundles, pickled
 from fedbus.tools.simulation.cluster.connection import Cluster
-from fedbus.tools.simulation.cluster.parcels import Parcels, pickled
 from fedbus.tools.simulation.learner import SimulatedLearner
 from fedbus.tools.simulation.partial_sums import train_and_sum
 from fedbus.tools.simulation.round_data import RoundEnd, RoundInputs, Scores, TrainedUpdate
@@ -45,17 +45,17 @@ class ClusterExecutor:
 
     Args:
         opened: a function that creates the learner. It is pickled, and called once on each worker.
-        parcels: the files that are sent to the workers.
+        bundles: the files that are sent to the workers.
         device: the torch device that the jobs need, such as ``cuda``, or None.
     """
 
     def __init__(
-        self, cluster: Cluster, opened: Callable[[], SimulatedLearner], parcels: Parcels, device: str | None
+        self, cluster: Cluster, opened: Callable[[], SimulatedLearner], bundles: Bundles, device: str | None
     ) -> None:
         self._cluster = cluster
-        self._parcels = parcels
+        self._bundles = bundles
         self._device = device
-        folder_on_workers = parcels.add({"learner": pickled(opened, "the training function")})
+        folder_on_workers = bundles.add({"learner": pickled(opened, "the training function")})
         self._learner = folder_on_workers / "learner"
         """The path of the pickled function ``opened`` on a worker."""
         self.engine = ""
@@ -123,7 +123,7 @@ class ClusterExecutor:
 
     def _submit(self, work: Callable[[SimulatedLearner], object]) -> Future[Any]:
         job = pickle.dumps(partial(_work, self._learner, work), pickle.HIGHEST_PROTOCOL)
-        return self._cluster.submit(job, self._parcels, self._device)
+        return self._cluster.submit(job, self._bundles, self._device)
 
     def _result(self, job: Future[Any]) -> Any:
         """Wait for a job, record its CPU time, and return its result."""

@@ -41,7 +41,7 @@ IDLE_S = 120.0
 KEPT_S = 24 * 3600
 """Seconds after their last use for which a worker keeps files."""
 _LOCK = threading.RLock()
-"""Guards ``_CHILDREN``, their idle timers, and the renaming of complete parcels."""
+"""Guards ``_CHILDREN``, their idle timers, and the renaming of complete bundles."""
 _GPU = threading.Lock()
 """Lets only one job at a time use the GPU, also of several callers."""
 
@@ -76,16 +76,16 @@ def _processor() -> str:
 
 
 def describe(dask_worker: Any) -> dict[str, Any]:
-    """Return a worker's name and software, whether it has a GPU, and under "has" the digests of its parcels.
+    """Return a worker's name and software, whether it has a GPU, and under "has" the digests of its bundles.
 
-    First delete the parcels that have not been used for ``KEPT_S`` seconds.
+    First delete the bundles that have not been used for ``KEPT_S`` seconds.
     """
     with contextlib.suppress(OSError):
         for folder in _store_of(dask_worker).iterdir():
             if folder.stat().st_mtime < time.time() - KEPT_S:
                 shutil.rmtree(folder)
-    parcels = os.listdir(_store_of(dask_worker))
-    return {"name": dask_worker.name, "software": software(), "has_gpu": _has_gpu(dask_worker), "has": parcels}
+    bundles = os.listdir(_store_of(dask_worker))
+    return {"name": dask_worker.name, "software": software(), "has_gpu": _has_gpu(dask_worker), "has": bundles}
 
 
 def _has_gpu(worker: Any, devices: Path = Path("/dev")) -> bool:
@@ -107,10 +107,10 @@ def _store_of(worker: Any) -> Path:
 
 
 def store_piece(digest: str, transfer: str, packed: bytes, is_last: bool) -> None:
-    """Write a piece of a parcel to the disk. The parcel gets its name only with the last piece.
+    """Write a piece of a bundle to the disk. The bundle gets its name only with the last piece.
 
     Args:
-        transfer: a name that all pieces of this transfer share. Other callers may send the same parcel meanwhile.
+        transfer: a name that all pieces of this transfer share. Other callers may send the same bundle meanwhile.
         packed: a pickled list of parts of files, each with its file's name, its offset and its bytes.
     """
     from distributed import get_worker
@@ -132,17 +132,17 @@ def store_piece(digest: str, transfer: str, packed: bytes, is_last: bool) -> Non
                 partial.rename(store / digest)
 
 
-def carry_out(caller: str, job: Any, parcels: Sequence[str]) -> bytes | str:
-    """Return a job's pickled result as bytes, or a text with why it has none. ``parcels`` are its files' digests."""
+def carry_out(caller: str, job: Any, bundles: Sequence[str]) -> bytes | str:
+    """Return a job's pickled result as bytes, or a text with why it has none. ``bundles`` are its files' digests."""
     from distributed import get_worker
 
     worker: Any = get_worker()
     key = worker.get_current_task()
     store = _store_of(worker)
-    for digest in parcels:
+    for digest in bundles:
         if not (store / digest).is_dir():
             return "the worker has lost its files"
-        # Mark the parcel as used, so that `describe` does not delete it.
+        # Mark the bundle as used, so that `describe` does not delete it.
         os.utime(store / digest)
     gpu_lock = _GPU if _has_gpu(worker) else contextlib.nullcontext()
     with gpu_lock, _Child.of(caller, store) as child:
@@ -240,7 +240,7 @@ def serve(descriptor: int, mailbox_descriptor: int) -> None:
     mailbox = Mailbox(mailbox_descriptor)
     # Relative import paths would break when the working directory changes.
     sys.path[:] = map(os.path.abspath, sys.path)
-    # The paths in a job start at the folder with the parcels.
+    # The paths in a job start at the folder with the bundles.
     os.chdir(connection.recv())
     keep_freed_memory()
 

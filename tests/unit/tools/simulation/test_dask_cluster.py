@@ -21,8 +21,8 @@ from fedbus.agents.core.strategies.fedavg import FedAvg
 from fedbus.bus.errors import FedbusError
 from fedbus.tools.own_code.simulated import OwnCode
 from fedbus.tools.own_code.source import read_source
+from fedbus.tools.simulation.cluster.bundles import Bundles, ClusterError
 from fedbus.tools.simulation.cluster.connection import connect
-from fedbus.tools.simulation.cluster.parcels import ClusterError, Parcels
 from fedbus.tools.simulation.cluster.worker import _has_gpu
 from tests.support.dask_cluster import DaskCluster, until
 from tests.support.simulated_code import LOADING, loading, models, softmax
@@ -58,15 +58,15 @@ def test_a_sweep_has_the_same_results_and_files_travel_once(cluster, tmp_path, m
             mean.write(step.model)
             step.model[:] = step.parent + step.model / 2
 
-    sent, packed = [], Parcels.packed
+    sent, packed = [], Bundles.packed
 
     def noted(self, digest, piece, *, is_last):
         sent.append((digest, *piece))
         return packed(self, digest, piece, is_last=is_last)
 
-    monkeypatch.setattr(Parcels, "packed", noted)
+    monkeypatch.setattr(Bundles, "packed", noted)
     # The model and the images then need several pieces each.
-    monkeypatch.setattr("fedbus.tools.simulation.cluster.parcels.PIECE_BYTES", 1 << 20)
+    monkeypatch.setattr("fedbus.tools.simulation.cluster.bundles.PIECE_BYTES", 1 << 20)
     monkeypatch.chdir(tmp_path)
     softmax(tmp_path)
     (tmp_path / "labels.json").write_text(json.dumps({f"user-00{at}": ["bag", "coat"] * 10 for at in range(4)}))
@@ -270,14 +270,14 @@ def test_a_wrong_address_is_explained(monkeypatch, tmp_path):
 
 def test_files_that_are_too_large_or_have_changed_are_not_sent(tmp_path, monkeypatch):
     (file := tmp_path / "data").write_text("first")
-    parcels = Parcels()
-    digest = parcels.file(file).parent.name
+    bundles = Bundles()
+    digest = bundles.file(file).parent.name
     file.write_text("second")
     with pytest.raises(ClusterError, match="have changed"):
-        parcels.packed(digest, parcels.pieces(digest)[-1], is_last=True)
-    monkeypatch.setattr("fedbus.tools.simulation.cluster.parcels.MAX_BYTES", 5)
+        bundles.packed(digest, bundles.pieces(digest)[-1], is_last=True)
+    monkeypatch.setattr("fedbus.tools.simulation.cluster.bundles.MAX_BYTES", 5)
     with pytest.raises(ClusterError, match="travel to a worker"):
-        parcels.file(file)
+        bundles.file(file)
 
 
 def test_hidden_files_of_the_data_stay_behind(tmp_path):
@@ -285,9 +285,9 @@ def test_hidden_files_of_the_data_stay_behind(tmp_path):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).touch()
     (tmp_path / "study.py").write_text("def train(parameters, task):\n    return parameters\n")
-    parcels = Parcels()
-    code = parcels.code(OwnCode(read_source(str(tmp_path / "study.py")), data={"ann": tmp_path / "ann"}))
-    assert sorted(parcels[code.data["ann"].parent.name]) == ["ann/rows.csv", "ann/scan/.zarray", "study.py"]
+    bundles = Bundles()
+    code = bundles.code(OwnCode(read_source(str(tmp_path / "study.py")), data={"ann": tmp_path / "ann"}))
+    assert sorted(bundles[code.data["ann"].parent.name]) == ["ann/rows.csv", "ann/scan/.zarray", "study.py"]
 
 
 def test_a_gpu_counts_under_any_number(tmp_path, monkeypatch):

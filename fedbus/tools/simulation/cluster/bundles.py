@@ -1,7 +1,7 @@
 """Pack what a job needs on a worker of a cluster.
 
-A parcel is a folder of files, such as a dataset or a model. It is named by its digest, so it travels only once to each
-worker, in pieces. Jobs run in the folder that contains the parcels, so the digest is also the parcel's path there.
+A bundle is a folder of files, such as a dataset or a model. It is named by its digest, so it travels only once to each
+worker, in pieces. Jobs run in the folder that contains the bundles, so the digest is also the bundle's path there.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _FILE_BYTES = 256
 _HIDDEN_DATA = frozenset({".zarray", ".zattrs", ".zgroup", ".zmetadata"})
 """The hidden files of Zarr, without which its arrays cannot be read."""
 Files = Mapping[str, Path | bytes]
-"""The files of a parcel by their relative names: each as a local path, or as its content."""
+"""The files of a bundle by their relative names: each as a local path, or as its content."""
 
 
 class ClusterError(FedbusError):
@@ -45,14 +45,14 @@ class ClusterError(FedbusError):
 
 
 class Slice(NamedTuple):
-    """A part of a file in a parcel."""
+    """A part of a file in a bundle."""
 
     name: str
     offset: int
     size: int
 
 
-class Parcels(dict[str, Files]):
+class Bundles(dict[str, Files]):
     """Folders of files by their digests.
 
     The methods that add files return their path on a worker, or a copy of their argument that has such paths.
@@ -102,7 +102,7 @@ class Parcels(dict[str, Files]):
     def data(self, data: RunData) -> RunData:
         """Add the model of a started run, and return the data to pickle with a job.
 
-        These keep the examples in memory, but not the model's files, which travel as a parcel. Only a model with an
+        These keep the examples in memory, but not the model's files, which travel as a bundle. Only a model with an
         ONNX graph needs one.
         """
         of_model = {file.sha256 for file in data.manifest.files.values()}
@@ -112,7 +112,7 @@ class Parcels(dict[str, Files]):
         return replace(data, folder=self.model(data.folder, data.graph)) if has_graph else data
 
     def pieces(self, digest: str) -> list[list[Slice]]:
-        """Divide a parcel into at least one piece of about ``PIECE_BYTES`` or fewer."""
+        """Divide a bundle into at least one piece of about ``PIECE_BYTES`` or fewer."""
         pieces: list[list[Slice]] = [[]]
         filled = 0
         for name, file in sorted(self[digest].items()):
@@ -128,7 +128,7 @@ class Parcels(dict[str, Files]):
         return pieces
 
     def packed(self, digest: str, piece: list[Slice], *, is_last: bool) -> bytes:
-        """Return the contents of a piece. For the last one, raise ClusterError if a file of the parcel has changed."""
+        """Return the contents of a piece. For the last one, raise ClusterError if a file of the bundle has changed."""
         files = self[digest]
         contents = [(part.name, part.offset, _read(files[part.name], part)) for part in piece]
         if is_last and _digest_of(files) != digest:
