@@ -26,7 +26,7 @@ from fedbus.bus.stream.dead_letters import send_to_dlq
 from fedbus.bus.workers.worker import work
 from fedbus.tools.status import advice, letters
 from fedbus.tools.status.diagnosis import Diagnosis
-from fedbus.tools.status.pulse import QUIET_S, RECOVERED_S, SILENT_S, Pulse
+from fedbus.tools.status.liveness import QUIET_S, RECOVERED_S, SILENT_S, Liveness
 from fedbus.tools.status.recent_view import RecentView
 from fedbus.tools.system import AGENTS
 from tests.conftest import wait_for
@@ -56,10 +56,10 @@ class Scene:
 
     def beat(self, role: str, name: str = "1", uptime_s: float = 1.0, ahead_s: float = 0, **state: int | str) -> None:
         time = datetime.now(UTC) + timedelta(seconds=ahead_s)
-        self.diagnosis.pulse.hear(Heartbeat(role=role, id=name, time=time, uptime_s=uptime_s, state=state))
+        self.diagnosis.liveness.hear(Heartbeat(role=role, id=name, time=time, uptime_s=uptime_s, state=state))
 
     def all_beat(self, *, but: str = "", after_s: float = 0.0) -> None:
-        self.diagnosis.pulse.advance(after_s)
+        self.diagnosis.liveness.advance(after_s)
         for role in set(AGENTS) - {but}:
             self.beat(role)
 
@@ -80,9 +80,9 @@ async def nats(empty_broker: EmbeddedServer) -> EmbeddedServer:
 def scene(bus: Bus, monkeypatch: pytest.MonkeyPatch) -> Scene:
     monkeypatch.setattr(letters, "FRESH_S", 0.0)
     monkeypatch.setattr(process, "HEARTBEAT_S", 0.02)
-    pulse = Pulse(bus)
-    pulse.advance(QUIET_S)
-    return Scene(Diagnosis(bus, pulse))
+    liveness = Liveness(bus)
+    liveness.advance(QUIET_S)
+    return Scene(Diagnosis(bus, liveness))
 
 
 async def test_each_silent_agent_is_named_although_the_run_still_moves(scene: Scene) -> None:
@@ -164,7 +164,7 @@ async def test_an_evaluator_without_heartbeats_is_named_only_if_it_owes_scores(b
 async def test_a_failing_handler_is_named_until_it_succeeds(bus: Bus, scene: Scene) -> None:
     scene.apply(STARTED)
     scene.all_beat(but="evaluator")
-    pulse = scene.diagnosis.pulse
+    liveness = scene.diagnosis.liveness
     mended = asyncio.Event()
 
     async def handle(_: Stored) -> None:
@@ -172,11 +172,11 @@ async def test_a_failing_handler_is_named_until_it_succeeds(bus: Bus, scene: Sce
             raise OSError("no test set")
 
     def is_failing() -> bool:
-        return any("failing run" in beat.state for beat in pulse.present())
+        return any("failing run" in beat.state for beat in liveness.present())
 
     async with (
         bus.subscribe_live(Heartbeat) as beats,
-        background(pulse.read(beats)),
+        background(liveness.read(beats)),
         process.sending_heartbeats(bus, "evaluator"),
         bus.pull("evaluator", events_of_type(RunStarted.TYPE), max_deliver=-1, backoff=[0.05]) as consumer,
         background(work(consumer, handle, concurrency=1)),
@@ -193,11 +193,11 @@ async def test_a_failing_handler_is_named_until_it_succeeds(bus: Bus, scene: Sce
 
 async def test_a_crash_is_named_until_a_new_process_keeps_running(bus: Bus, scene: Scene) -> None:
     scene.apply(STARTED)
-    async with bus.subscribe_live(Heartbeat) as beats, background(scene.diagnosis.pulse.read(beats)):
+    async with bus.subscribe_live(Heartbeat) as beats, background(scene.diagnosis.liveness.read(beats)):
         with pytest.raises(KeyError):
             async with process.sending_heartbeats(bus, "aggregator"):
                 raise KeyError("bug")
-        await wait_for(lambda: scene.diagnosis.pulse.crashes)
+        await wait_for(lambda: scene.diagnosis.liveness.crashes)
     scene.all_beat()
     assert (await scene.lines())[0].startswith("the aggregator has crashed: KeyError: 'bug'")
     scene.beat("aggregator", uptime_s=RECOVERED_S)
@@ -322,7 +322,7 @@ async def test_the_delay_of_another_run_is_not_reported(scene: Scene) -> None:
     scene.all_beat()
     scene.beat("labeller", **{"delay run": "A", "delay other": "B"})
     assert await scene.lines() == ["labelling does not advance: A"]
-    assert [str(delay) for delay in advice.delays_of(scene.diagnosis.pulse.present())] == [
+    assert [str(delay) for delay in advice.delays_of(scene.diagnosis.liveness.present())] == [
         "other: labelling does not advance: B",
         "run: labelling does not advance: A",
     ]

@@ -1,7 +1,7 @@
 """Define the interface of an executor: whatever does the computing for a simulated run.
 
-``Elastic`` is the executor of this machine's processes, and ``ClusterExecutor`` that of a Dask cluster. A rehearsal, which
-simulates a run at sites, has those sites as its executor.
+``Elastic`` is the executor of this machine's processes, and ``ClusterExecutor`` that of a Dask cluster. A rehearsal,
+which simulates a run at sites, has those sites as its executor.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Simulate a run from its settings and sources to its end, in one process and without a disk.
 
-This module checks the options, starts and labels the run on a bus in memory, and chooses the learner, the executor and the
-arrivals of its ``SimulatedRun``.
+This module checks the options, starts and labels the run on a bus in memory, and chooses the learner, the executor and
+the arrivals of its ``SimulatedRun``.
 """
 
 from __future__ import annotations

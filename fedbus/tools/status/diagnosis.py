@@ -31,14 +31,14 @@ from fedbus.tools.run_control.site_lookup import SiteDirectory
 from fedbus.tools.status import advice
 from fedbus.tools.status.absent_sites import absent_users
 from fedbus.tools.status.letters import BlockingLetters
+from fedbus.tools.status.liveness import QUIET_S, Liveness, listening
 from fedbus.tools.status.needs import awaited_helpers, collecting_round, needed, waits_for_first_round
-from fedbus.tools.status.pulse import QUIET_S, Pulse, listening
 from fedbus.tools.status.recent_view import RecentView
 from fedbus.tools.status.replacements import is_overdue, last_foreign_result, own_agent_of
 from fedbus.tools.system import AGENTS
 
 POLL_S = 0.1
-"""Seconds between two looks at the pulse during a wait."""
+"""Seconds between two looks at the heartbeats during a wait."""
 MAX_RUNS = 20
 """Number of the newest open runs that a list diagnoses, because each needs its recent events in memory."""
 
@@ -53,12 +53,12 @@ class Diagnosis:
         grace_s: seconds for which an agent may be unheard, or a run may wait for a client, before that is reported.
     """
 
-    def __init__(self, bus: Bus, pulse: Pulse) -> None:
+    def __init__(self, bus: Bus, liveness: Liveness) -> None:
         self._bus = bus
         self._letters = BlockingLetters(bus)
         self._edges_of_users: dict[str, dict[str, str]] = {}
         """By the digest of a dataset, the edge site of each user who has one."""
-        self.pulse = pulse
+        self.liveness = liveness
         self.no_client = advice.NO_CLIENT
         self.logs: Mapping[str, Path] = {}
         self.checks_sites = True
@@ -70,11 +70,11 @@ class Diagnosis:
 
     def of_server(self) -> list[Obstacle]:
         """Return the faults that stop every run. They hide all others, because all agents would seem to be missing."""
-        problems = {str(beat.state[STORAGE]) for beat in self.pulse.present() if STORAGE in beat.state}
+        problems = {str(beat.state[STORAGE]) for beat in self.liveness.present() if STORAGE in beat.state}
         # A broker with a full disk may stop answering, but stays connected.
         if problems and self._bus.connection.is_up:
             return [advice.no_storage(problem) for problem in sorted(problems)]
-        return [advice.NO_BROKER] if self.pulse.is_broker_gone else []
+        return [advice.NO_BROKER] if self.liveness.is_broker_gone else []
 
     async def obstacles(self, view: RunView | RecentView) -> list[Obstacle]:
         """Return what is known to keep a run from going on or from ending. This returns without a broker too."""
@@ -100,43 +100,43 @@ class Diagnosis:
     def _has_heard_enough(self, view: RunView) -> bool:
         if view.finished is not None or self.of_server():
             return True
-        are_all_present = all(self.pulse.present(role) for role in needed(view))
+        are_all_present = all(self.liveness.present(role) for role in needed(view))
         # Even then, a second process of a role may have more to report.
-        return self.pulse.listened_s >= (HEARTBEAT_S if are_all_present else self.grace_s)
+        return self.liveness.listened_s >= (HEARTBEAT_S if are_all_present else self.grace_s)
 
     async def _examine(self, source: RunView | RecentView) -> list[Obstacle]:
         view = source if isinstance(source, RunView) else await source.read()
         if view.started is None or view.finished is not None:
             return []
         faults = [fault for role in needed(view) for fault in await self._faults_of(role, view)]
-        is_anybody_there = self.pulse.crashes or any(map(self.pulse.present, AGENTS))
+        is_anybody_there = self.liveness.crashes or any(map(self.liveness.present, AGENTS))
         if faults and not is_anybody_there and not self.logs:
             return [advice.NO_AGENT]
         # A dead letter comes first, because it can be the reason why an agent has stopped.
         return [*await self._letters.obstacles(view), *faults, *await self._waits(view)]
 
     async def _faults_of(self, role: str, view: RunView) -> list[Obstacle]:
-        if self.pulse.present(role):
+        if self.liveness.present(role):
             return self._crash_of(role) or self._failures_of(role, view)
         if result := await last_foreign_result(self._bus, role):
-            last_beat = self.pulse.last_of_role.get(role)
+            last_beat = self.liveness.last_of_role.get(role)
             if last_beat is None or last_beat.time < result.time:
-                is_late = self._has_listened and await is_overdue(self._bus, self.pulse, view, role, result)
+                is_late = self._has_listened and await is_overdue(self._bus, self.liveness, view, role, result)
                 return [advice.silent_replacement(role)] if is_late else []
         return self._crash_of(role) or await self._absence_of(role, view)
 
     @property
     def _has_listened(self) -> bool:
-        return self.pulse.listened_s >= self.grace_s
+        return self.liveness.listened_s >= self.grace_s
 
     def _crash_of(self, role: str) -> list[Obstacle]:
-        beat = self.pulse.crashes.get(role)
+        beat = self.liveness.crashes.get(role)
         return [advice.failing_agent(beat, "has crashed", str(beat.state[CRASHED]))] if beat else []
 
     async def _absence_of(self, role: str, view: RunView) -> list[Obstacle]:
         if not self._has_listened:
             return []
-        last_beat = self.pulse.last_of_role.get(role)
+        last_beat = self.liveness.last_of_role.get(role)
         if role in self.logs:
             return [advice.supervised_agent(role, self.logs[role], was_heard=last_beat is not None)]
         if agent := await own_agent_of(self._bus, view, role):
@@ -145,27 +145,27 @@ class Diagnosis:
 
     def _failures_of(self, role: str, view: RunView) -> list[Obstacle]:
         """Return the errors that a running agent reports about this run."""
-        delays = advice.delays_of(self.pulse.present(), view.run) if role == "labeller" else []
-        for beat in self.pulse.present(role):
+        delays = advice.delays_of(self.liveness.present(), view.run) if role == "labeller" else []
+        for beat in self.liveness.present(role):
             reason = reasons_in(beat.state, FAILING).get(view.run)
             # The labeller of fedbus reports its API's outage as a delay, and a restart would not help.
             if reason and (OWN in beat.state or not delays):
                 return [advice.failing_agent(beat, "fails", reason)]
         # Short waits for an API's rate limit are normal while labels keep coming.
         labelled_at = view.labels.last_at if view.labels else view.started_at
-        return delays if self.pulse.seconds_since(labelled_at) >= self.grace_s else []
+        return delays if self.liveness.seconds_since(labelled_at) >= self.grace_s else []
 
     async def _waits(self, view: RunView) -> list[Obstacle]:
         """Return whom the run waits for, apart from agents."""
         waits = self._lack_of_clients(view)
-        if self.pulse.seconds_since(view.last_at) < self.grace_s:
+        if self.liveness.seconds_since(view.last_at) < self.grace_s:
             return waits
         if waits_for_first_round(view):
             return [advice.no_round(view.run)]
         if view.unlabelled_users and self._has_listened:
             waits += map(advice.missing_edge, await self._missing_edges(view))
         # Helpers and sites connect to a gateway. Without one, their absence is not their fault.
-        if self.pulse.present(GATEWAY):
+        if self.liveness.present(GATEWAY):
             waits += [advice.awaited_helper(name, line) for name, line in awaited_helpers(view).items()]
             if self.checks_sites:
                 waits += await site_obstacles(self._bus, view)
@@ -177,21 +177,21 @@ class Diagnosis:
         # A run without labels on the server trains at sites or with visitors, so a local client would not help.
         if round_ is None or not view.has.labels:
             return []
-        has_heard_all_gateways = self.pulse.listened_s >= min(HEARTBEAT_S, self.grace_s)
-        waited_s = self.pulse.seconds_since(round_.counted_at or round_.planned_at)
+        has_heard_all_gateways = self.liveness.listened_s >= min(HEARTBEAT_S, self.grace_s)
+        waited_s = self.liveness.seconds_since(round_.counted_at or round_.planned_at)
         if not has_heard_all_gateways or waited_s < self.grace_s:
             return []
-        clients = self.pulse.clients()
+        clients = self.liveness.clients()
         # The clients at the gateway of an edge site are not counted.
-        if clients == 0 and not self.pulse.present(EDGE):
-            outdated = self.pulse.count(OUTDATED)
+        if clients == 0 and not self.liveness.present(EDGE):
+            outdated = self.liveness.count(OUTDATED)
             return [advice.with_outdated(self.no_client, outdated) if outdated else self.no_client]
-        if clients and clients == self.pulse.count(SILENT) and not self.pulse.present(EDGE):
+        if clients and clients == self.liveness.count(SILENT) and not self.liveness.present(EDGE):
             return [advice.NO_RESPONDING_CLIENT]
-        if clients and clients == self.pulse.count(f"{LEFT_OUT} {view.run}"):
+        if clients and clients == self.liveness.count(f"{LEFT_OUT} {view.run}"):
             return [advice.NO_MASKING_CLIENT if view.has.helpers else advice.NO_WILLING_CLIENT]
         # A tab that has stopped after its errors stays connected.
-        for beat in self.pulse.present(GATEWAY):
+        for beat in self.liveness.present(GATEWAY):
             if reason := reasons_in(beat.state, DECLINED).get(view.run):
                 return [advice.failing_client(reason)]
         return []
@@ -208,7 +208,7 @@ class Diagnosis:
                 return []
             self._edges_of_users[ref.sha256] = {user.user: user.examples.edge for user in users if user.examples.edge}
         waiting = {edge for user, edge in self._edges_of_users[ref.sha256].items() if user not in view.labelled}
-        running = {edge_of(beat.id) for beat in self.pulse.present(EDGE)}
+        running = {edge_of(beat.id) for beat in self.liveness.present(EDGE)}
         return sorted(waiting - running)
 
 
@@ -220,5 +220,5 @@ async def site_obstacles(bus: Bus | SiteDirectory, view: RunView) -> list[Obstac
 @contextlib.asynccontextmanager
 async def diagnosing(bus: Bus) -> AsyncIterator[Diagnosis]:
     """Yield a diagnosis that listens to agents and broker until the end of the block."""
-    async with listening(bus) as pulse:
-        yield Diagnosis(bus, pulse)
+    async with listening(bus) as liveness:
+        yield Diagnosis(bus, liveness)

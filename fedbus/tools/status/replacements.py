@@ -13,8 +13,8 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of_type, filter_of
+from fedbus.tools.status.liveness import Liveness
 from fedbus.tools.status.needs import REPLACEABLE, awaited
-from fedbus.tools.status.pulse import Pulse
 
 LEAST_PATIENCE_S = 10.0
 """Seconds that a result may always take. With this, a fast program that has ended is still named within 15 seconds."""
@@ -32,7 +32,7 @@ async def last_foreign_result(bus: Bus, role: str) -> Stored | None:
     return result
 
 
-async def is_overdue(bus: Bus, pulse: Pulse, view: RunView, role: str, last: Stored) -> bool:
+async def is_overdue(bus: Bus, liveness: Liveness, view: RunView, role: str, last: Stored) -> bool:
     """Return whether the run has waited much longer than usual for the result that follows ``last``."""
     if role not in awaited(view):
         return False
@@ -42,7 +42,7 @@ async def is_overdue(bus: Bus, pulse: Pulse, view: RunView, role: str, last: Sto
     else:
         usual_s = _labelling_s(view)
         needed_since = view.started_at
-    waited_s = min(pulse.seconds_since(last.time), pulse.seconds_since(needed_since))
+    waited_s = min(liveness.seconds_since(last.time), liveness.seconds_since(needed_since))
     return waited_s > max(LEAST_PATIENCE_S, SLOWER * usual_s)
 
 

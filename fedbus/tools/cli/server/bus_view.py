@@ -12,7 +12,7 @@ from fedbus.agents.core.schemas.events import Heartbeat
 from fedbus.bus.workers.measuring import BusFigures
 from fedbus.tools.cli.server.client_list import ConnectedClient
 from fedbus.tools.cli.shared.listed_runs import ListedRun
-from fedbus.tools.status.pulse import QUIET_S
+from fedbus.tools.status.liveness import QUIET_S
 from fedbus.tools.system import AGENTS
 
 

@@ -32,7 +32,7 @@ from fedbus.tools.cli.shared.gateway_address import Gateway, find_gateway
 from fedbus.tools.cli.shared.interruption import until_interrupted
 from fedbus.tools.cli.shared.listed_runs import SUMMARISED_EVENTS, update_summaries
 from fedbus.tools.cli.shared.redrawing import keep_drawing
-from fedbus.tools.status.pulse import QUIET_S
+from fedbus.tools.status.liveness import QUIET_S
 from fedbus.tools.system import AGENTS
 
 POLL_S = 2.0

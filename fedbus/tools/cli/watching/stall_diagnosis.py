@@ -20,8 +20,8 @@ from fedbus.tools.cli.shared.console import print_notice
 from fedbus.tools.run_control.run_lookup import events_so_far
 from fedbus.tools.status import advice
 from fedbus.tools.status.diagnosis import POLL_S, diagnosing, site_obstacles
+from fedbus.tools.status.liveness import QUIET_S, Liveness
 from fedbus.tools.status.needs import awaited, waits_for_first_round
-from fedbus.tools.status.pulse import QUIET_S, Pulse
 from fedbus.tools.status.recent_view import RecentView
 
 if TYPE_CHECKING:
@@ -76,7 +76,7 @@ async def report_if_not_started(bus: Bus, run: str) -> None:
     async with diagnosing(bus) as diagnosis, bus.follow(events_of(run)) as items, background(fold(items)):
         until = time.monotonic() + QUIET_S
         while time.monotonic() < until:
-            if _has_started(view, diagnosis.pulse):
+            if _has_started(view, diagnosis.liveness):
                 return
             await asyncio.sleep(POLL_S)
         # The command has already said how to start the first round.
@@ -89,7 +89,7 @@ async def report_if_not_started(bus: Bus, run: str) -> None:
             print_notice(str(obstacle))
 
 
-def _has_started(view: RunView, pulse: Pulse) -> bool:
+def _has_started(view: RunView, liveness: Liveness) -> bool:
     """Return whether there is a sign that everything which the run needs first is at work."""
     if view.started is None:
         return False
@@ -102,8 +102,8 @@ def _has_started(view: RunView, pulse: Pulse) -> bool:
         return view.finished is not None or any(round_.tasks for round_ in view.rounds.values())
     if not view.rounds:
         # Before the first round, the run needs only its labels.
-        return bool(view.labelled or pulse.present("labeller"))
+        return bool(view.labelled or liveness.present("labeller"))
     if "gateway" not in awaited(view):
         # No round is open, so only an earlier update shows that clients work.
         return view.finished is not None or any(round_.submitted for round_ in view.rounds.values())
-    return bool(pulse.clients()) or any(round_.submitted for round_ in view.rounds.values())
+    return bool(liveness.clients()) or any(round_.submitted for round_ in view.rounds.values())

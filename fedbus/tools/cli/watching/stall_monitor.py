@@ -19,7 +19,7 @@ from fedbus.bus.schemas.subjects import events_of, events_of_type
 from fedbus.tools.status.advice import delays_of
 from fedbus.tools.status.changes import CHECK_S, ObstacleLog, report_changes
 from fedbus.tools.status.diagnosis import MAX_RUNS, Diagnosis, diagnosing
-from fedbus.tools.status.pulse import QUIET_S
+from fedbus.tools.status.liveness import QUIET_S
 from fedbus.tools.status.recent_view import RecentView
 
 RETRY_S = 20.0
@@ -49,7 +49,7 @@ class _OpenRuns:
 
     async def obstacles(self) -> list[Obstacle]:
         """Return the labellers' delays, and the obstacles of the runs that stand still, each with its run's name."""
-        found = delays_of(self._diagnosis.pulse.present())
+        found = delays_of(self._diagnosis.liveness.present())
         for run, view in list(self._open.items())[-MAX_RUNS:]:
             if await self._is_advancing(run):
                 continue
@@ -64,7 +64,7 @@ class _OpenRuns:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(CHECK_S):
                 newest = await self._bus.newest(events_of(run))
-            return newest is not None and self._diagnosis.pulse.seconds_since(newest.time) < QUIET_S
+            return newest is not None and self._diagnosis.liveness.seconds_since(newest.time) < QUIET_S
         return False
 
 

@@ -17,7 +17,7 @@ from fedbus.tools.cli.server.bus_picture import BusPicture
 from fedbus.tools.cli.server.bus_view import BusView, bus_json
 from fedbus.tools.cli.shared.console import PlainConsole
 from fedbus.tools.cli.shared.listed_runs import update_summaries
-from fedbus.tools.status.pulse import QUIET_S
+from fedbus.tools.status.liveness import QUIET_S
 from fedbus.tools.system import AGENTS
 from tests.support.builders import RUN, START, config, labelled, run_started
 from tests.vectors.view_case import Case, evaluated

@@ -38,7 +38,7 @@ class _Heard(NamedTuple):
     listened_s: float
 
 
-class Pulse:
+class Liveness:
     """The signs of life that have arrived within the block of ``listening``.
 
     Attributes:
@@ -129,8 +129,12 @@ class Pulse:
 
 
 @contextlib.asynccontextmanager
-async def listening(bus: Bus) -> AsyncIterator[Pulse]:
-    """Yield a pulse that stays current until the end of the block."""
-    pulse = Pulse(bus)
-    async with bus.subscribe_live(Heartbeat) as beats, background(pulse.read(beats)), background(pulse.probe_broker()):
-        yield pulse
+async def listening(bus: Bus) -> AsyncIterator[Liveness]:
+    """Yield the signs of life, which stay current until the end of the block."""
+    liveness = Liveness(bus)
+    async with (
+        bus.subscribe_live(Heartbeat) as beats,
+        background(liveness.read(beats)),
+        background(liveness.probe_broker()),
+    ):
+        yield liveness
