@@ -36,7 +36,7 @@ _RENAMED = {
     "docs/python.md": "docs/use/python.md",
 }
 """Pages of released versions that their file name alone does not find."""
-_IN_EXAMPLES = re.compile(r"/(lab|lab_teachers|lesson|rare_class|slow_devices|smollm|spam_filter|text)\.md$")
+_IN_EXAMPLES = re.compile(r"/(edge_site|lab|lab_teachers|lesson|rare_class|slow_devices|smollm|spam_filter|text)\.md$")
 """Pages that a wheel lacks, because they lie beside their code. The index says where."""
 
 

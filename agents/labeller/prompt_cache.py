@@ -2,7 +2,10 @@
 
 Since GPT-5.6, a cached prompt matches only at a *breakpoint*, and writing it costs more than other input. By default,
 the only breakpoint follows the last image, so that each request is written and none is ever read.
-See developers.openai.com/api/docs/guides/prompt-caching.
+See developers.openai.com/api/docs/guides/prompt-caching. This follows that guide, and was not checked against a bill.
+
+OpenAI caches only 1,024 tokens or more, and promises no hits. If a server rejects the cache's fields, later requests
+leave them out.
 """
 
 from __future__ import annotations

@@ -84,7 +84,7 @@ class SiteSettings(BaseSettings):
     token: SecretStr | None = Field(default=None, description="token for `fedbus site join`, in place of `--token`")
     hub: SecretStr | None = Field(
         default=None,
-        description="[edge sites](edge_site.md): address of the hub's broker with the login of sites; "
+        description="for an edge site, the address of the hub's broker with the login of sites; "
         "several of one cluster are separated by commas",
     )
 

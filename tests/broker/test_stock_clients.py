@@ -30,7 +30,7 @@ from tests.commands.conftest import ROOT, Shell
 from tests.conftest import wait_for
 from tests.support.builders import config, labelled, run_started
 
-GUIDE = ROOT / "docs/use/agents.md"
+GUIDE = ROOT / "examples/plain_agents.md"
 LARGE_BYTES = 12 << 20
 """Size of an object whose download needs replies to flow control."""
 

@@ -23,7 +23,8 @@ pytestmark = pytest.mark.docs
 OWN_CODE = "Segmentation and other tasks"
 """The one recipe that is on the page about own code."""
 (TEMPLATE,) = re.findall(rf"(?s)\n## {OWN_CODE}\n.*?(?=\n## )", (ROOT / "docs/use/own_code.md").read_text())
-PAGE = (ROOT / "docs/use/recipes.md").read_text() + TEMPLATE
+RECIPES = (ROOT / "docs/use/recipes.md").read_text().partition("## Other data and tasks")[0]
+PAGE = RECIPES + (ROOT / "examples/recipes.md").read_text() + TEMPLATE
 CODE = {part.partition("\n")[0]: re.findall(r"(?s)```python\n(.*?)```", part) for part in PAGE.split("\n## ")[1:]}
 X = np.random.default_rng(0).normal(size=(400, 6))
 ROW, HIGH = np.arange(400), X[:, 0] > 0

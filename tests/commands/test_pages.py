@@ -24,7 +24,10 @@ from tests.commands.conftest import ROOT, write_own_modules
 from tests.unit.data.pictures import picture, save
 
 PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("examples/**/*.md")])
-ELSEWHERE = {"docs/use/python.md", "examples/smollm.md", "docs/use/agents.md", "docs/use/recipes.md"}
+ELSEWHERE = {
+    *(f"docs/use/{name}.md" for name in ("agents", "python", "recipes")),
+    *(f"examples/{name}.md" for name in ("plain_agents", "recipes", "smollm")),
+}
 """Pages that need more than one folder, or whose results are checked. Other modules of this folder run them."""
 STARTS = re.compile(r"^fedbus (up|broker)\b", re.MULTILINE)
 """Matches a block that starts a fedbus, as some pages do."""
@@ -39,7 +42,7 @@ FULL_SIZE = {
     *(f"examples/{name}.md" for name in ("rare_class", "slow_devices", "spam_filter", "text")),
     *(f"examples/teaching/{name}.md" for name in ("lab", "lesson")),
     "docs/browsers/vit.md",
-    "docs/reference/edge_site.md",
+    "examples/edge_site.md",
     "docs/start/tutorial.md",
 }
 """Pages that take 20 seconds or more. Other tests run the same commands with less data."""
