@@ -12,6 +12,6 @@ The modules share these terms:
 
 - An example's *key* is a 64-bit hash of its content. It decides the example's *side*: training or held out.
 - A value is *rare* if fewer training rows have it than `min_count`, the site's `--min-count`.
-- A *misfit* is a filled cell that does not fit its column, such as `<5` among numbers.
+- An *invalid value* is a filled cell that does not fit its column, such as `<5` among numbers.
 - The *analyst* is the person who merges the summaries, and edits the schema.
 """

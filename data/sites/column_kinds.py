@@ -49,7 +49,7 @@ def is_bound(word: str) -> bool:
 def as_measurements(name: str, contents: Contents) -> Content:
     """Return the content of a column, as numbers if it seems to have words only because many cells are like `<5`.
 
-    This decides only what the summary proposes. The other cells stay misfits, about which the analyst is asked.
+    This decides only what the summary proposes. The other cells stay invalid values, about which the analyst is asked.
     """
     content = contents[name]
     is_declared = name in contents.table.nominal or name in contents.table.value_labels

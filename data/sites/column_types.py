@@ -43,22 +43,22 @@ def _are_further_categories(words: set[str], others: BySite) -> bool:
 
 
 def _as_numbers(column: SiteColumn) -> SiteColumn:
-    """Describe as numbers a column that its site has taken for words. Any of its hidden cells may be a misfit."""
+    """Describe as numbers a column that its site has taken for words. Any of its hidden cells may be invalid."""
     frequent = column.frequent or {}
     numbers = {word: count for word, count in frequent.items() if not is_bound(word)}
     count = sum(numbers.values())
     # Without sums and values, this site does not count for the scale, and is compared with no other.
     return column.model_copy(
-        update={"type": "number", "frequent": None, "count": count, "misfits": column.count - count}
+        update={"type": "number", "frequent": None, "count": count, "invalid": column.count - count}
     )
 
 
 def _as_words(column: SiteColumn) -> SiteColumn:
     """Describe as words a column that its site has taken for numbers, or yes and no.
 
-    Its misfits become hidden words.
+    Its invalid values become hidden words.
     """
-    return column.model_copy(update={"type": "words", "sums": (), "count": column.count + column.misfits, "misfits": 0})
+    return column.model_copy(update={"type": "words", "sums": (), "count": column.count + column.invalid, "invalid": 0})
 
 
 def guessed_type(columns: BySite) -> str:

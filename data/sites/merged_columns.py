@@ -63,7 +63,7 @@ def merge_column(name: str, columns: BySite, sites: Sequence[str], remarks: Rema
         return LeftOutColumn(name=name, reason=reason)
     if not shown:
         return _undescribed(name, columns, remarks.check)
-    empty = [site for site, column in columns.items() if column.gaps > column.count + column.misfits]
+    empty = [site for site, column in columns.items() if column.gaps > column.count + column.invalid]
     if empty:
         remarks.conflict(f"{name} is empty in most rows of {listed(empty)}")
     merged = _described(name, columns, shown, remarks)
@@ -149,7 +149,8 @@ def _described(name: str, columns: BySite, shown: BySite, remarks: Remarks) -> I
 def _is_flag_with_unseen_sites(columns: BySite) -> bool:
     """Return whether a column has only 0 and 1 as far as it is shown, while some site may hide another coding.
 
-    As a column of yes and no, it then makes the 2 of such a site a misfit, where a column of numbers would accept it.
+    As a column of yes and no, it then makes the 2 of such a site an invalid value, where a column of numbers would
+    accept it.
     """
     named = [{*map(number_in, column.frequent or ())} for column in columns.values()]
     if {0, 1} != set().union(*named) or not all(column.has_only(0, 1) for column in columns.values()):

@@ -21,7 +21,7 @@ from fedbus.data.errors import PreparationError
 from fedbus.data.sites.codings import other_codings, report_reversed
 from fedbus.data.sites.column_types import guessed_type
 from fedbus.data.sites.noisy_merging import with_opposite
-from fedbus.data.sites.open_points import check_misfits, has_unnamed_values, shown_codes
+from fedbus.data.sites.open_points import check_invalid_values, has_unnamed_values, shown_codes
 from fedbus.data.sites.outcome_words import may_name_opposite_of_event, names_opposite_of_event, reference_first
 from fedbus.data.sites.remarks import Remarks, sites_that
 from fedbus.data.sites.summary import FEW_VALUES
@@ -165,7 +165,7 @@ def _check_further_classes(name: str, classes: Sequence[str], columns: BySite, c
             f"the label {name} has the class {listed(codes)}, far from its others; if that means a missing value, let "
             f'the sites join with --map "{name}:{codes[0]}="'
         )
-    if has_unnamed_values(classes, columns) or any(column.misfits for column in columns.values()):
+    if has_unnamed_values(classes, columns) or any(column.invalid for column in columns.values()):
         as_number = " add --predict quantity for a count," if guessed_type(columns) == "number" else ""
         check(
             f"the label {name} has further values that no summary names, and a linear fit stops for them; name all "
@@ -193,7 +193,7 @@ def merge_quantity(name: str, columns: BySite, remarks: Remarks, role: str = "la
             f'no summary shows how {name} varies; set its "low" and "high" to the range of most of its numbers'
         )
         deviation = 1
-    check_misfits(name, columns, remarks.check, last_way=_ANOTHER_LABEL)
+    check_invalid_values(name, columns, remarks.check, last_way=_ANOTHER_LABEL)
     if codes := shown_codes(columns):
         remarks.check(
             f"the {role} {name} has {' and '.join(codes)}, far from its other values; if that means a missing value, "
@@ -239,9 +239,9 @@ def check_events(name: str, columns: BySite, sites: Sequence[str], remarks: Rema
     _check_direction(name, named, remarks.check)
     if lacking := [site for site in sites if site not in columns]:
         remarks.conflict(f"the event {name} is missing at {listed(lacking)}, which cannot take part")
-    if misfits := [site for site, column in columns.items() if column.misfits]:
+    if invalid := [site for site, column in columns.items() if column.invalid]:
         remarks.check(
-            f"the event {name} has cells at {listed(misfits)} that are neither 1 nor 0, and a linear fit stops for "
+            f"the event {name} has cells at {listed(invalid)} that are neither 1 nor 0, and a linear fit stops for "
             'them; add "misfits": "missing" to the label to leave these rows out, or let these sites use --map'
         )
 

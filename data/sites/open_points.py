@@ -22,10 +22,10 @@ _SHOWN_COLUMNS = 50
 
 
 def check_inputs(inputs: Sequence[tuple[Column, BySite]], check: Note) -> None:
-    """Report the misfits, codes and hidden values of the schema's columns."""
+    """Report the invalid values, codes and hidden values of the schema's columns."""
     for column, by_site in inputs:
         if not isinstance(column, CategoryColumn):
-            check_misfits(column.name, by_site, check, last_way="delete its entry")
+            check_invalid_values(column.name, by_site, check, last_way="delete its entry")
         if isinstance(column, DateColumn) and (question := on_centuries(column, by_site)):
             check(question)
         if isinstance(column, NumberColumn) and (codes := shown_codes(by_site)):
@@ -84,17 +84,17 @@ def has_unnamed_values(names: Sequence[str], columns: BySite) -> bool:
     return False
 
 
-def check_misfits(name: str, columns: BySite, check: Note, *, last_way: str) -> None:
+def check_invalid_values(name: str, columns: BySite, check: Note, *, last_way: str) -> None:
     """Report the filled cells that are not numbers or dates, with the analyst's choices."""
-    misfits = {site: column.misfits for site, column in columns.items() if column.misfits}
-    if not misfits:
+    invalid = {site: column.invalid for site, column in columns.items() if column.invalid}
+    if not invalid:
         return
     # A site refuses a column in which most cells do not fit, whatever the schema says about them.
-    are_few = all(column.misfits <= column.count for column in columns.values())
+    are_few = all(column.invalid <= column.count for column in columns.values())
     as_missing = 'add "misfits": "missing" to its entry to count them as missing, ' if are_few else ""
     kind = "dates" if any(column.type == "date" for column in columns.values()) else "numbers (such as <5)"
     check(
-        f"{name} has up to {number_of(sum(misfits.values()), 'cells')} at {listed(misfits)} that are not {kind}, and a "
+        f"{name} has up to {number_of(sum(invalid.values()), 'cells')} at {listed(invalid)} that are not {kind}, and a "
         f'linear fit stops for them; {as_missing}let these sites replace them with --map "{name}:OLD=NEW", or '
         f"{last_way}"
     )

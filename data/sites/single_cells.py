@@ -1,8 +1,8 @@
 """Convert each cell of a site's table by itself, as a run's schema declares it. No cell raises an error.
 
-The schema is a contract: it names each column's type, unit, categories and codes for gaps. A misfit becomes NaN like a
-gap, and is marked, so that the site can tell the analyst. Differential privacy relies on this too: its noise hides one
-row only if that row cannot change how another is read.
+The schema is a contract: it names each column's type, unit, categories and codes for gaps. An invalid value becomes NaN
+like a gap, and is marked, so that the site can tell the analyst. Differential privacy relies on this too: its noise
+hides one row only if that row cannot change how another is read.
 """
 
 from __future__ import annotations
@@ -51,15 +51,15 @@ class ReadColumn:
 
     Attributes:
         values: [rows], or [rows, width] for arrays. A category or class is its index, and an unlisted category the
-            index after the last one. A date is the days since the column's `first`. Gaps and misfits are NaN.
-        is_misfit: whether each row has a filled cell that does not fit.
+            index after the last one. A date is the days since the column's `first`. Gaps and invalid values are NaN.
+        is_invalid: whether each row has a filled cell that does not fit.
         words: for categories and classes, an index of each row's own word, and -1 for a gap. Rows with one index get
             the same value under any schema that lists one spelling of each word.
     """
 
     source: Source
     values: Floats
-    is_misfit: Mask
+    is_invalid: Mask
     words: NDArray[np.int32] | None = None
 
     @property
@@ -77,11 +77,11 @@ class ReadColumn:
         return counts
 
     def rejecting(self, is_wrong: Mask) -> ReadColumn:
-        """Return the column with further misfits. `is_wrong` has the shape of `values`."""
+        """Return the column with further invalid values. `is_wrong` has the shape of `values`."""
         if not is_wrong.any():
             return self
-        is_misfit = self.is_misfit | _in_any_position(is_wrong)
-        return ReadColumn(self.source, np.where(is_wrong, np.nan, self.values), is_misfit, self.words)
+        is_invalid = self.is_invalid | _in_any_position(is_wrong)
+        return ReadColumn(self.source, np.where(is_wrong, np.nan, self.values), is_invalid, self.words)
 
 
 def read_column(column: Declared, table: Table, notation: Notation) -> ReadColumn:
@@ -128,10 +128,10 @@ def _read(column: Declared, source: Source, notation: Notation) -> ReadColumn:
             values = days_since_1970(source, notation, column.last) - first_day
         case NumberColumn() | QuantityLabel():
             values = numbers_of("number", source, notation, column.unit)
-    is_misfit = _in_any_position(np.isnan(values) & _are_filled(source))
+    is_invalid = _in_any_position(np.isnan(values) & _are_filled(source))
     if isinstance(column, NumberColumn) and column.gap_codes:
         values = np.where(_are_codes(values, column.gap_codes), np.nan, values)
-    return ReadColumn(source, values, is_misfit)
+    return ReadColumn(source, values, is_invalid)
 
 
 def _in_any_position(mask: Mask) -> Mask:

@@ -68,8 +68,9 @@ class Sums(Frozen):
 class ColumnSummary(Frozen):
     """A column. `count` cells have its type, and `sums` has an entry for each number in a cell.
 
-    Rows that are in neither `count` nor `gaps` are misfits, such as `<5` among numbers. If those are rare, all but one
-    count as gaps. They have no field of their own, because released coordinators would reject the whole summary.
+    Rows that are in neither `count` nor `gaps` are invalid values, such as `<5` among numbers. If those are rare, all
+    but one count as gaps. They have no field of their own, because released coordinators would reject the whole
+    summary.
 
     `frequent` has the rows of each frequent value, or is None if the values are no categories. A summary with noise
     has no sums. Its numbers have `magnitudes`, and `noise` is the standard deviation in each count of the column.
@@ -196,7 +197,7 @@ def _column(contents: Contents, name: str, rows: Rows, min_count: int, *, is_all
     numbers = _as_numbers(content)[rows].astype(np.float64).reshape(len(rows), -1)
     is_read = ~np.isnan(numbers).all(axis=1)
     count = int(np.count_nonzero(is_read))
-    gaps = len(rows) - count - _shown_misfits(content, rows[~is_read], min_count)
+    gaps = len(rows) - count - _shown_invalid_values(content, rows[~is_read], min_count)
     fields = dict[str, Any](name=name, type="text" if is_text else content.kind, count=count, gaps=gaps)
     if count < min_count:
         return ColumnSummary(**fields)
@@ -226,12 +227,12 @@ def lacks_centuries(cells: Cells) -> bool:
     return 2 * int(np.count_nonzero(have_short_year(cells))) > cells.filled
 
 
-def _shown_misfits(content: Content, unread_rows: Rows, min_count: int) -> int:
+def _shown_invalid_values(content: Content, unread_rows: Rows, min_count: int) -> int:
     """Return how many of these rows have a filled cell, or 1 if they are rare."""
     if not content.unreadable or content.cells is None:
         return 0
-    misfits = int(np.count_nonzero(content.cells.codes[unread_rows] >= 0))
-    return misfits if misfits >= min_count else min(misfits, 1)
+    invalid = int(np.count_nonzero(content.cells.codes[unread_rows] >= 0))
+    return invalid if invalid >= min_count else min(invalid, 1)
 
 
 def _as_numbers(content: Content) -> NDArray[Any]:

@@ -19,18 +19,18 @@ _SUMMING_ERROR = 1e-12
 
 
 class SiteColumn(ColumnSummary):
-    """One site's summary of a column. Up to `misfits` further cells are filled, but do not have its type."""
+    """One site's summary of a column. Up to `invalid` further cells are filled, but do not have its type."""
 
-    misfits: int = 0
+    invalid: int = 0
 
     @classmethod
     def of(cls, column: ColumnSummary, summary: Summary) -> SiteColumn:
         """Return a column of a summary."""
-        misfits = 0
+        invalid = 0
         if column.type in ("number", "date", "yes-no") and not column.noise:
-            misfits = max(0, summary.training_examples - column.count - column.gaps)
-        # One misfit stands for any number that the site does not tell.
-        return cls(**dict(column), misfits=max(misfits, summary.min_count - 1) if misfits else 0)
+            invalid = max(0, summary.training_examples - column.count - column.gaps)
+        # One invalid value stands for any number that the site does not tell.
+        return cls(**dict(column), invalid=max(invalid, summary.min_count - 1) if invalid else 0)
 
     @property
     def shows_values(self) -> bool:

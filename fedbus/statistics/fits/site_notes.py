@@ -64,8 +64,8 @@ def _on_remarks(remarks: Mapping[RemarkKind, list[Remark]]) -> Iterator[str]:
             f"{WARNING}Persons have several rows at {number_of(len(repeated), 'sites')}. The fit treats rows as "
             f"independent, so its intervals and p-values may be far too small. Use one row for each person.{remove}"
         )
-    if misfits := remarks["missing_misfits"]:
-        yield f"Cells that do not fit the schema count as gaps: {remarked_columns(misfits)}."
+    if invalid_values := remarks["missing_misfits"]:
+        yield f"Cells that do not fit the schema count as gaps: {remarked_columns(invalid_values)}."
 
 
 def remarked_columns(remarks: list[Remark]) -> str:

@@ -88,7 +88,7 @@ class _ComparedColumn:
             if numbers_among(self._column.categories) and not names_regions(self._name, self.shown):
                 report_reversed(self._name, self.shown, self._as("reversed"))
             return self._found
-        self._check_misfits()
+        self._check_invalid_values()
         if self._column.type == "date" or not self.shown:
             return self._found
         self._compare_single_values()
@@ -106,9 +106,9 @@ class _ComparedColumn:
         if sites := [site for site, summary in self._by_site.items() if summary.type in ("id", "text")]:
             self._as("withheld")(withheld_in_words(self._name, sites))
 
-    def _check_misfits(self) -> None:
+    def _check_invalid_values(self) -> None:
         column = self._column
-        sites = [site for site, summary in self._by_site.items() if summary.misfits]
+        sites = [site for site, summary in self._by_site.items() if summary.invalid]
         if sites and column.misfits == "stop" and not column.missing:
             self._as("misfits")(
                 f'{self._name} has cells at {listed(sites)} that do not fit the type "{column.type}"; an analysis that '

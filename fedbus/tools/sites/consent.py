@@ -91,7 +91,7 @@ class Consent:
     def explain_inexact(self, cells: OwnCells) -> None:
         """Log why a linear fit or a plan gets no sums, and what the operator can do."""
         name = self._request.name
-        for sentence in (*cells.small, *cells.misfits):
+        for sentence in (*cells.small, *cells.invalid_values):
             log.warning("%s: %s", name, sentence)
         log.warning(
             "%s: gets no sums, because they would show small cells or would not be exact; to decide: %s",

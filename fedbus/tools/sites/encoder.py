@@ -68,7 +68,7 @@ class Encoder:
         """The manifest of a model with an ONNX graph, which fixes the shape of the inputs. None for other models."""
         self._target: Target | None = None
         """The format of the first part's photos, with the range of grey that the second part must use too."""
-        self.misfits = Counter[str]()
+        self.invalid_values = Counter[str]()
         """The number of cells that do not fit, by column of the table, in the parts so far."""
         self._has_own_schema = False
         """Whether the schema was saved under the site's own column names, for use with the exported model."""
@@ -147,8 +147,8 @@ class Encoder:
         for name, column in read.columns.items():
             # A class that the run lacks is refused if it is frequent, and must not show if it is rare.
             if column.words is None:
-                self.misfits[name] += int(column.is_misfit.sum())
-        read.note_misfits(self._note)
+                self.invalid_values[name] += int(column.is_invalid.sum())
+        read.note_invalid_values(self._note)
         return read.examples(np.arange(len(table)), self._run.dataset.scaling)
 
     def _images(self, images: list[ImageSource], image_format: ImageFormat) -> Examples:

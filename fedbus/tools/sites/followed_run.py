@@ -253,11 +253,11 @@ class FollowedRun:
             cells = await self._in_thread("reading the data", partial(cells_to_approve, site.setup, run))
             if cells is not None:
                 request.small_cells = [*cells.small]
-                request.misfits = [*cells.misfits]
+                request.misfits = [*cells.invalid_values]
                 request.at_stake = cells.at_stake
         consent = Consent(site.book, site.book.enter(request))
-        for misfit in request.misfits:
-            log.warning("%s: %s", self._run, misfit)
+        for sentence in request.misfits:
+            log.warning("%s: %s", self._run, sentence)
         if self.feed.finished is None:
             # A run with too little noise is refused before the operator is asked. No approval could allow it, and the
             # refusal reveals nothing about the data.
@@ -304,7 +304,7 @@ class FollowedRun:
         version.remember()
         self._version = version
         if (cells := self._participant.own_cells) is not None:
-            self._site.book.note_cells(self._run, cells.small, cells.misfits, cells.at_stake)
+            self._site.book.note_cells(self._run, cells.small, cells.invalid_values, cells.at_stake)
         return self._participant
 
     async def _check_unchanged(self, version: DataVersion) -> None:
@@ -358,7 +358,7 @@ class FollowedRun:
             log.info("%s: %s", self._run, line)
         if participant.run.started.config.is_study and (cells := participant.own_cells):
             # The report refers to this log for the causes of a refusal.
-            for sentence in (*cells.small, *cells.misfits):
+            for sentence in (*cells.small, *cells.invalid_values):
                 log.info("%s: %s", self._run, sentence)
         joined = participant.joined
         await self._site.gateway.send(joined, self.check_consent)

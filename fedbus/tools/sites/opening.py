@@ -101,7 +101,7 @@ def cells_to_approve(setup: SiteSetup, run: SiteRun) -> OwnCells | None:
             return participant_with(setup, preview, open_learner(setup, preview)).own_cells
         except FedbusError as error:
             # Raising it would tell the coordinator about the data before any approval.
-            return OwnCells(misfits=[error.message])
+            return OwnCells(invalid_values=[error.message])
 
 
 def _agreed_code(setup: SiteSetup, run: SiteRun) -> Source | None:

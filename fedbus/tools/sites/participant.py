@@ -58,7 +58,7 @@ class OwnCells(NamedTuple):
     """
 
     small: Sequence[str] = ()
-    misfits: Sequence[str] = ()
+    invalid_values: Sequence[str] = ()
     at_stake: str = ""
 
 

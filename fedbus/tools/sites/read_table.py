@@ -57,10 +57,10 @@ class ReadTable:
             answers = answers_in_schema(declared)
             yield AskedColumn(declared, self.contents.table, self.contents.notation, read, read.values, answers, fewest)
 
-    def note_misfits(self, note: Note) -> None:
+    def note_invalid_values(self, note: Note) -> None:
         """Pass a sentence on each column with cells that do not fit."""
         for name, column in self.columns.items():
-            rows = np.flatnonzero(column.is_misfit)
+            rows = np.flatnonzero(column.is_invalid)
             if len(rows):
                 (cell,) = column.texts(rows[:1])
                 example = f"such as {quoted(cell)} in {self.location(rows[0])}"
@@ -95,7 +95,7 @@ class ReadTable:
         names = []
         for row in rows[firsts]:
             (own_spelling,) = column.texts(np.array([row]))
-            names.append(own_spelling if column.is_misfit[row] else declared.classes[int(column.values[row])])
+            names.append(own_spelling if column.is_invalid[row] else declared.classes[int(column.values[row])])
         own_classes = sorted({*names} - {*declared.classes})
         return [names[word] for word in words.tolist()], (*declared.classes, *own_classes)
 

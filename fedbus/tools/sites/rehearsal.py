@@ -48,8 +48,8 @@ from fedbus.tools.sites.opening import first_summary, open_learner, participant_
 from fedbus.tools.sites.participant import Participant
 from fedbus.tools.sites.studies.screen import requested_study
 
-_OF_MISFITS = ("unfit", "missing_column", "missing_misfits", "may_be_unlisted")
-_LOGGED_MISFITS = 10
+_OF_INVALID_VALUES = ("unfit", "missing_column", "missing_misfits", "may_be_unlisted")
+_LOGGED_INVALID_VALUES = 10
 log = logging.getLogger(__name__)
 
 
@@ -93,7 +93,7 @@ def rehearse(
         if lines := refusal_lines(joins, config, IN_REHEARSAL):
             raise SiteProblemError("inexact", "\n".join(lines))
         if config.is_study:
-            _log_misfits(sites.members)
+            _log_invalid_values(sites.members)
         for joined in joins:
             bus.log.append(joined)
         began = time.monotonic()
@@ -131,15 +131,15 @@ def _planned_columns(run: SiteRun) -> tuple[str, ...]:
     return tuple(column.name for column in columns if column.type != "id")
 
 
-def _log_misfits(members: Mapping[str, Participant]) -> None:
+def _log_invalid_values(members: Mapping[str, Participant]) -> None:
     """Log the first cells that do not fit a plan, because its refusals refer to the sites' logs."""
     lines = []
     for name, member in members.items():
         answer = member.joined.fit
-        has_misfits = answer and any(remark.kind in _OF_MISFITS for remark in answer.remarks)
-        if has_misfits and (cells := member.own_cells):
-            lines += [f"{name}: {misfit}" for misfit in cells.misfits]
-    for line in lines[:_LOGGED_MISFITS]:
+        has_invalid_values = answer and any(remark.kind in _OF_INVALID_VALUES for remark in answer.remarks)
+        if has_invalid_values and (cells := member.own_cells):
+            lines += [f"{name}: {sentence}" for sentence in cells.invalid_values]
+    for line in lines[:_LOGGED_INVALID_VALUES]:
         log.warning("%s", one_line(line))
 
 

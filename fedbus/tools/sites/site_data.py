@@ -64,7 +64,10 @@ def read_site_examples(setup: SiteSetup, run: SiteRun) -> SiteExamples:
         encoder = Encoder(setup, run, source, note)
         # There is one part for each side: the training examples, and then the held-out ones if there are any.
         parts = [encoder.examples(part) for part in division.parts()]
-        findings = *checked_findings(parts, source, setup, run, note), *_misfit_findings(encoder.misfits, setup)
+        findings = (
+            *checked_findings(parts, source, setup, run, note),
+            *_invalid_value_findings(encoder.invalid_values, setup),
+        )
         split = division.split
         if len(parts) == 2 and _divides_examples(source):
             # The data may have been edited. Move each example back to the side on which the split has recorded it.
@@ -94,9 +97,9 @@ def read_site_examples(setup: SiteSetup, run: SiteRun) -> SiteExamples:
     return SiteExamples(examples.training, examples.held_out, halves, examples.has_full_class)
 
 
-def _misfit_findings(misfits: Mapping[str, int], setup: SiteSetup) -> Iterator[Finding]:
+def _invalid_value_findings(invalid_values: Mapping[str, int], setup: SiteSetup) -> Iterator[Finding]:
     """Yield a finding for each column in which many cells do not fit. The coordinator must not learn of rare ones."""
-    for name, count in misfits.items():
+    for name, count in invalid_values.items():
         if count >= max(1, setup.min_count):
             evidence = f"the run's schema does not fit {number_of(count, 'cells')} of {name}, which count as missing"
             yield Finding(kind="misfits", evidence=evidence, advice=SCHEMA_HINT, column=name)

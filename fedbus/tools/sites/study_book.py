@@ -225,10 +225,12 @@ class StudyBook:
         if is_over:
             write_note(self.folder, "ended", study=name, digest=request.digest, lines=[progress])
 
-    def note_cells(self, name: str, small_cells: Sequence[str], misfits: Sequence[str], at_stake: str = "") -> None:
+    def note_cells(
+        self, name: str, small_cells: Sequence[str], invalid_values: Sequence[str], at_stake: str = ""
+    ) -> None:
         """Record what the site has found in its rows for a fit."""
         if request := self.load(name, Request):
-            found = {"small_cells": [*small_cells], "misfits": [*misfits], "at_stake": at_stake}
+            found = {"small_cells": [*small_cells], "misfits": [*invalid_values], "at_stake": at_stake}
             self.save(name, request.model_copy(update=found))
 
     def note_update_without_small_cells(self, name: str) -> None:

@@ -65,7 +65,7 @@ def summary_request(terms: SiteTerms, summary: bytes) -> Request:
         *reading_lines(terms.setup),
     ]
     request = _request(SUMMARY, "the coordinator", lines, summary.decode(), terms)
-    request.misfits = _misfits(terms.setup, None)
+    request.misfits = _invalid_values(terms.setup, None)
     return request
 
 
@@ -79,13 +79,13 @@ def reading_lines(setup: SiteSetup) -> list[str]:
     return [*format_lines(setup.budget)]
 
 
-def _misfits(setup: SiteSetup, schema: TableSchema | None) -> list[str]:
+def _invalid_values(setup: SiteSetup, schema: TableSchema | None) -> list[str]:
     """Describe what a site with a privacy budget cannot read, for its operator alone. An error would reveal it."""
     if setup.budget is None:
         return []
-    from fedbus.tools.sites.private.reading import misfits
+    from fedbus.tools.sites.private.reading import invalid_values
 
-    return [*map(one_line, misfits(setup, schema))]
+    return [*map(one_line, invalid_values(setup, schema))]
 
 
 def run_request(terms: SiteTerms, run: SiteRun, start_id: str) -> Request:
@@ -114,7 +114,7 @@ def run_request(terms: SiteTerms, run: SiteRun, start_id: str) -> Request:
         # Only its scores can have small cells, and these are not known beforehand.
         request.small_cells = []
     if run.dataset.table:
-        request.misfits = _misfits(terms.setup, run.dataset.table)
+        request.misfits = _invalid_values(terms.setup, run.dataset.table)
     return request
 
 

@@ -36,7 +36,7 @@ from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
 
 SCHEMA_HINT = "correct your data, or ask the coordinator to change the schema"
 MAP_HINT = f"if only the name differs, join again with --map; otherwise {SCHEMA_HINT}"
-_FEWEST_MISFITS = 10
+_FEWEST_INVALID_VALUES = 10
 """Fewest cells that show another type. At a tiny site, most cells of a column can be like ``<5`` by chance."""
 _FLOAT32_ERROR = 1e-6
 """Relative error of a number that was scaled and stored as float32, which has about seven digits."""
@@ -143,7 +143,7 @@ def _missing(name: str, reason: str, hint: str) -> SiteProblemError:
     return SiteProblemError("missing_column", message, hint=hint, column=name)
 
 
-def misfits_in_words(name: str, cells: Counter[str], location: str) -> str:
+def invalid_values_in_words(name: str, cells: Counter[str], location: str) -> str:
     """Describe the cells of a column that do not fit, for the site's operator."""
     examples = listed(quoted(cell) for cell, _ in cells.most_common())
     rows = number_of(cells.total(), "rows")
@@ -163,15 +163,15 @@ def check_type(table: Table, column: Declared, read: ReadColumn, min_count: int)
     """Refuse a column of numbers, dates or yes/no values that the table has in another type or unit."""
     if isinstance(column, CategoryColumn | ClassLabel):
         return
-    misfits = np.flatnonzero(read.is_misfit)
-    if len(misfits) > read.fitting and len(misfits) >= max(min_count, _FEWEST_MISFITS):
-        raise _other_type(table, column, read.texts(misfits), int(misfits[0]))
+    invalid_values = np.flatnonzero(read.is_invalid)
+    if len(invalid_values) > read.fitting and len(invalid_values) >= max(min_count, _FEWEST_INVALID_VALUES):
+        raise _other_type(table, column, read.texts(invalid_values), int(invalid_values[0]))
     if isinstance(column, NumberColumn | QuantityLabel) and (column.low or column.high):
         _check_scale(column, read.values, min_count)
 
 
 def _other_type(table: Table, column: Declared, cells: Counter[str], first_row: int) -> SiteProblemError:
-    """Return the error for a column in which most filled cells are the misfits ``cells``."""
+    """Return the error for a column in which most filled cells are the invalid values ``cells``."""
     name = column.name
     units = {unit_of(cell) for cell in cells}
     if isinstance(column, NumberColumn | QuantityLabel) and "" not in units:

@@ -171,8 +171,8 @@ def _print_study(book: StudyBook, request: Request) -> None:
         _print("note: it has had all the answers that you approved, and a new approval allows as many again")
     for line in request.lines:
         _print(line)
-    for misfit in request.misfits:
-        _print(f"only you see this: {misfit}")
+    for sentence in request.misfits:
+        _print(f"only you see this: {sentence}")
     has_two_approvals = request.is_plan and bool(request.small_cells)
     if has_two_approvals:
         _print("small cells and nearly equal sets of rows; only you see these counts:")

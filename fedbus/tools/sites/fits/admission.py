@@ -26,7 +26,7 @@ from fedbus.tools.sites.fits.rows import SiteRows, are_offered, exact_rows, guar
 from fedbus.tools.sites.fits.small_cells import small_cells
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
 from fedbus.tools.sites.questions.labels import fitting_a_join
-from fedbus.tools.sites.table_fit import MAP_HINT, misfits_in_words
+from fedbus.tools.sites.table_fit import MAP_HINT, invalid_values_in_words
 
 
 class Admission(NamedTuple):
@@ -37,7 +37,7 @@ class Admission(NamedTuple):
         guards_steps: whether each step's sums must come from at least ``--min-count`` of the site's rows.
         unlisted: the rows whose class the schema lacks, if only the masked total may tell of them.
         answer: what the coordinator learns.
-        small_cells, misfits: sentences with exact counts, for the site's operator.
+        small_cells, invalid_values: sentences with exact counts, for the site's operator.
     """
 
     rows: SiteRows
@@ -46,7 +46,7 @@ class Admission(NamedTuple):
     unlisted: int
     answer: FitAnswer
     small_cells: list[str]
-    misfits: list[str]
+    invalid_values: list[str]
 
     @property
     def is_refused(self) -> bool:
@@ -92,7 +92,7 @@ def admission_of(read: ReadRows, fit: TableFit, setup: SiteSetup, run: SiteRun) 
     remarks += [cell.remark for cell in cells] if refuses_small_cells else []
     if fit.is_for_estimates and own_minimum > 1:
         remarks += [cell.remark for cell in outliers]
-    remarks += _on_misfits(read, fit, stops, own_minimum, setup.min_count)
+    remarks += _on_invalid_values(read, fit, stops, own_minimum, setup.min_count)
     remarks.sort(key=lambda remark: remark.kind not in OBSTACLES)
     remarks += _on_findings(read, fit)
     remarks += _on_gaps(read, setup.min_count) if fit.is_for_estimates else []
@@ -111,7 +111,7 @@ def admission_of(read: ReadRows, fit: TableFit, setup: SiteSetup, run: SiteRun) 
             labels=fitting_a_join(read.labels),
         ),
         small_cells=[cell.counts for cell in (*cells, *outliers)],
-        misfits=list(_misfits_in_words(read)),
+        invalid_values=list(_invalid_values_in_words(read)),
     )
 
 
@@ -123,7 +123,7 @@ def _without_outstanding_numbers(read: ReadRows, is_offered: Mask, min_count: in
 
 
 def _stopping_variables(schema: TableSchema) -> set[int]:
-    """Return the indices of the variables whose misfits the analyst has not declared to be missing."""
+    """Return the indices of the variables whose invalid values the analyst has not declared to be missing."""
     choices: list[str] = []
     for column in schema.columns:
         choices += ["stop"] if isinstance(column, CategoryColumn) else [column.misfits] * len(names_of(column))
@@ -136,14 +136,16 @@ def _on_questions(read: ReadRows) -> Iterator[Remark]:
         yield Remark(kind="misfits", column=column[:LONGEST_NAME], question=asked.question)
 
 
-def _on_misfits(read: ReadRows, fit: TableFit, stops: set[int], own_minimum: int, min_count: int) -> Iterator[Remark]:
+def _on_invalid_values(
+    read: ReadRows, fit: TableFit, stops: set[int], own_minimum: int, min_count: int
+) -> Iterator[Remark]:
     """Yield a remark for each column with cells that do not fit. An additive model counts them as gaps."""
     formula = read.rows.formula
-    for index, misfit in read.misfits.items():
+    for index, invalid in read.invalid_values.items():
         variable = formula.variables[index]
         # Telling of a rare class that the schema lacks would confirm a guess. It counts as a small cell instead.
         fewest = own_minimum if variable.levels else 1
-        cells = {cell: count for cell, count in misfit.cells.items() if count >= fewest}
+        cells = {cell: count for cell, count in invalid.cells.items() if count >= fewest}
         if not cells:
             continue
         if variable.levels and index in stops and not fit.is_for_estimates:
@@ -180,7 +182,7 @@ def _on_gaps(read: ReadRows, min_count: int) -> Iterator[Remark]:
             yield Remark(kind="mostly_gaps", column=variable.name[:LONGEST_NAME])
 
 
-def _misfits_in_words(read: ReadRows) -> Iterator[str]:
+def _invalid_values_in_words(read: ReadRows) -> Iterator[str]:
     yield from (asked.in_words(column) for column, asked in read.questions)
-    for index, misfit in read.misfits.items():
-        yield misfits_in_words(read.rows.formula.variables[index].name, misfit.cells, misfit.location)
+    for index, invalid in read.invalid_values.items():
+        yield invalid_values_in_words(read.rows.formula.variables[index].name, invalid.cells, invalid.location)

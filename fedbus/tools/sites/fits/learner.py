@@ -193,7 +193,7 @@ class FitParticipant(Participant):
     @property
     def own_cells(self) -> OwnCells:
         """The site's small cells in this fit, and its cells that do not fit."""
-        return OwnCells(self.learner.admission.small_cells, self.learner.admission.misfits)
+        return OwnCells(self.learner.admission.small_cells, self.learner.admission.invalid_values)
 
     @one_thread()
     def evaluate(self, number: int, model: Ref, check: Callable[[], None]) -> SiteScores:

@@ -43,7 +43,7 @@ _CHECKED_BLOCK = 500
 """Adjacent rows stay together, because several checks compare neighbours."""
 
 
-class Misfit(NamedTuple):
+class InvalidCells(NamedTuple):
     """The filled cells of a variable that do not fit it.
 
     Attributes:
@@ -65,7 +65,7 @@ class RowsOrigin(NamedTuple):
 
 
 class ReadRows(NamedTuple):
-    """A site's rows. The keys of ``words`` and ``misfits`` are indices of ``formula.variables``.
+    """A site's rows. The keys of ``words`` and ``invalid_values`` are indices of ``formula.variables``.
 
     Attributes:
         rows: every row, also those without a label, training rows first. A gap, a cell that does not fit and a class
@@ -73,8 +73,8 @@ class ReadRows(NamedTuple):
         training: the number of first rows that are not held out.
         words: for each variable with levels, an index of each row's own word, and -1 for a gap. It does not depend on
             the schema, and rows with one index are in one level under any schema.
-        misfits: the cells of another type or unit, negative times, events that are neither yes nor no, numbers that are
-            too large for the sums, and unlisted classes.
+        invalid_values: the cells of another type or unit, negative times, events that are neither yes nor no, numbers
+            that are too large for the sums, and unlisted classes.
         findings: the warnings of the data checks.
         are_exact: False for a prepared table that has lost some of its values.
         origin: None for a prepared table.
@@ -85,7 +85,7 @@ class ReadRows(NamedTuple):
     rows: Rows
     training: int
     words: dict[int, Words]
-    misfits: dict[int, Misfit]
+    invalid_values: dict[int, InvalidCells]
     findings: tuple[Finding, ...]
     are_exact: bool = True
     origin: RowsOrigin | None = None
@@ -142,7 +142,7 @@ def _read_tables(division: Division, setup: SiteSetup, run: SiteRun, formula: Fo
     variables = [_variables_of(part.table) for part in parts]
     columns = np.empty(shape)
     words = {}
-    misfits = {}
+    invalid_values = {}
     tests = {formula.index_of(role): family_of(formula).outcomes[role] for role in formula.outcomes}
     for index, variable in enumerate(formula.variables):
         read = [of_part[index] for of_part in variables]
@@ -152,8 +152,8 @@ def _read_tables(division: Division, setup: SiteSetup, run: SiteRun, formula: Fo
         np.concatenate([column.values[part.rows] for column, part in zip(read, parts, strict=True)], out=columns[index])
         if variable.levels:
             words[index] = _words(read, parts, variable, is_label=variable is formula.label)
-        if any(column.is_misfit.any() for column in read):
-            misfits[index] = _misfit(read, parts)
+        if any(column.is_invalid.any() for column in read):
+            invalid_values[index] = _invalid_cells(read, parts)
     positions = np.arange(columns.shape[1])
     positions[parts[0].rows] = np.arange(len(source.data))
     origin = RowsOrigin(source, positions)
@@ -162,7 +162,9 @@ def _read_tables(division: Division, setup: SiteSetup, run: SiteRun, formula: Fo
     questions = tuple((column.declared.name, found) for column in asked for found in open_questions(column))
     labels = tuple(label for column in table.asked(fewest) for label in coded_labels(column, setup, run))
     rows = Rows(formula, columns)
-    return ReadRows(rows, len(training), words, misfits, findings, origin=origin, questions=questions, labels=labels)
+    return ReadRows(
+        rows, len(training), words, invalid_values, findings, origin=origin, questions=questions, labels=labels
+    )
 
 
 def _checked_rows(side: _Part) -> Indices:
@@ -181,7 +183,7 @@ def _variables_of(table: ReadTable) -> list[ReadColumn]:
         assert not isinstance(column.source, Cells)
         source = column.source.reshape(column.values.shape)
         for cells, values in zip(source.T, column.values.T, strict=True):
-            variables.append(ReadColumn(cells, values, column.is_misfit & np.isnan(values)))
+            variables.append(ReadColumn(cells, values, column.is_invalid & np.isnan(values)))
     return variables
 
 
@@ -206,16 +208,16 @@ def _words(columns: Sequence[ReadColumn], parts: Sequence[_Part], variable: Vari
     return np.concatenate(words)
 
 
-def _misfit(columns: Sequence[ReadColumn], parts: Sequence[_Part]) -> Misfit:
+def _invalid_cells(columns: Sequence[ReadColumn], parts: Sequence[_Part]) -> InvalidCells:
     masks = []
     cells = Counter[str]()
     locations: list[str] = []
     for column, part in zip(columns, parts, strict=True):
-        masks.append(column.is_misfit[part.rows])
-        rows = np.flatnonzero(column.is_misfit)
+        masks.append(column.is_invalid[part.rows])
+        rows = np.flatnonzero(column.is_invalid)
         cells += column.texts(rows)
         locations += map(part.table.location, rows[:1].tolist())
-    return Misfit(np.concatenate(masks), cells, locations[0])
+    return InvalidCells(np.concatenate(masks), cells, locations[0])
 
 
 def _read_prepared(division: Division, setup: SiteSetup, run: SiteRun, formula: Formula, note: Note) -> ReadRows:
@@ -239,9 +241,9 @@ def _read_prepared(division: Division, setup: SiteSetup, run: SiteRun, formula: 
     label_index = formula.index_of(LABEL)
     if formula.label.levels:
         words[label_index] = indices.astype(np.int32)
-    misfits = {}
+    invalid_values = {}
     if is_unlisted.any():
         unlisted = Counter(labels[row] for row in np.flatnonzero(is_unlisted).tolist())
-        misfits[label_index] = Misfit(is_unlisted, unlisted, str(setup.data))
+        invalid_values[label_index] = InvalidCells(is_unlisted, unlisted, str(setup.data))
     findings = checked_findings(parts, division.source, setup, run, note)
-    return ReadRows(rows, len(parts[0]), words, misfits, findings, prepared.are_exact(values))
+    return ReadRows(rows, len(parts[0]), words, invalid_values, findings, prepared.are_exact(values))

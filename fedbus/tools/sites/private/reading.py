@@ -2,7 +2,7 @@
 
 The coordinator learns the kind of each error, and no noise covers that. So no error here depends on a cell, and the
 files are read in a fixed format (``fixed_formats.py``). A cell that does not match the schema counts as a gap or as
-"other", and only the site's operator is told (``misfits``).
+"other", and only the site's operator is told (``invalid_values``).
 """
 
 from __future__ import annotations
@@ -102,7 +102,7 @@ def _columns(table: Table, schema: TableSchema, setup: SiteSetup) -> Floats:
     return np.array([column.values for column in _read_columns(table, schema, setup)])
 
 
-def misfits(setup: SiteSetup, schema: TableSchema | None) -> list[str]:
+def invalid_values(setup: SiteSetup, schema: TableSchema | None) -> list[str]:
     """Return sentences on lines that are not rows, and on cells that a schema does not expect.
 
     They stay at the site, and decide nothing.
@@ -113,7 +113,7 @@ def misfits(setup: SiteSetup, schema: TableSchema | None) -> list[str]:
             found = [sentence for table in tables for sentence in table.notes]
             if schema:
                 columns = [*_read_columns(tables[0], schema, setup)]
-                found += [_misfit(column.declared, column.read) for column in columns]
+                found += [_invalid_in_words(column.declared, column.read) for column in columns]
                 found += [sentence for column in columns for sentence in _questions(column)]
     except SiteProblemError as problem:
         return [problem.message]
@@ -130,15 +130,15 @@ def _questions(column: AskedColumn) -> Iterator[str]:
         yield f"{asked.in_words(name)}. The coordinator is not told, so settle this before you approve. {answer}"
 
 
-def _misfit(column: Declared, read: ReadColumn) -> str:
+def _invalid_in_words(column: Declared, read: ReadColumn) -> str:
     """Return a sentence that counts a column's unexpected cells, or an empty text if it has none."""
     if isinstance(column, CategoryColumn):
         # The code after those of the listed categories stands for "other".
-        is_misfit = read.values == len(column.categories)
+        is_invalid = read.values == len(column.categories)
         fate = 'count as "other"'
     else:
-        is_misfit = read.is_misfit
+        is_invalid = read.is_invalid
         fate = "are left out" if isinstance(column, ClassLabel | QuantityLabel) else "count as gaps"
-    if not is_misfit.any():
+    if not is_invalid.any():
         return ""
-    return f"{column.name}: values that the study does not expect {fate} ({number_of(int(is_misfit.sum()), 'rows')})"
+    return f"{column.name}: values that the study does not expect {fate} ({number_of(int(is_invalid.sum()), 'rows')})"

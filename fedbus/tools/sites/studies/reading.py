@@ -103,7 +103,7 @@ def read_frame(setup: SiteSetup, run: SiteRun, plan: StudyPlan) -> ReadFrame:
 
 
 class _FileColumn:
-    """A column in one file. ``is_misfit`` excludes the cells that the plan lists as missing."""
+    """A column in one file. ``is_invalid`` excludes the cells that the plan lists as missing."""
 
     def __init__(self, column: DeclaredColumn, table: Table, notation: Notation, min_count: int) -> None:
         self._declared = declared = as_in_schema(column)
@@ -113,10 +113,10 @@ class _FileColumn:
         self._notation = notation
         self.read = read_column(declared, table, notation)
         self.is_listed_as_missing = self._are_among(column.missing)
-        self.is_misfit = (self.read.is_misfit | _are_outside(self.read.values, column)) & ~self.is_listed_as_missing
+        self.is_invalid = (self.read.is_invalid | _are_outside(self.read.values, column)) & ~self.is_listed_as_missing
         self.has_rare_word = self._have_rare_word(min_count)
         # Rare words count here whether or not the plan lists them, so that a guess cannot tip the verdict.
-        has_other_type = self.read.is_misfit & (self.has_rare_word | ~self.is_listed_as_missing)
+        has_other_type = self.read.is_invalid & (self.has_rare_word | ~self.is_listed_as_missing)
         table_fit.check_type(table, declared, ReadColumn(self.read.source, self.read.values, has_other_type), min_count)
 
     def _are_among(self, cells: Sequence[float | str]) -> Mask:
@@ -134,7 +134,7 @@ class _FileColumn:
     def _have_rare_word(self, min_count: int) -> Mask:
         """Among numbers, dates or answers, only the cells of another type are words."""
         words = self.read.words
-        is_word = self.read.is_misfit if words is None else words >= 0
+        is_word = self.read.is_invalid if words is None else words >= 0
         if not is_word.any():
             return is_word
         if words is None:
@@ -177,13 +177,13 @@ def _values_noting_facts(
     else:
         values = np.concatenate([part.read.values for part in parts])
     values[np.concatenate([part.is_listed_as_missing for part in parts])] = np.nan
-    values[np.concatenate([part.is_misfit for part in parts])] = np.nan if column.misfits == "missing" else UNFIT
+    values[np.concatenate([part.is_invalid for part in parts])] = np.nan if column.misfits == "missing" else UNFIT
 
     rare_words = sum((part.read.texts(np.flatnonzero(part.has_rare_word)) for part in parts), Counter[str]())
     if rare_words and not np.any([part.listed_words() for part in parts], axis=0).all():
         counts = listed(f"{quoted(word)} in {number_of(rows, 'rows')}" for word, rows in rare_words.items())
         read.guessed[name] = ColumnFact("rare_words", name, f"the plan could test for rare words: {counts}")
-    read.facts.extend(_on_misfits(column, parts))
+    read.facts.extend(_on_invalid_values(column, parts))
     read.facts.extend(_doubts(column, values, min_count))
     return values
 
@@ -211,14 +211,14 @@ def _indices_of_ids(tables: Sequence[Table], name: str) -> Floats:
     return np.concatenate(parts)
 
 
-def _on_misfits(column: DeclaredColumn, parts: Sequence[_FileColumn]) -> Iterator[ColumnFact]:
-    cells = sum((part.read.texts(np.flatnonzero(part.is_misfit)) for part in parts), Counter[str]())
+def _on_invalid_values(column: DeclaredColumn, parts: Sequence[_FileColumn]) -> Iterator[ColumnFact]:
+    cells = sum((part.read.texts(np.flatnonzero(part.is_invalid)) for part in parts), Counter[str]())
     if not cells:
         return
-    first = next(part for part in parts if part.is_misfit.any())
-    location = f"{first.table.source}, {first.table.row(int(first.is_misfit.argmax()))}"
+    first = next(part for part in parts if part.is_invalid.any())
+    location = f"{first.table.source}, {first.table.row(int(first.is_invalid.argmax()))}"
     kind: RemarkKind = "missing_misfits" if column.misfits == "missing" else "unfit"
-    yield ColumnFact(kind, column.name, table_fit.misfits_in_words(column.name, cells, location), cells.total())
+    yield ColumnFact(kind, column.name, table_fit.invalid_values_in_words(column.name, cells, location), cells.total())
 
 
 def _doubts(column: DeclaredColumn, values: Floats, min_count: int) -> Iterator[ColumnFact]:

@@ -164,7 +164,7 @@ def test_the_notes_of_a_measurement_name_only_codes_that_occur(tmp_path: Path) -
     assert "998" not in note
 
 
-def test_a_measurement_stays_numbers_and_its_doubtful_codes_are_misfits(tmp_path: Path) -> None:
+def test_a_measurement_stays_numbers_and_its_doubtful_codes_are_invalid_values(tmp_path: Path) -> None:
     table = labelled(tmp_path, {0: "None", 90: "90 or older", 88: "nil", 999: "refused", -1: "odmowa"}, 20, 30.5, 40)
     contents = Contents(table, Notation())
     assert (contents["X"].kind, contents["X"].unreadable) == ("number", 3)
@@ -172,7 +172,7 @@ def test_a_measurement_stays_numbers_and_its_doubtful_codes_are_misfits(tmp_path
     assert "refused (999)" in table.notes[1]
     read = read_column(NUMBER.model_copy(update={"gap_codes": (999,)}), table, Notation())
     assert_array_equal(read.values, [0, 90, nan, nan, nan, 20, 30.5, 40])
-    assert np.flatnonzero(read.is_misfit).tolist() == [2, 4]
+    assert np.flatnonzero(read.is_invalid).tolist() == [2, 4]
     assert np.flatnonzero(are_among(table, "X", [88.0, "Refused", 20.0], Notation())).tolist() == [2, 3, 5]
     assert Contents(without_codes(contents, {"X": (88, 999, -1)}), Notation())["X"].unreadable == 0
 
@@ -202,7 +202,7 @@ def test_a_declaration_matches_labels_or_codes(
 ) -> None:
     read = read_column(declared, labelled(tmp_path, labels), Notation())
     assert_array_equal(read.values, expected)
-    assert_array_equal(read.is_misfit, np.isnan(expected))
+    assert_array_equal(read.is_invalid, np.isnan(expected))
 
 
 def test_no_list_of_categories_changes_which_rows_share_a_word(tmp_path: Path) -> None:

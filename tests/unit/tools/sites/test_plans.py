@@ -68,8 +68,8 @@ def test_cells_of_both_files_are_read_as_declared(rows, site, tmp_path):
     np.testing.assert_equal(columns["x"][200:], [1, np.nan, np.nan, np.inf, np.inf, np.nan])
     np.testing.assert_equal(columns["arm"][200:], [2, 3, np.nan, np.inf, np.nan, 1])
     assert asked.remarks == {("unfit", "x", (0,)), ("missing_misfits", "z", (1,))}
-    assert f"2 rows ('<5', '100'), first in {setup.held_out}, row" in " ".join(asked.site.own_cells.misfits)
-    assert "join again with --map" in " ".join(asked.site.own_cells.misfits)
+    assert f"2 rows ('<5', '100'), first in {setup.held_out}, row" in " ".join(asked.site.own_cells.invalid_values)
+    assert "join again with --map" in " ".join(asked.site.own_cells.invalid_values)
     assert [*asked.answered()] == [1]
 
 

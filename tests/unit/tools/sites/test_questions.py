@@ -151,7 +151,7 @@ def test_only_the_operator_sees_the_cells_and_a_question_confirms_no_guess(tmp_p
 
     right.restart(has_approved_small_cells=True)
     assert question_of(right) == "spellings"
-    assert "kk" in " ".join(right.site.own_cells.misfits)
+    assert "kk" in " ".join(right.site.own_cells.invalid_values)
     assert "kk" not in right.site.joined.model_dump_json().lower()
 
 

@@ -120,12 +120,12 @@ def test_odd_cells_of_a_sheet_change_no_other() -> None:
 def test_dates_that_stand_for_open_do_not_fit() -> None:
     days = ["9999-12-31", "0001-01-01", *(f"2024-03-{1 + row % 28:02}" for row in range(198))]
     agree(setup := site("bern", patients().assign(day=days)))
-    (misfit,) = rows_of(setup).misfits.values()
-    assert (misfit.cells, misfit.location) == ({"9999-12-31": 1, "0001-01-01": 1}, "bern.csv, row 2")
+    (invalid,) = rows_of(setup).invalid_values.values()
+    assert (invalid.cells, invalid.location) == ({"9999-12-31": 1, "0001-01-01": 1}, "bern.csv, row 2")
     assert np.isnan(days_in(["31.12.9999 23:59:59"], day_first=True)).all()
 
 
-def test_a_fit_gets_every_row_with_its_words_and_misfits() -> None:
+def test_a_fit_gets_every_row_with_its_words_and_invalid_values() -> None:
     agree(site("lyon", patients()))
     rows = patients().astype(object)
     rows.loc[:4, "chol"] = ["<5", "<5", "5 mmol/l", "unknown", 1e30]
@@ -135,11 +135,11 @@ def test_a_fit_gets_every_row_with_its_words_and_misfits() -> None:
 
     assert len(read.rows) == 200
     assert np.isnan(read.rows.columns).sum(axis=1).tolist() == [0, 5, 1, 2]
-    assert {index: misfit.cells for index, misfit in read.misfits.items()} == {
+    assert {index: invalid.cells for index, invalid in read.invalid_values.items()} == {
         1: {"<5": 2, "5 mmol/l": 1, "1e+30": 1},
         3: {"maybe": 1},
     }
-    assert np.isnan(read.rows.columns[1][read.misfits[1].rows]).all()
+    assert np.isnan(read.rows.columns[1][read.invalid_values[1].rows]).all()
     assert sorted(np.unique(read.words[2], return_counts=True)[1])[:3] == [1, 1, 2]
 
 
@@ -166,11 +166,11 @@ def test_chance_makes_no_id_no_free_text_and_no_other_unit_at_a_small_site() -> 
     assert has_other_scale(longer_follow_up * 3, days)
 
 
-@pytest.mark.parametrize(("misfits", "is_told"), [(9, False), (10, True)])
-def test_the_analyst_of_a_network_learns_of_frequent_misfits(misfits: int, is_told: bool) -> None:
+@pytest.mark.parametrize(("invalid_values", "is_told"), [(9, False), (10, True)])
+def test_the_analyst_of_a_network_learns_of_frequent_invalid_values(invalid_values: int, is_told: bool) -> None:
     agree(site("lyon", patients()))
     rows = patients(count=200).assign(ill=np.random.default_rng(0).integers(0, 2, 200)).astype(object)
-    rows.loc[: misfits - 1, "chol"] = "<5"
+    rows.loc[: invalid_values - 1, "chol"] = "<5"
     read_examples(setup := site("bern", rows), run := code_run())
     assert ("other_finding" in doubts_of(setup, run)) == is_told
 
