@@ -1,7 +1,7 @@
 # The whole system: `docker compose up --build`, then open http://127.0.0.1:8700/#token=<FEDBUS_JOIN_TOKEN>.
 # Headless clients come with `--profile native` or `--profile browser`; `docker compose run --rm cli` is the command line.
 # Before its first start it needs logins for the broker in .fedbus/logins and a FEDBUS_JOIN_TOKEN in .env, which
-# docs/operate/containers.md says how to make; no secret has a default.
+# docker/README.md says how to make; no secret has a default.
 # What docker/cluster.env sets makes it three brokers, two of every agent, and a balancer before two gateways.
 name: fedbus
 
@@ -36,7 +36,7 @@ x-broker: &broker
 
 x-gateway: &gateway
   FEDBUS_GATEWAY_URL: http://${FEDBUS_ENTRANCE:-gateway}:8700
-  FEDBUS_GATEWAY_JOIN_TOKEN: ${FEDBUS_JOIN_TOKEN:?is not set, see docs/operate/containers.md}
+  FEDBUS_GATEWAY_JOIN_TOKEN: ${FEDBUS_JOIN_TOKEN:?is not set, see docker/README.md}
 
 # Docker passes its proxy settings to containers, but a proxy cannot reach their networks.
 x-no-proxy: &no-proxy

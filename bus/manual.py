@@ -30,6 +30,7 @@ _RENAMED = {
     "docs/guides/what_if.md": "docs/research/replay.md",
     "docs/guides/windows.md": "docs/sites/services.md",
     "docs/methods.md": "docs/research/strategies.md",
+    "docs/operate/containers.md": "docs/operate/deployment.md",
     "docs/performance.md": "docs/measurements/speed.md",
     "docs/privacy.md": "docs/research/protected_runs.md",
     "docs/published_tables.md": "docs/measurements/accuracy.md",

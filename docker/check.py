@@ -46,7 +46,7 @@ def build_images(checks: Sequence[str], options: Sequence[str], logs: Path) -> N
 
 
 def check(profiles: Sequence[str], folder: Path) -> None:
-    """Follow docs/operate/containers.md with these profiles, in a new folder."""
+    """Follow docker/README.md with these profiles, in a new folder."""
     is_cluster = "cluster" in profiles
     create_project(folder, is_cluster=is_cluster)
     write_logins(folder, is_cluster=is_cluster)

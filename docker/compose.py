@@ -22,7 +22,7 @@ class CheckFailedError(Exception):
 
 
 def create_project(folder: Path, *, is_cluster: bool) -> None:
-    """Copy the files that Compose reads into ``folder``, and write ``.env`` as docs/operate/containers.md says."""
+    """Copy the files that Compose reads into ``folder``, and write ``.env`` as docker/README.md says."""
     shutil.copytree(ROOT / "docker", folder / "docker")
     shutil.copy(ROOT / "compose.yaml", folder)
     (folder / LOGINS).mkdir(parents=True, mode=0o700)

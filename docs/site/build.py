@@ -45,8 +45,9 @@ _DIAGRAM = re.compile(r"^```mermaid\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 
 def pages() -> list[Path]:
-    """Return all pages of the documentation, and the examples to which they link."""
-    return sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("examples/**/*.md")])
+    """Return all pages of the documentation, and those beside the code to which it links."""
+    folders = ("", "docs/**/", "examples/**/", "benchmarks/", "docker/**/", "experiments/")
+    return sorted(page for folder in folders for page in ROOT.glob(f"{folder}*.md"))
 
 
 def linked_by(page: Path) -> Iterator[Path]:

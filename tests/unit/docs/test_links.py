@@ -9,9 +9,8 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[3]
-PAGES = sorted(
-    page for folder in ("", "docs/**/", "examples/**/", "benchmarks/") for page in ROOT.glob(f"{folder}*.md")
-)
+FOLDERS = ("", "docs/**/", "examples/**/", "benchmarks/", "docker/**/", "experiments/")
+PAGES = sorted(page for folder in FOLDERS for page in ROOT.glob(f"{folder}*.md"))
 _CODE = re.compile(r"^```.*?^```|`[^`\n]*`", re.MULTILINE | re.DOTALL)
 _LINK = re.compile(r"\]\(([^)\s]+)\)")
 

@@ -54,7 +54,7 @@ def test_every_table_has_valid_settings(table: str, runs: int, short: int) -> No
 
 def test_all_tables_are_tested_and_documented() -> None:
     assert set(TABLES) == {"fedprox", "niid-bench", "privacy", "robust", "scatternet", "strategies"}
-    page = (FOLDER.parent / "docs/measurements/reproductions.md").read_text()
+    page = (FOLDER / "README.md").read_text()
     assert all(f"make table NAME={table}" in page for table in TABLES)
 
 
