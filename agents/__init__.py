@@ -8,11 +8,11 @@ event. Start there to follow a round through the code. ``fedbus.agents.core.sche
 2.  ``images.labelled``: the labeller has labelled one user's examples. Each run has one such event per user.
     ``fedbus.agents.labeller.service.Labeller.handle``
 3.  ``round.started``: an operator requests the first round, and the dispatcher each further one.
-    ``fedbus.tools.run_control.run_commands.begin_round``, ``fedbus.agents.core.rounds.plan.RunState.decide``
+    ``fedbus.tools.run_control.run_commands.begin_round``, ``fedbus.agents.core.rounds.run_state.RunState.decide``
 4.  ``round.planned``: the dispatcher selects users, and sets the quorum and the deadline.
-    ``fedbus.agents.core.rounds.plan.RunState._plan``
+    ``fedbus.agents.core.rounds.run_state.RunState._plan``
 5.  ``task.assigned``: the dispatcher creates a training task for each selected user.
-    ``fedbus.agents.core.rounds.plan.RunState._continue_round``
+    ``fedbus.agents.core.rounds.run_state.RunState._continue_round``
 6.  ``update.submitted`` or ``update.rejected``: the gateway gave the task to a client, and has checked its update.
     ``fedbus.agents.core.client_protocol.upload_rules.validate_upload``
 7.  ``round.closed``: the aggregator has enough updates and accepts no more.

@@ -27,7 +27,7 @@ from benchmarks.phone_photos import KINDS, photos_of
 from benchmarks.steps.browser import tab
 from fedbus.agents.core.learning.local_method import NO_VECTORS, LocalMethod
 from fedbus.agents.core.learning.task_types import open_task_type
-from fedbus.agents.core.rounds.plan import quorum_of
+from fedbus.agents.core.rounds.run_state import quorum_of
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.core.strategies.strategy import Step

@@ -19,7 +19,17 @@ from written_page import keep
 ROOT = Path(__file__).resolve().parents[1]
 PAGE = ROOT / "docs/project/architecture.md"
 PART = re.compile(r"(<!-- packages -->\n).*?(<!-- /packages -->)", re.DOTALL)
-FOLDERS = ("agents", "bus", "artifacts", "data", "fedbus/statistics", "fedbus/tools", "browser_client/src")
+FOLDERS = (
+    "agents",
+    "bus",
+    "artifacts",
+    "data",
+    "fedbus/class_sums",
+    "fedbus/statistics",
+    "fedbus/visitors",
+    "fedbus/tools",
+    "browser_client/src",
+)
 
 
 def description(file: Path) -> str:

@@ -29,8 +29,6 @@ from fedbus.agents.core.learning.task_types import TRAITS, TaskTraits
 from fedbus.agents.core.privacy.accounting import LARGEST_USEFUL_EPSILON
 from fedbus.agents.core.privacy.audit import Audit
 from fedbus.agents.core.privacy.masks import LARGEST_REPORTED_LOSS
-from fedbus.agents.core.rounds.answer_round import UPDATES_PER_EXAMPLE
-from fedbus.agents.core.rounds.clearly_worse import STANDARD_ERRORS
 from fedbus.agents.core.schemas import protection
 from fedbus.agents.core.schemas.corrections import NOT_PREDICTED, SHORTCUTS
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, DEFAULT_CRITERION
@@ -51,6 +49,7 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND, SURVIVED_FAILURES, VISITOR_ROUNDS
 from fedbus.agents.core.views.chance import AXIS_MARGINS, FEWEST_EXAMPLES
 from fedbus.agents.core.views.classes import FEW_CLASS_EXAMPLES, RARE_SHARE, SHOWN_RARE_CLASSES
+from fedbus.agents.core.views.clearly_worse import STANDARD_ERRORS
 from fedbus.agents.core.views.comparison import ADVICE_ON_LABELS, ADVICE_ON_OWN_CLASSES, LITTLE_LEFT, WEAK_ACCURACY
 from fedbus.agents.core.views.doubts import BETTER_RECALL, GUESSED_AUC, USEFUL_AUC
 from fedbus.agents.core.views.label_doubts import ADVICE_ON_BACKBONE, FEW_LABELS, LOPSIDED_SHARE, NAMED_CLASSES
@@ -96,6 +95,7 @@ from fedbus.tools.experiments.state_file import SweepState
 from fedbus.tools.lesson import messages as lesson
 from fedbus.tools.review import messages as review
 from fedbus.tools.run_control.data_summary import SMALL_MODEL, DataSummary
+from fedbus.visitors.answer_round import UPDATES_PER_EXAMPLE
 
 
 @dataclass(frozen=True)

@@ -26,6 +26,7 @@ TITLES = {
     "agents/helper": "Helpers of protected runs",
     "agents/core": "Runs and rounds",
     "agents/runtime": "Runs and rounds",
+    "fedbus/class_sums": "Runs and rounds",
     "fedbus/statistics": "Runs and rounds",
     "fedbus/tools/own_code": "Runs and rounds",
     "fedbus/tools/run_control": "Runs and rounds",

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import logging
 
-from fedbus.agents.core.rounds.plan import RunState
 from fedbus.agents.core.rounds.run_sentences import finished_run_sentence, unknown_run_sentence
+from fedbus.agents.core.rounds.run_state import RunState
 from fedbus.agents.core.schemas.events import (
     RoundStarted,
     RunFinished,

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from datetime import datetime
 
 from fedbus.agents.core.rounds.open_runs import OpenRuns
-from fedbus.agents.core.rounds.plan import RunState
+from fedbus.agents.core.rounds.run_state import RunState
 from fedbus.agents.core.schemas.events import (
     RoundPlanned,
     RunFinished,

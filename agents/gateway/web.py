@@ -21,10 +21,7 @@ from fedbus.agents.gateway.routes.event_feed import EventFeed
 from fedbus.agents.gateway.routes.helpers import HelperPaths, for_helper
 from fedbus.agents.gateway.routes.info_paths import InfoPaths
 from fedbus.agents.gateway.routes.objects import ObjectPaths
-from fedbus.agents.gateway.routes.receipts import ReceiptPath
-from fedbus.agents.gateway.routes.run_preview import PreviewPath
 from fedbus.agents.gateway.routes.second_process import for_first_process
-from fedbus.agents.gateway.routes.shared_model import ModelPath
 from fedbus.agents.gateway.routes.site_presence import SitePresence
 from fedbus.agents.gateway.routes.site_wheel_paths import SiteWheelPaths
 from fedbus.agents.gateway.routes.sites import SitePaths
@@ -39,6 +36,9 @@ from fedbus.agents.runtime.metric_values import MetricSource, MetricValue, expos
 from fedbus.agents.runtime.metrics import Telemetry
 from fedbus.bus.manual import manual_pages, moved_page
 from fedbus.bus.process.tasks import background
+from fedbus.visitors.receipts import ReceiptPath
+from fedbus.visitors.run_preview import PreviewPath
+from fedbus.visitors.shared_model import ModelPath
 
 
 def _metric_values(driver: CoreDriver, objects: ObjectPaths, feed: EventFeed) -> list[MetricValue]:

@@ -26,7 +26,7 @@ from numpy.typing import NDArray
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.rounds.aggregation import MakeModel, RoundAggregation, RoundError
 from fedbus.agents.core.rounds.intents import AssignTasks, PlanRound, ReadDataset
-from fedbus.agents.core.rounds.plan import RunState
+from fedbus.agents.core.rounds.run_state import RunState
 from fedbus.agents.core.rounds.server_update import AggregatedModel, NewArray, in_memory
 from fedbus.agents.core.rounds.submissions import PendingUpdate
 from fedbus.agents.core.rounds.task_specs import task_spec

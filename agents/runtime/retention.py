@@ -11,7 +11,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from fedbus.agents.core.rounds.model_choice import ModelChoice
 from fedbus.agents.core.schemas.events import (
     EvaluationFailed,
     ModelEvaluated,
@@ -21,6 +20,7 @@ from fedbus.agents.core.schemas.events import (
     RunStarted,
 )
 from fedbus.agents.core.views.best import ScoredRound, best_round, rounds_in
+from fedbus.agents.core.views.model_choice import ModelChoice
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.object_references import references
 from fedbus.bus.schemas.payload import Payload

@@ -10,12 +10,12 @@ import numpy as np
 
 from benchmarks.heads.study import Study, write_examples
 from benchmarks.visitors.rounds import PLACES, Crowd, in_groups
-from fedbus.agents.core.heads.gate import LARGEST_GAP
 from fedbus.agents.core.learning.class_sums import ClassSums, unit_rows
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.agents.core.learning.task import TaskResult
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.class_sums.gate import LARGEST_GAP
 
 VISITORS = 100
 ANSWERS_OF_EACH = 3

@@ -21,10 +21,10 @@ import torch
 from scipy.special import softmax
 
 from benchmarks.heads.sources import ARTICLES, SOURCES, TEXT_ENCODER, Example
-from fedbus.agents.core.heads.discriminant import solve_head
 from fedbus.agents.core.learning.class_sums import ClassSums, unit_rows
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.artifacts.sources.text_models import load_text_classifier
+from fedbus.class_sums.discriminant import solve_head
 from fedbus.data.tokens import PADDING, open_tokenizer
 
 TOKENS, SPECIAL_TOKENS, MAX_PIECES = 128, 2, 32

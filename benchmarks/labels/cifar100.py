@@ -23,12 +23,12 @@ from benchmarks.common import write
 from benchmarks.labels.sets import SETS, folder_name, shuffled
 from benchmarks.labels.teaching import Floats, Indices
 from benchmarks.scenario.judge import Judge
-from fedbus.agents.core.heads.memory import HeadMemory
-from fedbus.agents.core.heads.parts import parts_of
 from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape, unit_rows
-from fedbus.agents.core.rounds.class_sum_settings import sums_in_update
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.class_sums.memory import HeadMemory
+from fedbus.class_sums.parts import parts_of
+from fedbus.class_sums.settings import sums_in_update
 from fedbus.data.partition import dirichlet_split
 from fedbus.tools.run_control.pretrained_artifacts import build_pretrained
 

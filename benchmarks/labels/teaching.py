@@ -14,7 +14,6 @@ import numpy as np
 from numpy.typing import NDArray
 from scipy.special import softmax
 
-from fedbus.agents.core.heads.memory import HeadMemory
 from fedbus.agents.core.labels.combining import comparisons_of, labeller_weight, weighted, with_true_labels
 from fedbus.agents.core.labels.labels import RawLabel, UserLabels, settle
 from fedbus.agents.core.labels.matching import LabelMatcher
@@ -24,6 +23,7 @@ from fedbus.agents.core.schemas.photo_labels import UserPhotos
 from fedbus.agents.core.schemas.run_config import SIGLIP, LabellingSpec
 from fedbus.agents.labeller.providers import model_labeller
 from fedbus.agents.labeller.settings import LabellerSettings
+from fedbus.class_sums.memory import HeadMemory
 
 Floats = NDArray[np.float64]
 Indices = NDArray[np.int64]

@@ -16,7 +16,7 @@ from fedbus.agents.core.learning.encodings import encode_update, update_norm
 from fedbus.agents.core.learning.task import TaskInputs, TaskResult, encode_upload, run_task
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.rounds.aggregation import RunAggregation
-from fedbus.agents.core.rounds.plan import RunState
+from fedbus.agents.core.rounds.run_state import RunState
 from fedbus.agents.core.schemas.events import RoundStarted, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.task_spec import TaskSpec

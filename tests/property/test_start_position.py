@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.rounds.open_runs import SETTLE_EVERY, OpenRuns
-from fedbus.agents.core.rounds.plan import RunState
+from fedbus.agents.core.rounds.run_state import RunState
 from fedbus.agents.core.schemas.events import MAX_OPEN_RUNS, OpenRunsCheckpoint, RunFinished, RunStarted
 from fedbus.agents.runtime.start_position import start_position_of
 from fedbus.bus.schemas.envelope import Stored, new_event

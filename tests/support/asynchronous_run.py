@@ -11,7 +11,7 @@ import numpy as np
 
 from fedbus.agents.core.rounds.aggregation import MakeModel, RunAggregation
 from fedbus.agents.core.rounds.intents import AssignTasks, PlanRound
-from fedbus.agents.core.rounds.plan import RunState
+from fedbus.agents.core.rounds.run_state import RunState
 from fedbus.agents.core.rounds.task_specs import task_spec
 from fedbus.agents.core.schemas.events import (
     ModelEvaluated,

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
-from fedbus.agents.core.rounds.plan import quorum_of
+from fedbus.agents.core.rounds.run_state import quorum_of
 from fedbus.agents.core.schemas.events import (
     ModelPublished,
     RoundPlanned,

@@ -6,7 +6,6 @@ from collections import defaultdict
 from dataclasses import dataclass, field
 
 from fedbus.agents.core.client_protocol.leases import TaskKey
-from fedbus.agents.core.rounds.answer_round import most_updates_of_visitor
 from fedbus.agents.core.rounds.run_protection import Protection
 from fedbus.agents.core.rounds.submissions import is_attempt_of_stream
 from fedbus.agents.core.schemas.events import (
@@ -22,6 +21,7 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.schemas.object_references import references
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref
+from fedbus.visitors.answer_round import most_updates_of_visitor
 
 Ended = TaskKey | tuple[str, int] | tuple[str]
 """A task (run, round, user), a round (run, round) or a run that is over, with all its tasks."""

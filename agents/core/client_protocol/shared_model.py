@@ -6,10 +6,10 @@ an earlier one. Once a run without visitors has ended, pages get its result.
 
 from __future__ import annotations
 
-from fedbus.agents.core.rounds.model_choice import ModelChoice
 from fedbus.agents.core.schemas.events import ModelEvaluated, RoundPlanned, RunStarted, UpdateSubmitted
 from fedbus.agents.core.schemas.shared_model import Places, SharedModel
 from fedbus.agents.core.views.best import Contenders, contenders_with
+from fedbus.agents.core.views.model_choice import ModelChoice
 from fedbus.agents.core.views.result import result_model
 from fedbus.bus.schemas.payload import Payload
 

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from fedbus.agents.core.learning.local_method import personal_parameters
-from fedbus.agents.core.rounds.class_sum_settings import head_shape
 from fedbus.agents.core.rounds.settings import SettingsConflictError, refuse
 from fedbus.agents.core.schemas.corrections import SHORTCUTS
 from fedbus.agents.core.schemas.run_config import LocalMethods, RunConfig
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.core.strategies.strategy import attributed_to_strategy
 from fedbus.artifacts.manifest import VIT_PREFIX, ArtifactManifest
+from fedbus.class_sums.settings import head_shape
 
 _SHOWN_NAMES = 6
 """Names of parameters in a message, so that it stays short."""

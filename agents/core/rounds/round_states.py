@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from fedbus.agents.core.rounds.asynchronous import AsynchronousRound
 from fedbus.agents.core.rounds.helper_replies import HelperReplies
-from fedbus.agents.core.rounds.removal_round import RoundWithRemovals
 from fedbus.agents.core.rounds.state import RoundState
-from fedbus.agents.core.rounds.visitor_round import VisitorRound
 from fedbus.agents.core.schemas.events import (
     RunStarted,
 )
+from fedbus.visitors.removal_round import RoundWithRemovals
+from fedbus.visitors.visitor_round import VisitorRound
 
 
 def round_state(started: RunStarted, number: int, *, rejects_outliers: bool = False) -> RoundState:

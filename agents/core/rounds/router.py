@@ -5,7 +5,6 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Iterator
 
-from fedbus.agents.core.rounds.removal_round import interrupted_round
 from fedbus.agents.core.rounds.submissions import sequence_in
 from fedbus.agents.core.schemas.events import (
     RoundClosed,
@@ -18,6 +17,7 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.schemas.envelope import Stored
+from fedbus.visitors.removal_round import interrupted_round
 
 
 class RoundRouter:

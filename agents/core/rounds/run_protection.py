@@ -10,7 +10,6 @@ from collections.abc import Sequence
 from typing import TypeVar
 
 from fedbus.agents.core.learning.encodings import Buffer
-from fedbus.agents.core.rounds.head_sum import MaskedHeadSum, PlainHeadSum
 from fedbus.agents.core.rounds.privacy_budget import Budget, OneTaskBudget, PrivacyBudget, UsersOfRound, VisitorBudget
 from fedbus.agents.core.rounds.round_sum import RoundSum
 from fedbus.agents.core.rounds.unmasking import MaskedRoundSum
@@ -25,6 +24,7 @@ from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.results import UpdateMetrics, blank_metrics
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.errors import FedbusError
+from fedbus.class_sums.head_sum import MaskedHeadSum, PlainHeadSum
 from fedbus.statistics.fit_sum import FitSum, MaskedFitSum
 
 T = TypeVar("T")

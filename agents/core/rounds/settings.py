@@ -15,18 +15,18 @@ from fedbus.agents.core.learning.encodings import parse_encoding
 from fedbus.agents.core.learning.scores import MIN_EXAMPLES, halves_of
 from fedbus.agents.core.learning.task_types import check_task_type, traits_of
 from fedbus.agents.core.rounds.attacks.hostile_users import check_attack
-from fedbus.agents.core.rounds.class_sum_settings import class_sum_conflicts
 from fedbus.agents.core.rounds.protected_settings import check_protection
 from fedbus.agents.core.rounds.site_settings import site_conflicts
-from fedbus.agents.core.rounds.visitor_settings import visitor_conflicts
 from fedbus.agents.core.schemas.criterion import CRITERIA
 from fedbus.agents.core.schemas.run_config import OWN_LABELLER, AsynchronousSpec, Conflict, RunConfig
 from fedbus.agents.core.strategies.registry import AnyStrategy, built_in, create_strategy
 from fedbus.agents.core.strategies.strategy import attributed_to_strategy, needs_work
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE, OWN_CODE, SURVIVAL
 from fedbus.bus.errors import FedbusError
+from fedbus.class_sums.settings import class_sum_conflicts
 from fedbus.data.wording import number_of
 from fedbus.statistics.fit_settings import fit_conflicts
+from fedbus.visitors.settings import visitor_conflicts
 
 
 class SettingsConflictError(FedbusError):

@@ -1,4 +1,4 @@
-"""The values that the events of a run with class sums contain. ``fedbus.agents.core.heads`` explains the method."""
+"""The values that the events of a run with class sums contain. ``fedbus.class_sums`` explains the method."""
 
 from __future__ import annotations
 

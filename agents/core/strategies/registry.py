@@ -69,6 +69,7 @@ def built_in() -> Mapping[str, type[AnyStrategy]]:
     """Return the strategies of this package by name: every class with a ``NAME`` in any of its modules."""
     names = [module.name for module in pkgutil.iter_modules(package.__path__)]
     modules = [importlib.import_module(f"{package.__name__}.{name}") for name in names]
+    modules.append(importlib.import_module("fedbus.class_sums.strategies"))
     strategies = {
         value.NAME: value
         for module in modules

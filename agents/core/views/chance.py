@@ -12,9 +12,9 @@ from __future__ import annotations
 import math
 from typing import Literal
 
-from fedbus.agents.core.rounds.clearly_worse import lowest_merit
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.measures import ACCURACY, LOSS, R2, Measure
+from fedbus.agents.core.views.clearly_worse import lowest_merit
 
 Verdict = Literal["gain", "loss", "unclear"]
 NO_CLEAR_CHANGE = "no clear change"

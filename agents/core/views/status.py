@@ -11,7 +11,6 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Literal
 
-from fedbus.agents.core.rounds.model_choice import ModelChoice
 from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
     ModelEvaluated,
@@ -24,6 +23,7 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.best import Contenders, ScoredRound, best_round, contenders_with, rounds_in
 from fedbus.agents.core.views.contents import BEFORE_START, RunContents, contents_of
+from fedbus.agents.core.views.model_choice import ModelChoice
 from fedbus.agents.core.views.result import RunResult, result_model, result_of
 from fedbus.agents.core.views.wording import DEFAULT_WORDING, Wording, wording_of
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE

@@ -16,9 +16,9 @@ from collections import Counter
 from dataclasses import dataclass
 from itertools import pairwise
 
-from fedbus.agents.core.rounds.model_choice import ModelChoice
 from fedbus.agents.core.schemas.events import ModelPublished, RunStarted, UpdateSubmitted
 from fedbus.agents.core.views.contents import contents_of
+from fedbus.agents.core.views.model_choice import ModelChoice
 from fedbus.bus.schemas.payload import Payload
 
 POOLED_EXAMPLES = 50

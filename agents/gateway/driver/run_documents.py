@@ -8,10 +8,10 @@ from dataclasses import replace
 
 from fedbus.agents.core.client_protocol.rights import RunScope
 from fedbus.agents.core.client_protocol.runs import RECALLED_EVENTS, Runs
-from fedbus.agents.core.rounds.model_choice import CHOICE_EVENTS
 from fedbus.agents.core.schemas.events import RunFinished, RunStarted
 from fedbus.agents.core.schemas.manifest_files import ManifestFiles
 from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.views.model_choice import CHOICE_EVENTS
 from fedbus.agents.runtime.start_position import run_boundaries
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError

@@ -3,7 +3,7 @@
  *
  * A model is clearly worse if it is outside the one-sided 95% confidence interval of the other one's score, which is
  * `STANDARD_ERRORS` wide. `ModelChoice` then withholds it from the web pages that embed the run's model. Mirrors
- * agents/core/rounds/clearly_worse.py.
+ * agents/core/views/clearly_worse.py.
  */
 import { STANDARD_ERRORS } from '../schemas/generated/results';
 import { isMoreBetter } from './criterion';

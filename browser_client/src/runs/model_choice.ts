@@ -6,7 +6,7 @@
  * Training continues from the newest model, so that a run can recover. To "share" a model is to give it to the pages.
  *
  * The operator overrules the scores by going back to any model, or by taking out the answers of some rounds or
- * visitors. Later models are then compared with the operator's choice. Mirrors agents/core/rounds/model_choice.py.
+ * visitors. Later models are then compared with the operator's choice. Mirrors agents/core/views/model_choice.py.
  */
 import type { HeadCounts, Removal } from '../schemas/generated/events';
 import { decidingCriterion, lowestMerit } from './clearly_worse';

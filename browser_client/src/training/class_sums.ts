@@ -1,5 +1,5 @@
 /**
- * Does a task of a run with class sums. agents/core/heads has the method, and docs/reference/protocol.md the order
+ * Does a task of a run with class sums. fedbus/class_sums has the method, and docs/reference/protocol.md the order
  * of the values.
  */
 import { CheckError } from '../schemas/checks';

@@ -15,7 +15,6 @@ from starlette.responses import JSONResponse, Response
 
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.origins import page_origin
-from fedbus.agents.gateway.routes.embed_code import PAGE_CLIENTS, embed_code
 from fedbus.agents.gateway.transport.access import GRANT
 from fedbus.agents.gateway.transport.request_body import Body, InvalidRequestError, read_body
 from fedbus.agents.runtime.network import is_loopback
@@ -23,6 +22,7 @@ from fedbus.bus.schemas.tokens import TokenLimits, new_token
 from fedbus.tools.dashboard.run_control import RunControl
 from fedbus.tools.run_control.accountability import store_token
 from fedbus.tools.run_control.run_lookup import find_run
+from fedbus.visitors.embed_code import PAGE_CLIENTS, embed_code
 
 MAX_OWNER = 60
 """Characters of the name of the website's owner, which is part of a short consent."""

@@ -13,7 +13,6 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedbus.agents.core.rounds.visitor_settings import with_places
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.draft import Draft
@@ -40,6 +39,7 @@ from fedbus.tools.run_control.run_models import RoundChoice, find_models
 from fedbus.tools.run_control.run_sources import DataForModel, RunObjects, objects_of
 from fedbus.tools.run_control.site_lookup import SiteDirectory, with_invited
 from fedbus.tools.run_control.site_restart import what_begins_anew, withdrawal_warning
+from fedbus.visitors.settings import with_places
 
 
 @dataclass(frozen=True)

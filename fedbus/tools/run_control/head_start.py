@@ -11,13 +11,11 @@ from pathlib import Path
 
 import numpy as np
 
-from fedbus.agents.core.heads.memory import HeadMemory
 from fedbus.agents.core.learning.class_sums import HeadShape
 from fedbus.agents.core.learning.features import UserFeatures
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.agents.core.learning.interfaces import Tensor
 from fedbus.agents.core.learning.task_types import open_task_type
-from fedbus.agents.core.rounds.class_sum_settings import head_shape, sums_in_update
 from fedbus.agents.core.schemas.class_sums import FirstHead
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.fits import FitProgress
@@ -29,6 +27,8 @@ from fedbus.artifacts.manifest import FROM_NAMES_KEY, TOKENIZER, ArtifactManifes
 from fedbus.artifacts.model_specs import TextClassifierSpec
 from fedbus.bus.interface import Objects
 from fedbus.bus.process.temporary_folders import temporary_folder
+from fedbus.class_sums.memory import HeadMemory
+from fedbus.class_sums.settings import head_shape, sums_in_update
 from fedbus.data.tokens import open_tokenizer
 
 

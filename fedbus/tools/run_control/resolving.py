@@ -13,7 +13,6 @@ from pathlib import Path
 from pydantic import ValidationError
 
 from fedbus.agents.core.learning.augment import default_augmentation
-from fedbus.agents.core.rounds.class_sum_settings import with_one_pass
 from fedbus.agents.core.rounds.protected_settings import with_all_sites_in_each_total
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings
 from fedbus.agents.core.schemas import fields
@@ -24,6 +23,7 @@ from fedbus.agents.core.schemas.written_settings import describe_settings_error
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.runtime.bundled_files import artifacts_folder, is_sample
 from fedbus.artifacts.manifest import load_manifest
+from fedbus.class_sums.settings import with_one_pass
 from fedbus.tools.run_control.inheritance import merge_settings
 from fedbus.tools.run_control.parsing import RunFileError, check_names, with_masks_expanded
 from fedbus.tools.run_control.run_sources import AnySources, RunObjects, RunSources

@@ -11,7 +11,7 @@ import contextlib
 import secrets
 from datetime import datetime
 
-from fedbus.agents.core.rounds.plan import RunState
+from fedbus.agents.core.rounds.run_state import RunState
 from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
     ModelPublished,

@@ -6,7 +6,6 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
-from fedbus.agents.core.rounds.model_choice import CHOICE_EVENTS, ModelChoice
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import (
     ModelEvaluated,
@@ -15,6 +14,7 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.views.best import ScoredRound, best_round, is_clearly_worse, name_of, rounds_in
 from fedbus.agents.core.views.metric import criterion_text
+from fedbus.agents.core.views.model_choice import CHOICE_EVENTS, ModelChoice
 from fedbus.agents.core.views.result import result_model
 from fedbus.agents.runtime.retention import expired_in
 from fedbus.bus.errors import FedbusError

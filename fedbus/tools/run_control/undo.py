@@ -13,12 +13,11 @@ import contextlib
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 
-from fedbus.agents.core.rounds.model_choice import CHOICE_EVENTS, ModelChoice
-from fedbus.agents.core.rounds.removal_words import parts_in
 from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.schemas.class_sums import MAX_REMOVED, Removal
 from fedbus.agents.core.schemas.events import RoundPlanned, RoundStarted, RunStarted, UpdateSubmitted
 from fedbus.agents.core.views.best import name_of
+from fedbus.agents.core.views.model_choice import CHOICE_EVENTS, ModelChoice
 from fedbus.agents.runtime.retention import KEPT_ROUNDS
 from fedbus.bus.broker.audit import AuditTrail
 from fedbus.bus.client import Bus
@@ -32,6 +31,7 @@ from fedbus.tools.run_control.accountability import local_user
 from fedbus.tools.run_control.run_commands import RoundRefusedError, check_round
 from fedbus.tools.run_control.run_lookup import end_of, events_so_far, find_run
 from fedbus.tools.run_control.run_models import RoundChoice, find_models
+from fedbus.visitors.removal_words import parts_in
 
 ATTEMPTS = 5
 """Attempts to request the next round before the dispatcher or another operator does."""

@@ -6,8 +6,8 @@ dataset. A central baseline also uses ``populate``: no event could list the labe
 
 from __future__ import annotations
 
-from fedbus.agents.core.rounds.plan import RunState
 from fedbus.agents.core.rounds.protection_notices import check_protected_start
+from fedbus.agents.core.rounds.run_state import RunState
 from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
     RunStarted,

@@ -24,8 +24,8 @@ import numpy as np
 from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.learning.limits import OUTLIER_NORM
 from fedbus.agents.core.rounds.aggregation import RoundAggregation, RunAggregation
-from fedbus.agents.core.rounds.plan import RunState
 from fedbus.agents.core.rounds.run_protection import protection_of
+from fedbus.agents.core.rounds.run_state import RunState
 from fedbus.agents.core.rounds.submissions import PendingUpdate
 from fedbus.agents.core.rounds.update_checks import norm_problem
 from fedbus.agents.core.schemas.events import (

@@ -12,11 +12,11 @@ import numpy as np
 from fedbus.agents.core.learning.class_sums import ClassSums
 from fedbus.agents.core.learning.features import UserFeatures
 from fedbus.agents.core.learning.task import NO_DELTA
-from fedbus.agents.core.rounds.class_sum_settings import head_shape
 from fedbus.agents.core.schemas.real_users import MAX_WEIGHT, UserSums
 from fedbus.agents.core.schemas.results import Score
 from fedbus.artifacts.manifest import TOKENIZER, ArtifactManifest
 from fedbus.bus.schemas.values import Ref
+from fedbus.class_sums.settings import head_shape
 from fedbus.tools.run_control.head_start import first_memory
 from fedbus.tools.sites.graph_learner import GraphLearner
 from fedbus.tools.sites.learner import LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained, Vector

@@ -7,7 +7,6 @@ from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 
-from fedbus.agents.core.rounds.class_sum_settings import OPTION, NoLinearHeadError, head_shape
 from fedbus.agents.core.rounds.protected_settings import ProtectionConflictError
 from fedbus.agents.core.rounds.settings import SettingsConflictError
 from fedbus.agents.core.schemas import fields
@@ -15,6 +14,7 @@ from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.run_config import SIGLIP
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.artifacts.manifest import load_manifest
+from fedbus.class_sums.settings import OPTION, NoLinearHeadError, head_shape
 from fedbus.data.class_descriptions import DescribedClasses
 from fedbus.data.class_names import as_given, lookup_key
 from fedbus.data.errors import ClassNamesError, PreparationError

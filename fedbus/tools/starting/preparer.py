@@ -17,7 +17,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from fedbus.agents.core.rounds.visitor_settings import with_places
 from fedbus.agents.core.schemas import fields
 from fedbus.tools.run_control.counts import convert_counts
 from fedbus.tools.run_control.resolving import STORED_OBJECTS, PreparedRun, resolve
@@ -30,6 +29,7 @@ from fedbus.tools.starting.server_run import RunOnServer
 from fedbus.tools.starting.site_run import FitAtSites, TrainingAtSites
 from fedbus.tools.starting.visitor_run import RunWithVisitors, check_visitor_sources
 from fedbus.tools.starting.workspace import Workspace
+from fedbus.visitors.settings import with_places
 
 
 class RunPreparer:

@@ -8,7 +8,6 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-from fedbus.agents.core.rounds.class_sum_settings import OPTION
 from fedbus.agents.core.rounds.protected_settings import PROTECTION
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
@@ -16,6 +15,7 @@ from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.artifacts.class_texts import class_texts
 from fedbus.artifacts.manifest import load_manifest
+from fedbus.class_sums.settings import OPTION
 from fedbus.data.dataset import HELD_OUT, SCHEMA_NAME, Dataset, load_dataset
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.tables.schema import schema_file

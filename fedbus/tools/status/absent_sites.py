@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from fedbus.agents.core.rounds.plan import quorum_of
+from fedbus.agents.core.rounds.run_state import quorum_of
 from fedbus.agents.core.rounds.task_specs import learning_rate_of
 from fedbus.agents.core.schemas.protection import OWN_HELPER
 from fedbus.agents.core.schemas.real_users import PROBLEMS

@@ -15,7 +15,6 @@ from PIL import Image
 from typer.testing import CliRunner
 
 from fedbus.agents.core.client_protocol.messages import UploadAccepted
-from fedbus.agents.core.heads import memory
 from fedbus.agents.core.learning.class_sums import ClassSums
 from fedbus.agents.core.learning.features import UserFeatures
 from fedbus.agents.core.learning.task import TaskResult
@@ -37,6 +36,7 @@ from fedbus.bus.process.tasks import background
 from fedbus.bus.recording.documents import read_document
 from fedbus.bus.recording.files import load_recording
 from fedbus.bus.schemas.tokens import new_token
+from fedbus.class_sums import memory
 from fedbus.tools.analysis.what_if import OtherAggregation, WhatIf
 from fedbus.tools.cli.main import app
 from fedbus.tools.cli.watching.event_lines import log_line

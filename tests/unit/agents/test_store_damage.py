@@ -2,7 +2,7 @@
 
 from unittest.mock import AsyncMock
 
-from fedbus.agents.core.rounds.plan import RunState
+from fedbus.agents.core.rounds.run_state import RunState
 from fedbus.agents.dispatcher.store_damage import StoreDamage
 from tests.support.builders import RUN, Stream, config, labelled, run_started
 

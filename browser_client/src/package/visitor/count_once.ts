@@ -9,7 +9,7 @@
  *    answers as part of the model, and removes all of the round's updates from `ledger.unsettled`.
  *
  * Within a round, a new update replaces the visitor's earlier one, so it safely repeats that one's answers. An answer
- * goes into another round only after step 3 has shown that it has not counted. agents/core/rounds/answer_round.py has
+ * goes into another round only after step 3 has shown that it has not counted. fedbus/visitors/answer_round.py has
  * the server's side.
  */
 import { UPDATES_PER_EXAMPLE, VISITOR_ROUNDS } from '../../schemas/generated/constants';

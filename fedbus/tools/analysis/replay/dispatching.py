@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from pydantic import ValidationError
 
-from fedbus.agents.core.rounds.plan import RunState
+from fedbus.agents.core.rounds.run_state import RunState
 from fedbus.agents.core.schemas.events import (
     DISPATCHER,
     ImagesLabelled,

@@ -13,7 +13,6 @@ import typer
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_config import UNCLIPPED
 from fedbus.agents.gateway.origins import page_origin
-from fedbus.agents.gateway.routes.embed_code import PAGE_CLIENTS, embed_code
 from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_URL, read_connection
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.bus.schemas.subjects import valid_token
@@ -24,6 +23,7 @@ from fedbus.tools.cli.shared.bus_commands import connected, warn_of_restore
 from fedbus.tools.cli.shared.console import console, errors
 from fedbus.tools.run_control.accountability import revoke_token, store_token
 from fedbus.tools.run_control.run_lookup import find_run, first_event
+from fedbus.visitors.embed_code import PAGE_CLIENTS, embed_code
 
 app = typer.Typer(
     no_args_is_help=True,

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from fedbus.agents.core.rounds.removal_words import parts_in
 from fedbus.agents.core.schemas.events import (
     HARMLESS_REJECTIONS,
     EvaluationFailed,
@@ -45,6 +44,7 @@ from fedbus.tools.cli.watching.run_phrases import (
     noun_of,
     result_text,
 )
+from fedbus.visitors.removal_words import parts_in
 
 SHOWN_REJECTIONS = 3
 """Rejections of a round that get their own line. A faulty client could cause many, so the round's line counts them."""

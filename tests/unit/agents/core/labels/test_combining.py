@@ -7,8 +7,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fedbus.agents.core.heads.memory import HeadMemory
-from fedbus.agents.core.heads.parts import parts_of
 from fedbus.agents.core.labels.combining import Comparison, comparisons_of, labeller_weight, weighted, with_true_labels
 from fedbus.agents.core.labels.doubt import doubts_of
 from fedbus.agents.core.labels.labels import RawLabel, likeliest, settle
@@ -20,6 +18,8 @@ from fedbus.agents.core.schemas.photo_labels import MAX_WEIGHTS, WHOLE_WEIGHT, A
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.labeller.providers import Provider
 from fedbus.agents.labeller.true_labels import WithTrueLabels
+from fedbus.class_sums.memory import HeadMemory
+from fedbus.class_sums.parts import parts_of
 from fedbus.data.catch_all import catch_all_of
 from fedbus.data.partition import including
 from tests.support.builders import config, labelled, run_started

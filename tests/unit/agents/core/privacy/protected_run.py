@@ -14,7 +14,7 @@ from fedbus.agents.core.privacy.seals import public_key_of
 from fedbus.agents.core.privacy.signed_statements import sign
 from fedbus.agents.core.rounds.aggregation import RunAggregation
 from fedbus.agents.core.rounds.helper_rules import HelperRun, NewSum, ReadSpec, opened_with, statement_for
-from fedbus.agents.core.rounds.plan import RunState
+from fedbus.agents.core.rounds.run_state import RunState
 from fedbus.agents.core.schemas.events import HelperJoined, RoundStarted, SealsChecked, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.results import blank_metrics
 from fedbus.agents.core.schemas.run_config import RunConfig

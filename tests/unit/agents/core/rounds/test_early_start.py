@@ -13,7 +13,7 @@ from fedbus.agents.core.schemas.events import RoundClosed, RoundExtended, RoundF
 from fedbus.agents.core.schemas.run_config import QuorumSpec
 from fedbus.bus.schemas.payload import Payload
 from tests.support.builders import RUN, START, Stream, assigned, config, labelled, planned, submitted
-from tests.unit.agents.core.rounds.test_plan import USERS, Run
+from tests.unit.agents.core.rounds.test_run_state import USERS, Run
 
 EARLY = RoundStarted(run=RUN, round=1, while_labelling=True)
 DROPPED = TaskDropped(run=RUN, round=1, user="u1")

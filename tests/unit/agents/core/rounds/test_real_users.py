@@ -3,8 +3,8 @@
 from datetime import UTC, datetime, timedelta
 
 from fedbus.agents.core.client_protocol.absence import Attendance
-from fedbus.agents.core.rounds.plan import RunState
 from fedbus.agents.core.rounds.round_states import round_state
+from fedbus.agents.core.rounds.run_state import RunState
 from fedbus.agents.core.rounds.stopping import StopRule
 from fedbus.agents.core.schemas.events import ModelEvaluated, RoundStarted, RunStarted, UpdateSubmitted, UserEvaluated
 from fedbus.agents.core.schemas.run_dataset import RunDataset

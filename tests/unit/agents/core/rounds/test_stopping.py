@@ -7,7 +7,7 @@ import pytest
 
 from fedbus.agents.core.learning.scores import halves_of
 from fedbus.agents.core.rounds.intents import PlanRound
-from fedbus.agents.core.rounds.plan import RunState
+from fedbus.agents.core.rounds.run_state import RunState
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_criterion, check_settings
 from fedbus.agents.core.rounds.stopping import StopRule
 from fedbus.agents.core.schemas.events import (

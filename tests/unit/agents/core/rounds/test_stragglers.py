@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from fedbus.agents.core.rounds.intents import AssignTasks, PlanRound
-from fedbus.agents.core.rounds.plan import RunState
+from fedbus.agents.core.rounds.run_state import RunState
 from fedbus.agents.core.rounds.user_selection import straggler_epochs, without_dropped
 from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.core.schemas.run_config import RunConfig, StragglerSpec

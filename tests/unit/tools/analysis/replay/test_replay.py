@@ -12,7 +12,7 @@ from fedbus.agents.core.learning.fixed_point import AggregationOverflowError
 from fedbus.agents.core.learning.limits import NonFiniteUpdateError, UpdateMagnitudeError
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
 from fedbus.agents.core.rounds.intents import AssignTasks
-from fedbus.agents.core.rounds.plan import RunState
+from fedbus.agents.core.rounds.run_state import RunState
 from fedbus.agents.core.schemas.events import (
     ModelPublished,
     RoundClosed,

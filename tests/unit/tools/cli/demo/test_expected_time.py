@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.agents.core.rounds.class_sum_settings import with_one_pass
 from fedbus.agents.core.schemas.run_config import CONVNEXT, SIGLIP, LabellingSpec, RunConfig
+from fedbus.class_sums.settings import with_one_pass
 from fedbus.tools.cli.demo.expected_time import Workload, seconds_of_steps
 from fedbus.tools.cli.demo.machine_pace import Pace
 from fedbus.tools.system.client_mix import ClientMix

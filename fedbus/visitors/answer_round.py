@@ -11,10 +11,10 @@ from dataclasses import dataclass, field
 
 from fedbus.agents.core.rounds.state import RoundState
 from fedbus.agents.core.rounds.submissions import PendingUpdate, Rejection, attempt_of
-from fedbus.agents.core.rounds.visitor_round import VisitorRound
 from fedbus.agents.core.schemas.events import RejectionCode, UpdateRejected, UpdateSubmitted
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.schemas.envelope import Stored
+from fedbus.visitors.visitor_round import VisitorRound
 
 UPDATES_PER_EXAMPLE = 2
 """Updates of a visitor in a round, for each example that it may send. The second is for a new label or a repetition."""

@@ -9,9 +9,9 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, Response
 
 from fedbus.agents.core.client_protocol.shared_model import ModelInUse
-from fedbus.agents.core.rounds.model_choice import CHOICE_EVENTS
 from fedbus.agents.core.schemas.events import RunFinished, RunStarted
 from fedbus.agents.core.schemas.shared_model import SharedModel
+from fedbus.agents.core.views.model_choice import CHOICE_EVENTS
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.bus.interface import stored_events
 from fedbus.bus.schemas.subjects import events_of_type

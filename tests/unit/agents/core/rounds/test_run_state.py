@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from fedbus.agents.core.rounds.intents import AssignTasks, PlanRound, ReadDataset
-from fedbus.agents.core.rounds.plan import RunState, quorum_of
+from fedbus.agents.core.rounds.run_state import RunState, quorum_of
 from fedbus.agents.core.rounds.task_specs import learning_rate_of, task_spec
 from fedbus.agents.core.schemas.events import (
     EvaluationFailed,

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from fedbus.agents.core.rounds.answer_round import AnswerRound
 from fedbus.agents.core.rounds.submissions import Rejection
 from fedbus.agents.core.schemas.run_config import QuorumSpec
+from fedbus.visitors.answer_round import AnswerRound
 from tests.support.builders import START, Stream, assigned, planned, submitted
 
 LATER = START + timedelta(days=1)

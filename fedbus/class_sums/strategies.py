@@ -1,4 +1,4 @@
-"""Give class sums their name among the strategies. ``fedbus.agents.core.heads`` has the method."""
+"""Give class sums their name among the strategies. ``fedbus.class_sums`` has the method."""
 
 from __future__ import annotations
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.agents.core.rounds.model_choice import ModelChoice
+from fedbus.agents.core.views.model_choice import ModelChoice
 from tests.vectors.model_choices import CHOICES, REMOVABLE, Story
 from tests.vectors.visitor_views import model_of
 

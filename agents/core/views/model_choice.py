@@ -18,7 +18,6 @@ import math
 from collections.abc import Iterator
 from typing import Literal, NamedTuple
 
-from fedbus.agents.core.rounds.clearly_worse import deciding_criterion, lowest_merit
 from fedbus.agents.core.schemas.class_sums import HeadCounts, Removal
 from fedbus.agents.core.schemas.events import (
     EvaluationFailed,
@@ -30,6 +29,7 @@ from fedbus.agents.core.schemas.events import (
     RunFinished,
     RunStarted,
 )
+from fedbus.agents.core.views.clearly_worse import deciding_criterion, lowest_merit
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref
 

@@ -9,13 +9,13 @@ import numpy as np
 import pytest
 from scipy.special import softmax
 
-from fedbus.agents.core.heads import memory
-from fedbus.agents.core.heads.gate import with_limited_weight
-from fedbus.agents.core.heads.memory import HeadMemory
-from fedbus.agents.core.heads.parts import parts_of
 from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape, ImpossibleSumsError
 from fedbus.agents.core.schemas.class_sums import Removal
 from fedbus.bus.errors import ObjectCorruptError
+from fedbus.class_sums import memory
+from fedbus.class_sums.gate import with_limited_weight
+from fedbus.class_sums.memory import HeadMemory
+from fedbus.class_sums.parts import parts_of
 
 SHAPE = HeadShape(classes=3, features=120)
 WEIGHTS = SHAPE.classes * SHAPE.features

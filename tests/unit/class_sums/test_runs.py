@@ -8,9 +8,9 @@ from dataclasses import replace
 import pytest
 
 import fedbus
-from fedbus.agents.core.rounds.class_sum_settings import NoLinearHeadError
 from fedbus.agents.core.schemas.events import ModelPublished
 from fedbus.bus.errors import FedbusError
+from fedbus.class_sums.settings import NoLinearHeadError
 from fedbus.run_settings import request_of
 from fedbus.tools.starting.preparer import RunPreparer
 from tests.broker.gateway import test_undo

@@ -13,13 +13,13 @@ from dataclasses import dataclass, replace
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.heads.discriminant import FOR_PROBABILITIES, solve_head
-from fedbus.agents.core.heads.gate import doubted
-from fedbus.agents.core.heads.parts import Parts, means_of, part_type, parts_of, sender_of, total_of
 from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape, lengths_of, unit_rows
 from fedbus.agents.core.learning.integer_sums import Floats, Integers
 from fedbus.agents.core.schemas.class_sums import HeadCounts, Removal
 from fedbus.bus.errors import ObjectCorruptError
+from fedbus.class_sums.discriminant import FOR_PROBABILITIES, solve_head
+from fedbus.class_sums.gate import doubted
+from fedbus.class_sums.parts import Parts, means_of, part_type, parts_of, sender_of, total_of
 
 MAX_PARTS = 4_000
 """Most parts that are stored separately. With the encoder MiniLM, the state then stays below 15 MB."""

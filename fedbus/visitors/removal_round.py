@@ -12,11 +12,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime
 
-from fedbus.agents.core.rounds.answer_round import AnswerRound
 from fedbus.agents.core.rounds.submissions import PendingUpdate, Rejection
 from fedbus.agents.core.schemas.events import RoundFailed, RoundPayload, RoundStarted
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
+from fedbus.visitors.answer_round import AnswerRound
 
 
 def interrupted_round(data: Payload) -> int:

@@ -25,7 +25,6 @@ from pydantic import ValidationError
 from fedbus.agents.core.learning.limits import value_bound
 from fedbus.agents.core.rounds.busy_users import BusyUsers
 from fedbus.agents.core.rounds.early_start import starts_early
-from fedbus.agents.core.rounds.further_places import FurtherPlaces
 from fedbus.agents.core.rounds.intents import AssignTasks, Intent, PlanRound, ReadDataset
 from fedbus.agents.core.rounds.privacy_budget import RoundTerms
 from fedbus.agents.core.rounds.progress import PROGRESS_EVENTS, RoundProgress
@@ -69,6 +68,7 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER, MAX_SHORT_TEXT, Ref
 from fedbus.data.wording import number_of
+from fedbus.visitors.further_places import FurtherPlaces
 
 _ROUNDING = 1e-9
 """Subtracted before rounding up, because a product such as 0.07 * 100 is slightly above 7 in floating point."""

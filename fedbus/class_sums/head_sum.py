@@ -11,9 +11,6 @@ from functools import cached_property
 
 import numpy as np
 
-from fedbus.agents.core.heads.gate import with_limited_weight
-from fedbus.agents.core.heads.memory import HeadMemory
-from fedbus.agents.core.heads.parts import Parts, parts_of
 from fedbus.agents.core.learning.algebra import SingularError
 from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape, ImpossibleSumsError
 from fedbus.agents.core.learning.encodings import Buffer
@@ -25,6 +22,9 @@ from fedbus.agents.core.rounds.submissions import PendingUpdate
 from fedbus.agents.core.rounds.unmasking import UnusableSumError
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.schemas.values import Ref
+from fedbus.class_sums.gate import with_limited_weight
+from fedbus.class_sums.memory import HeadMemory
+from fedbus.class_sums.parts import Parts, parts_of
 
 
 class HeadSum(IntegerSum):

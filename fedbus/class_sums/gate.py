@@ -9,9 +9,9 @@ from __future__ import annotations
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.heads.parts import Parts
 from fedbus.agents.core.learning.algebra import product
 from fedbus.agents.core.learning.integer_sums import Floats, Integers
+from fedbus.class_sums.parts import Parts
 
 LARGEST_GAP = 4.0
 """Most that the logit of a label may be below the best one: the trusted head then finds it 55 times less likely.
