@@ -7,7 +7,8 @@ All events are in one stream. Each has a NATS subject of its own, which follows 
 event on a subject counts, so publishing is safe to repeat. A *filter* is a subject with wildcards. *Live* messages are
 not stored, and only current subscribers receive them. A *document* is an object in JSON, which may refer to further
 objects. A *foreign* event is one that another program has written. Dead letters are in a stream of their own, the
-*DLQ*, and are *open* until they are handled or dismissed.
+*DLQ*, and are *open* until they are handled or dismissed. An event's *sequence* is its position in the stream, and a
+*ref* names an object by its digest and size.
 
 - ``schemas`` declares messages and their subjects.
 - ``stream`` publishes and reads events, and ``workers`` shares them among processes.

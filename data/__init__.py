@@ -11,6 +11,8 @@ Start with `dataset.py`, the stored form. The other files follow the way from a 
 The subpackages share these terms:
 
 - The *user* of an example is its owner, as in the option `--user`. "The users' examples" are those for training.
+- A dataset's manifest has an *entry* for each example. A *shard* is the object with one user's examples.
+- A *window* is a run of consecutive tokens of a text, whose label is the token that follows.
 - A list of `parts` has the training examples first, and then any held-out ones.
 - A *note* is a sentence about a guess or about skipped data. Functions pass it to the callback `note`.
 - A *question* (`QuestionError`) is raised where a guess would be unsafe. It names the option that settles the matter.

@@ -1,7 +1,8 @@
 """Code that agents, native clients and commands share, such as the connection to the broker, settings and metrics.
 
-A *heartbeat* is a live message in which an agent regularly reports its state. An agent's *location* is the hub or an
-edge. Start with ``driver``, which carries out the decisions of the rules.
+A *heartbeat* is a live message in which an agent regularly reports its state. An agent's *location* is the *hub*, the
+main fedbus, or an *edge*, which has its own broker, labeller and gateway. Start with ``driver``, which carries out the
+decisions of the rules.
 
 - Following the stream: ``live_agent``, ``event_loop``, ``start_position`` and ``foreign_events``.
 - An agent's process: ``process``, ``settings``, ``environment_checks``, ``crash_points`` and ``web``.

@@ -1,6 +1,7 @@
 """What every process needs: logs, safe writing of files, asyncio tasks, optional packages and crash points.
 
-Start with ``tasks``, through which fedbus starts and stops its asyncio tasks.
+Start with ``tasks``, through which fedbus starts and stops its asyncio tasks. A *crash point* is a named step at which
+a test can kill the process.
 
 - Files: ``files``, ``outputs``, ``file_locks``, ``file_names``, ``temporary_folders``, ``digests`` and ``disks``.
 - The process: ``logs``, ``throttled_log``, ``crash_points``, ``children``, ``garbage`` and ``free_memory``.

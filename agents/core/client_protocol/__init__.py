@@ -10,6 +10,10 @@ The *spool* is the folder for the bytes of unfinished uploads. An *attempt* is o
 a timeout, and *idle* if it has waited in vain for a task without holders. An idle client may also do a slow client's
 task, as a *backup*.
 
+A *seat* is the right to use a site's token, which one process has at a time. An *excuse* is an event that stands in for
+the message of an absent site, so that the run stops waiting. A *place* is a task that any visitor may take. The *shared
+model* is the one that web pages load for their predictions.
+
 Start with ``gateway_core``, the entry point. The main files by subject:
 
 - The wire: ``messages``, ``frames``, ``error_codes``, and ``vocabulary`` for other versions.

@@ -4,5 +4,5 @@ A *label* is the index of a class. An image is *dropped*, and so not trained on,
 one class. Start with ``labels``, which makes a user's labels by the rules in ``matching``.
 
 A *true label* is one that a person has given. ``combining`` weighs the labeller against these, and ``doubt`` finds the
-photos that a person should look at.
+photos that a person should look at. A *raw label* is a labeller's text for an image, before it is matched to a class.
 """

@@ -1,7 +1,8 @@
 """Training and evaluation without I/O: client tasks, augmentation, update encodings, exact sums and scores.
 
 Open ``task.py`` first. An engine handles only tensors, and a task type defines what they mean. The *features* of an
-example are the inputs of the trainable layers.
+example are the inputs of the trainable layers. A *method* changes a client's plain SGD, as FedProx does, and a *user
+state* is a vector that it keeps for the user's next task.
 
 The files by subject:
 

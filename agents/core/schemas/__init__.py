@@ -11,4 +11,11 @@ or read events, because the import registers them with the bus. Start with ``eve
 
 A *table* is a nested group of settings, such as ``training``, as in TOML. A *path* names a setting by its fields, as
 events do: ``training.select``. A *key* names it as run files and Python do: ``training.train_on``.
+
+A *real* user keeps its examples, unlike a simulated one. An *answer* is an example that a visitor has labelled. A
+*measure* is any figure of quality, the *metric* is a run's main one, and the *criterion* selects its best round. The
+*selection half* of the held-out examples is the validation split, and the *report half* is the test split.
+
+Stored keys stay compatible, so some have another sense: ``images`` are any examples, ``kind`` is the task type, a run's
+``owner`` is its researcher, a fit's ``study`` is its formula, and the ``answer`` of a dropped image is its raw label.
 """

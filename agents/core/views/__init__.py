@@ -7,7 +7,7 @@ Displays never ask which kind of run they show. They ask ``view.has`` (``content
 phrases that depend on the participants from ``view.wording`` (``wording.py``).
 
 An update *counts* while it is due to go into its round's model. A model's *merit* is its value of the criterion,
-negated if less is better.
+negated if less is better. A *doubt* is a sentence beside a score that gives a reason to distrust it.
 
 The files by subject:
 

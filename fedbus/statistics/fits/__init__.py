@@ -11,6 +11,9 @@ An *output* is one linear predictor: a numeric label has one, and k classes have
 and 1. A site's *rules* merge or withhold values that fewer than ``--min-count`` of its rows have. They also *refuse* a
 step whose sums would rest on so few rows that they reveal them.
 
+A *contributor* is a site or a simulated user. The *formula* lists a fit's covariates and outcome. A *term* makes the
+columns of the design matrix for one covariate, and the *basis* is the intercept with all terms.
+
 The files by subject:
 
 - The model: ``formula.py``, ``basis.py``, ``model.py``, and the likelihoods in ``families/``.

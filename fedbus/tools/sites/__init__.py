@@ -16,7 +16,8 @@ Three things can interrupt a run. After a *problem*, such as data that do not fi
 out of the run. A *pause* means that the approval has ended or the data have changed. A *rewind* means that the
 coordinator was restored from a backup, and has lost events.
 
-The *cost* of a release with Gaussian noise is 1 / (noise multiplier)². Unlike values of ε, costs add up.
+A *release* is anything that the site computes from its data and sends. With Gaussian noise, its *cost* is
+1 / (noise multiplier)². Unlike values of ε, costs add up.
 
 The files by subject:
 
