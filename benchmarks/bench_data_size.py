@@ -29,7 +29,7 @@ LEAST = 10
 
 
 def table(size: int, folder: Path) -> Callable[[], object]:
-    """Write a table with numbers, words, dates and gaps. Return the function that prepares it."""
+    """Write a table with numbers, words, dates and missing values. Return the function that prepares it."""
     from fedbus.data.preparing.options import Preparation
     from fedbus.tools.run_control.data_preparation import prepare_data
 

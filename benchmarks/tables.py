@@ -68,10 +68,10 @@ Array = NDArray[Any]
 
 @dataclass(frozen=True)
 class Rows:
-    """Standardised rows [n, values], once with filled gaps and once with NaN, and their class indices or quantities."""
+    """Standardised rows [n, values], once imputed and once with NaN, and their class indices or regression targets."""
 
     filled: Array
-    with_gaps: Array
+    with_missing: Array
     labels: Array
 
     @classmethod
@@ -79,14 +79,14 @@ class Rows:
         """Return the rows of all parts."""
         return cls(
             np.concatenate([part.filled for part in parts]),
-            np.concatenate([part.with_gaps for part in parts]),
+            np.concatenate([part.with_missing for part in parts]),
             np.concatenate([part.labels for part in parts]),
         )
 
     def in_own_units(self, dataset: DatasetManifest) -> Array:
         """Return the rows without their scaling, and with NaN."""
         assert dataset.scaling is not None
-        return np.asarray(self.with_gaps * dataset.scaling.deviation + dataset.scaling.mean, np.float32)
+        return np.asarray(self.with_missing * dataset.scaling.deviation + dataset.scaling.mean, np.float32)
 
 
 class Additive(NamedTuple):
@@ -125,14 +125,14 @@ def encode(table: Table, dataset: DatasetManifest) -> Rows:
     assert dataset.table is not None
     assert dataset.scaling is not None
     examples = vectors_like(table, dataset.table, SourceOptions(), skip_unknown=True, note=lambda note: None)
-    is_gap = np.zeros(examples.values.shape, bool)
+    is_missing = np.zeros(examples.values.shape, bool)
     for column, span in positions_of(dataset.table.columns):
         if not isinstance(column, CategoryColumn):
-            is_gap[:, span] = examples.values[:, span] == np.float32(column.gap)
+            is_missing[:, span] = examples.values[:, span] == np.float32(column.gap)
     filled = ((examples.values - dataset.scaling.mean) / dataset.scaling.deviation).astype(np.float32)
     names = [entry.label or "" for entry in examples.entries]
     labels = np.array(names, float) if dataset.quantity else np.array([*map(dataset.classes.index, names)])
-    return Rows(filled, np.where(is_gap, np.nan, filled), labels)
+    return Rows(filled, np.where(is_missing, np.nan, filled), labels)
 
 
 def score(predicted: Array, labels: Array) -> float:
@@ -172,13 +172,13 @@ def additive(schema: Path, files: Mapping[str, Path], held_out: Rows, **settings
 
 
 def boosting(training: Rows, held_out: Rows, dataset: DatasetManifest) -> float:
-    """Return the score of gradient boosting, which handles gaps itself."""
+    """Return the score of gradient boosting, which handles missing values itself."""
     ensemble = sklearn("ensemble")
     kind = ensemble.HistGradientBoostingRegressor if dataset.quantity else ensemble.HistGradientBoostingClassifier
-    # scikit-learn refuses a column that has only gaps, as some have at a single site.
-    is_known = ~np.isnan(training.with_gaps).all(axis=0)
-    fitted = kind(random_state=0).fit(training.with_gaps[:, is_known], training.labels)
-    return score(_predict(fitted, held_out.with_gaps[:, is_known], dataset), held_out.labels)
+    # scikit-learn refuses a column that has only missing values, as some have at a single site.
+    is_known = ~np.isnan(training.with_missing).all(axis=0)
+    fitted = kind(random_state=0).fit(training.with_missing[:, is_known], training.labels)
+    return score(_predict(fitted, held_out.with_missing[:, is_known], dataset), held_out.labels)
 
 
 def linear(training: Rows, held_out: Rows, dataset: DatasetManifest) -> float:

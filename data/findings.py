@@ -13,7 +13,7 @@ from fedbus.bus.schemas.values import Frozen, optional
 MAX_FINDINGS = 5
 """Most findings of a dataset. People skip a longer list, and fixing the worst problems often fixes others too."""
 CODES = "codes"
-"""Kind of the finding that a column has a number, such as 999, which seems to stand for a gap."""
+"""Kind of the finding that a column has a number, such as 999, which seems to stand for a missing value."""
 LEFT_OUT_COPIES = "left_out"
 """Kind of the finding that held-out photos were left out, because they are also training photos. It names files."""
 COPY_OF = "a copy of the training photo"

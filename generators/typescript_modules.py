@@ -80,7 +80,7 @@ from fedbus.bus.schemas.tokens import Role
 from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_CLASSES, Name, ShortText
 from fedbus.data.image_format import Resizing
 from fedbus.data.tables.columns import NOT_WANTED
-from fedbus.data.tables.marks import GAPS, NO, NONE, YES
+from fedbus.data.tables.marks import MISSING_MARKS, NO, NONE, YES
 from fedbus.data.tables.questions import WORDINGS
 from fedbus.data.tables.schema import FamilyName
 from fedbus.data.tokens import BYTES, PADDING
@@ -287,7 +287,7 @@ MODULES = {
                 },
             ),
             "CONCORDANCE": ("Name of the score of a survival model.", CONCORDANCE),
-            "MISSING": ("The level that stands for a gap in the result of a fit.", MISSING),
+            "MISSING": ("The level that stands for a missing value in the result of a fit.", MISSING),
             "OF_AVERAGING": ("The settings and groups of settings that a fit does not have.", OF_AVERAGING),
             "UNEVEN_RATIO": ("Classes are imbalanced if one has this multiple of the average share.", UNEVEN_RATIO),
             "MOST_LISTED_USERS": ("Most users that a summary lists.", MOST_LISTED_USERS),
@@ -316,8 +316,8 @@ MODULES = {
     "tables": Module(
         "How the examples of a run were made from a table.",
         constants={
-            "GAPS": ("Cells that mean that a value is missing, in lower case.", GAPS),
-            "NO_VALUE": ("Further marks of gaps among numbers and dates. Among words, they are words.", NONE),
+            "MISSING_MARKS": ("Cells that mean that a value is missing, in lower case.", MISSING_MARKS),
+            "NO_VALUE": ("Further marks of missing values among numbers and dates. Among words, they are words.", NONE),
             "YES": ("Words for yes, in lower case.", YES),
             "NO": ("Words for no, in lower case.", NO),
         },

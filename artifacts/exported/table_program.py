@@ -1,8 +1,8 @@
 """Write the Python program that applies an exported model to new rows of a table, without fedbus.
 
 The program goes into the model's README.md. It reads a CSV file, and encodes its cells as the table's schema describes:
-the same categories, units, dates and values for gaps as in the training. To stay short, it has code only for the types
-of columns that this table has. So it is put together from pieces of text.
+the same categories, units, dates and imputed values as in the training. To stay short, it has code only for
+the types of columns that this table has. So it is put together from pieces of text.
 
 In the program, `encode(column, cell)` returns the model's input values for one cell. `column` is an entry of the
 schema's JSON file. Its "gap" replaces a missing cell, or is None if such rows are left out. The pieces share the
@@ -20,7 +20,7 @@ import numpy as np
 from fedbus.bus.escapes import escaped_lines
 from fedbus.bus.process.usage_reports import ONNXRUNTIME, code_without_reports
 from fedbus.data.dataset import SCHEMA_NAME
-from fedbus.data.tables.marks import GAPS, NO_CELLS, YES_CELLS
+from fedbus.data.tables.marks import MISSING_MARKS, NO_CELLS, YES_CELLS
 from fedbus.data.tables.schema import CategoryColumn, Column, DateColumn, NumberColumn, TableSchema, YesNoColumn
 
 ROWS = "rows.csv"
@@ -53,21 +53,21 @@ def has_plain_cells(schema: TableSchema) -> bool:
     return all(column.width == 1 for column in schema.columns if isinstance(column, NumberColumn))
 
 
-def table_usage(schema: TableSchema, output: str, *, keeps_gaps: bool = False) -> str:
+def table_usage(schema: TableSchema, output: str, *, keeps_missing: bool = False) -> str:
     """Return Markdown with an example of a CSV file, and with a program that prints the predictions for its rows.
 
     Args:
         schema: the schema of the training data. The program applies it as `fedbus data prepare` does.
         output: the code at the end of the program. It computes and prints the predictions for `examples`, float32
             [n, values]. It is empty if the export has no ONNX file.
-        keeps_gaps: whether a missing number becomes NaN, instead of the schema's value for gaps.
+        keeps_missing: whether a missing number becomes NaN, instead of the schema's imputed value.
     """
     packages = ["numpy"]
     if output:
         packages.append("onnxruntime")
     if _has(schema, DateColumn):
         packages.append("pandas")
-    program = _reading_code(schema, packages, keeps_gaps=keeps_gaps) + output
+    program = _reading_code(schema, packages, keeps_missing=keeps_missing) + output
     if output:
         program = f"{code_without_reports(ONNXRUNTIME)}\n{program}"
     result = "prints the predictions" if output else "makes the array `examples`, which is not standardised yet"
@@ -82,17 +82,17 @@ This program reads them as `{SCHEMA_NAME}` describes, and {result}. It needs {" 
 {_fenced("python", program)}"""
 
 
-def _reading_code(schema: TableSchema, packages: list[str], *, keeps_gaps: bool) -> str:
+def _reading_code(schema: TableSchema, packages: list[str], *, keeps_missing: bool) -> str:
     """Return a program that reads the rows into `examples`."""
     encode = _encoding_code(schema)
     notation = _notation_code(schema) if _has(schema, NumberColumn) else ""
     columns = 'json.load(file)["columns"]'
-    if keeps_gaps:
+    if keeps_missing:
         columns = f"[dict(column, gap=numpy.nan) for column in {columns}]"
     return f"""import csv, io, json, re, sys
 import {", ".join(packages)}
 
-GAPS = {sorted(GAPS)}
+GAPS = {sorted(MISSING_MARKS)}
 
 def shown(name):
     return name if name.isprintable() else repr(name)

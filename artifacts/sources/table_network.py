@@ -1,8 +1,8 @@
 """Define the network that fedbus suggests for tables, and the fixed features that it derives from a row.
 
-The network takes encoded rows, in which numbers are standardised and gaps are filled. The features are computed inside
-its graph, so code that encodes rows needs no special case for this model. docs/measurements/sites.md has the
-network's measured results.
+The network takes encoded rows, in which numbers are standardised and missing values are imputed. The features are
+computed inside its graph, so code that encodes rows needs no special case for this model. docs/measurements/sites.md
+has the network's measured results.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import torch
 from torch import nn
 
 from fedbus.data.tables.encode import positions_of
-from fedbus.data.tables.filled_gaps import GAP_TOLERANCE, encoded_gaps
+from fedbus.data.tables.imputed_values import IMPUTED_TOLERANCE, imputed_values
 from fedbus.data.tables.schema import DateColumn, NumberColumn, Scaling, TableSchema
 
 HIDDEN_WIDTH = 64
@@ -26,13 +26,13 @@ class TableFeatures(nn.Module):
 
     1. The asinh of each value. It hardly changes usual values, and keeps extreme ones from dominating a step.
     2. For each value that can be missing, a flag for whether it was, because that often tells much about the label.
-       A gap is recognised by the number that fills it, the column's mean, which a measurement rarely equals.
+       A missing value is recognised by the number that fills it, the column's mean, which a measurement rarely equals.
     3. With `has_bins`, overlapping triangular bins of each number. A weighted sum of them is a piecewise linear curve,
        which a hidden layer alone would take many more steps to learn.
 
     Attributes:
         flagged: the positions in a row of the values that get a flag.
-        gaps: the number that fills a gap at each of these positions.
+        gaps: the imputed value at each of these positions. Stored graphs contain this name.
         binned: the positions of the values that get bins.
     """
 
@@ -43,12 +43,12 @@ class TableFeatures(nn.Module):
 
     def __init__(self, table: TableSchema, scaling: Scaling | None, *, has_bins: bool) -> None:
         super().__init__()
-        gaps = encoded_gaps(table, scaling)
+        imputed_at = imputed_values(table, scaling)
         binned = number_positions(table) if has_bins else []
-        self.width = len(table.value_names) + len(gaps) + len(binned) * len(KNOTS)
+        self.width = len(table.value_names) + len(imputed_at) + len(binned) * len(KNOTS)
         # The schema determines these tensors, so they are no weights of the model.
-        self.register_buffer("flagged", torch.tensor([*gaps], dtype=torch.int64), persistent=False)
-        self.register_buffer("gaps", torch.tensor([*gaps.values()], dtype=torch.float32), persistent=False)
+        self.register_buffer("flagged", torch.tensor([*imputed_at], dtype=torch.int64), persistent=False)
+        self.register_buffer("gaps", torch.tensor([*imputed_at.values()], dtype=torch.float32), persistent=False)
         self.register_buffer("binned", torch.tensor(binned, dtype=torch.int64), persistent=False)
         self.register_buffer("knots", torch.tensor(KNOTS), persistent=False)
 
@@ -57,8 +57,8 @@ class TableFeatures(nn.Module):
         compressed = values.asinh()
         parts = [compressed]
         if len(self.flagged):
-            from_gap = (values.index_select(1, self.flagged) - self.gaps).abs()
-            parts.append((from_gap < GAP_TOLERANCE).float())
+            from_imputed = (values.index_select(1, self.flagged) - self.gaps).abs()
+            parts.append((from_imputed < IMPUTED_TOLERANCE).float())
         if len(self.binned):
             numbers = compressed.index_select(1, self.binned).clamp(KNOTS[0], KNOTS[-1])
             from_knots = (numbers.unsqueeze(2) - self.knots).abs()
@@ -67,8 +67,8 @@ class TableFeatures(nn.Module):
 
     def extra_repr(self) -> str:
         """Return the features of one row `x` as a Python expression, for people who export only the weights."""
-        gaps = [*zip(self.flagged.tolist(), self.gaps.tolist(), strict=True)]
-        flags = f"[float(abs(x[i] - gap) < {GAP_TOLERANCE}) for i, gap in {gaps}]"
+        imputed_at = [*zip(self.flagged.tolist(), self.gaps.tolist(), strict=True)]
+        flags = f"[float(abs(x[i] - gap) < {IMPUTED_TOLERANCE}) for i, gap in {imputed_at}]"
         number = f"min(max(asinh(x[i]), {KNOTS[0]}), {KNOTS[-1]})"
         bins = (
             f"[max(0, 1 - abs({number} - knot) / {KNOT_DISTANCE}) for i in {self.binned.tolist()} for knot in {KNOTS}]"

@@ -30,7 +30,7 @@ FILE = "large.csv"
 PLAN = "plan.toml"
 LABEL = "ill"
 ID = "patient_id"
-GAP_SHARE = 0.01
+MISSING_SHARE = 0.01
 CATEGORIES = {
     "sex": ("female", "male"),
     "ward": ("cardiology", "geriatrics", "neurology", "oncology", "surgery"),
@@ -72,7 +72,7 @@ def write_table(rows: int, digits: int | None) -> None:
     for name in ("smoker", "diabetes", "statin", "surgery", "relapse"):
         table[name] = random.choice(("no", "yes"), rows, p=(0.7, 0.3))
     for name in ("lab1", "lab2", "lab3", "pulse", "stage", "smoker"):
-        table[name] = table[name].mask(random.random(rows) < GAP_SHARE)
+        table[name] = table[name].mask(random.random(rows) < MISSING_SHARE)
     table[LABEL] = (odds > 0).astype(int)
     table.to_csv(FILE, index=False)
 

@@ -81,7 +81,7 @@ def find_codes(survey: Survey) -> Iterator[Finding]:
         return
     options = repeated("--gap-code", _option_values(codes, columns, survey.label))
     if not survey.options.gaps:
-        # By default, rows with a gap are skipped, which would lose all rows with a code.
+        # By default, rows with a missing value are skipped, which would lose all rows with a code.
         options += ["--gaps", "fill"]
     # Codes among the inputs weaken a model, but only codes in the label falsify its score.
     is_in_label = any(code.column.name == survey.label for code in codes)
@@ -176,8 +176,8 @@ def _evidence(codes: Sequence[_Code], clear_codes: Sequence[_Code]) -> str:
     candidates = [code for code in codes if code.column in clear_columns]
     example = max(candidates, key=lambda code: code.share)
     column = example.column
-    gaps = [np.inf, *(code.value for code in clear_codes)]
-    rest = column.values[~np.isin(column.values, gaps)]
+    missing = [np.inf, *(code.value for code in clear_codes)]
+    rest = column.values[~np.isin(column.values, missing)]
     evidence = (
         f"{column.name} is {_text(example.value)} in {example.share:.0%} of the examples, and otherwise "
         f"{rest.min():g} to {rest.max():g}"

@@ -27,7 +27,7 @@ _MIN_COPIES = 4
 _MIN_SAME_LABEL = 0.7
 """Share of the equal examples that must have equal labels. It allows for some copies whose label was changed."""
 _MANY_INPUTS = 15
-"""With fewer inputs, filling gaps can make different rows equal, so rows with gaps do not count."""
+"""With fewer inputs, imputation can make different rows equal, so rows with missing values do not count."""
 _MAX_CHANCE = 0.01
 """A row counts as copied if chance alone would put fewer than this many equal rows into the training data."""
 
@@ -44,10 +44,10 @@ def find_copies(survey: Survey) -> Iterator[Finding]:
     is_equal = (survey.examples(probes) == survey.examples(twins)).reshape(len(probes), -1).all(axis=1)
     # Only a table has `inputs`.
     if 0 < len(survey.inputs) < _MANY_INPUTS:
-        # In the examples, a gap among numbers was filled with a value that other rows can have too. A gap among words
-        # was not.
-        gaps = [np.isinf(column.values[probes]) for column in survey.inputs if column.content.kind != "words"]
-        is_equal &= ~np.any(gaps, axis=0)
+        # In the examples, a missing value among numbers was filled with a value that other rows can have too. A missing
+        # value among words was not.
+        missing = [np.isinf(column.values[probes]) for column in survey.inputs if column.content.kind != "words"]
+        is_equal &= ~np.any(missing, axis=0)
     is_copy = is_equal & (survey.labels[probes] == survey.labels[twins])
     # Inputs that are equal by chance would often have different labels.
     if is_copy.sum() < max(_MIN_COPIES, _MIN_SHARE * len(probes), _MIN_SAME_LABEL * is_equal.sum()):

@@ -1,4 +1,4 @@
-"""Recognise customary codes for gaps, such as 999, that lie so far from all other values that one row is evidence.
+"""Recognise customary missing-value codes, such as 999, that lie so far from the rest that one row is evidence.
 
 The rules need only the distinct values of a column and their counts, which a site's table and its summary both have.
 """

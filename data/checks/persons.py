@@ -105,7 +105,7 @@ def find_shared_persons(survey: Survey, column: Column) -> Iterator[Finding]:
         return
     held_out = column.values[survey.is_held_out]
     training = column.values[~survey.is_held_out]
-    # A gap names no person.
+    # A missing value names no person.
     share = np.mean(np.isin(held_out, training) & np.isfinite(held_out))
     if share < MIN_SHARED:
         return

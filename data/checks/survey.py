@@ -116,7 +116,7 @@ class Column:
 
     Attributes:
         content: the parsed column for all rows of the table.
-        values: each example's numeric value, or the index of its word, with infinity for a gap.
+        values: each example's numeric value, or the index of its word, with infinity for a missing value.
         left_out: why the model does not get this column, or an empty text for an input.
     """
 
@@ -131,7 +131,8 @@ class Column:
         """The neighbours in the sample. Words have no order, so `all` has only their equal pairs."""
         sample = self.survey.sample
         order = sample[np.argsort(self.values[sample], kind="stable")]
-        # A model can learn from the gaps of an input, so they count as a value. In a left-out column, they are skipped.
+        # A model can learn from the missing values of an input, so they count as a value. In a left-out column, they
+        # are skipped.
         if self.left_out:
             order = order[np.isfinite(self.values[order])]
         pairs = adjacent(order)
@@ -143,7 +144,7 @@ class Column:
 
     @cached_property
     def tally(self) -> ValueCounts:
-        """The distinct values in the sample, without gaps."""
+        """The distinct values in the sample, without missing values."""
         values = self.values[self.survey.sample]
         return ValueCounts(*np.unique(values[np.isfinite(values)], return_counts=True))
 

@@ -1,7 +1,8 @@
 """Parse the rows of a delimited text with pandas, as strings, or as numbers where that changes no value.
 
 A Python string for each cell of a long table costs several times the time and memory of its numbers. So `NumberColumns`
-are left to the typed parser. A column in which that meets anything else than plain numbers and gaps is read as text.
+are left to the typed parser. A column in which that meets anything else than plain numbers and missing values is read
+as text.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.formats.dialects import BLANKS, Dialect
-from fedbus.data.tables.marks import DASHES, GAPS
+from fedbus.data.tables.marks import DASHES, MISSING_MARKS
 from fedbus.data.tables.notation import Decimal, is_code
 from fedbus.data.tables.table import Cells
 
@@ -25,7 +26,7 @@ _PEEKED_ROWS = 1_000
 _MANY_NUMBERS = 50
 """A column with fewer different numbers may have categories or classes, whose spelling matters."""
 _PLAIN_NUMBERS = {sign: re.compile(rf"[-+]?(?:0|[1-9]\d*)(?:[{sign}]\d+)?(?:[eE][-+]?\d+)?") for sign in ".,"}
-_GAP_SPELLINGS = sorted({*GAPS, *map(str.upper, GAPS), "NaN"} - DASHES)
+_MISSING_SPELLINGS = sorted({*MISSING_MARKS, *map(str.upper, MISSING_MARKS), "NaN"} - DASHES)
 """A dash may mean 0, so a site has to see it."""
 _CODE_STARTS = [b"0%d" % digit for digit in range(10)]
 
@@ -92,7 +93,7 @@ def parse_typed(body: Body, numbers: NumberColumns) -> Columns:
         dtype={index: object for index in range(body.width) if index not in numbers.indices},
         decimal=numbers.decimal,
         keep_default_na=False,
-        na_values=dict.fromkeys(numbers.indices, _GAP_SPELLINGS),
+        na_values=dict.fromkeys(numbers.indices, _MISSING_SPELLINGS),
     )
     columns = [frame.pop(index).to_numpy() for index in range(body.width)]
     typed = {index for index in numbers.indices if _are_exact(columns[index])}

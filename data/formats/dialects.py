@@ -13,7 +13,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from fedbus.data.formats.layout import SAMPLE_ROWS
-from fedbus.data.tables.marks import is_gap, is_value
+from fedbus.data.tables.marks import is_missing, is_value
 
 if TYPE_CHECKING:
     from _csv import Reader
@@ -130,7 +130,7 @@ def has_columns(rows: list[list[str]]) -> bool:
     regular = [row for row in rows if len(row) == width]
     columns = []
     for column in zip(*regular, strict=True):
-        columns.append([cell.strip() for cell in column if not is_gap(cell)])
+        columns.append([cell.strip() for cell in column if not is_missing(cell)])
     varying = sum(len(set(cells)) > 1 for cells in columns)
     typical = sum(map(_are_values_or_categories, columns))
     return varying >= _VARYING_COLUMNS and 2 * typical > width

@@ -16,7 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.tables.days import is_date
-from fedbus.data.tables.marks import is_gap, is_index, is_value
+from fedbus.data.tables.marks import is_index, is_missing, is_value
 from fedbus.data.tables.notation import has_unit, numbers_in
 from fedbus.data.tables.spellings import plain
 from fedbus.data.tables.table import Doubt, as_text
@@ -132,7 +132,7 @@ def _is_header(row: Sequence[str], below: Sequence[Sequence[str]]) -> bool:
     below = [other for other in below if other != row]
     if not below:
         return True
-    named = [(name, _column(below, column)) for column, name in enumerate(row) if not is_gap(name)]
+    named = [(name, _column(below, column)) for column, name in enumerate(row) if not is_missing(name)]
     value_columns = []
     for name, cells in named:
         shape = _usual_shape(cells)
@@ -199,7 +199,7 @@ def _is_unit_row(rows: Sequence[Sequence[str]]) -> bool:
     for column, cell in enumerate(rows[0]):
         if not cell:
             continue
-        if not is_gap(cell) and _has_values(others, column):
+        if not is_missing(cell) and _has_values(others, column):
             has_units = True
         elif cell in _column(others, column):
             # A word that recurs in its own column is data.
@@ -208,9 +208,9 @@ def _is_unit_row(rows: Sequence[Sequence[str]]) -> bool:
 
 
 def _column(rows: Sequence[Sequence[str]], column: int) -> list[str]:
-    """Return the cells of a column without its gaps. Some rows may be too short to have one."""
+    """Return the cells of a column without its missing values. Some rows may be too short to have one."""
     cells = [row[column] for row in rows if len(row) > column]
-    return [cell for cell in cells if not is_gap(cell)]
+    return [cell for cell in cells if not is_missing(cell)]
 
 
 def _has_values(rows: Sequence[Sequence[str]], column: int) -> bool:

@@ -24,8 +24,8 @@ def unpack_lists(table: Table) -> Table:
     """Return a table in which columns of lists are arrays [n, numbers], or images uint8 [n, side, side].
 
     A list is an image if its length is a square, and it has only whole numbers from 0 to 255. Rows without an image
-    are skipped, and other rows without a list get gaps. A column stays text if most rows have no list, or if the lists
-    have unequal lengths. The table's notes report all this to the user.
+    are skipped, and other rows without a list get missing values. A column stays text if most rows have no list, or if
+    the lists have unequal lengths. The table's notes report all this to the user.
     """
     for name in list(table.columns):
         # An earlier column of images may have removed rows from the table.
@@ -47,8 +47,8 @@ def unpack_lists(table: Table) -> Table:
                 table = table.noting(f"skipped {skipped} rows with an empty list in {name}").at(filled)
             table = table.noting(f"{name} has images of {array.shape[1]} x {array.shape[2]} pixels")
         elif not filled.all():
-            gaps = np.full(array.shape[1], np.nan, np.float32)
-            array = np.stack([numbers if len(numbers) else gaps for numbers in lists])
+            missing = np.full(array.shape[1], np.nan, np.float32)
+            array = np.stack([numbers if len(numbers) else missing for numbers in lists])
         table = table.with_columns({**table.columns, name: array})
     return table
 

@@ -17,7 +17,7 @@ from fedbus.data.preparing.joined_tables import join_tables
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.text_examples import LabelledTexts
 from fedbus.data.tables.label import usual_label
-from fedbus.data.tables.marks import is_gap
+from fedbus.data.tables.marks import is_missing
 from fedbus.data.tables.spellings import folded
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note
@@ -133,5 +133,5 @@ def _hides_labels(part: Table, training: Table, label: str) -> bool:
     if len(labels) > 1:
         return False
     (text,) = labels
-    looks_like_placeholder = is_gap(text) or text.startswith("-")
+    looks_like_placeholder = is_missing(text) or text.startswith("-")
     return looks_like_placeholder and text not in training.texts(label, "--label")

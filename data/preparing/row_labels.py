@@ -38,7 +38,8 @@ def labels_of(
         return [None] * len(table)
     if label in table.classes:
         return table.texts(label, "--label")
-    # A file that declares the column's categories (`nominal`) has its own mark for gaps, so NA is a class there.
+    # A file that declares the column's categories (`nominal`) has its own mark for missing values, so NA is a class
+    # there.
     marks = options.label_marks
     if not marks and (label in table.nominal or label in table.value_labels):
         marks = "class"

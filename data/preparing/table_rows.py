@@ -31,7 +31,7 @@ from fedbus.data.tables.levels import is_quantity, level_name, levels_of, neares
 from fedbus.data.tables.notation import Notation, find_notation, units_in
 from fedbus.data.tables.one_hot_labels import with_joined_label
 from fedbus.data.tables.origin import Origin
-from fedbus.data.tables.recoding import GapCodes, parse_codes, without_codes
+from fedbus.data.tables.recoding import MissingCodes, parse_codes, without_codes
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, QuantityLabel, TableSchema, YesNoColumn
 from fedbus.data.tables.table import Table
 from fedbus.data.tables.useless_columns import may_be_id
@@ -69,7 +69,7 @@ def vectors_of(
     label = options.label or table.label
     _check_names(table, options, label, user)
 
-    # 1. Find the label, and empty the cells with a gap code.
+    # 1. Find the label, and empty the cells with a missing-value code.
     usable_names = [name for name in table.columns if name not in (user, *options.without)]
     candidates = options.column or usable_names
     rows = _Rows(table, [*candidates, label] if label else list(candidates), options, details.append)
@@ -99,7 +99,7 @@ def vectors_of(
     # 3. Choose and encode the inputs.
     input_names = [name for name in table.columns if name not in (label, user)]
     columns, left_out = _input_columns(rows, input_names, label, values)
-    columns = tuple(_with_gap_codes(column, codes) for column in columns)
+    columns = tuple(_with_missing_codes(column, codes) for column in columns)
     fill = options.gaps == "fill"
     rows.read_values(columns, user, fill=fill, known=True)
 
@@ -119,7 +119,7 @@ def vectors_of(
         class_names = classes or table.classes.get(label) or sorted_names(rows.labels.tolist())
         predicted = ClassLabel(name=label, classes=check_name_lengths(tuple(class_names)))
     if fill:
-        # Only the users' rows decide how gaps are filled.
+        # Only the users' rows decide how missing values are imputed.
         training_rows = parts[0]
         columns = _filled(columns, rows.values[training_rows])
     schema = TableSchema(
@@ -136,8 +136,8 @@ def vectors_of(
     return rows.examples(schema, parts)
 
 
-def _with_gap_codes(column: Column, codes: GapCodes) -> Column:
-    """Record a column's gap codes in the schema, so that other tables with this schema are read in the same way."""
+def _with_missing_codes(column: Column, codes: MissingCodes) -> Column:
+    """Record a column's missing-value codes in the schema, so that other tables with it are read alike."""
     if column.type == "number" and column.name in codes:
         return column.model_copy(update={"gap_codes": codes[column.name]})
     return column
@@ -155,8 +155,8 @@ def _for_levels(rows: _Rows, parts: Sequence[list[int]], other: Table | None, la
     if other is not None and label in other.columns:
         notation = find_notation(other, [label], usual=rows.contents.notation)
         held = read_as("number", other.cells(label), notation, unit=unit).numbers.ravel()
-        gap_codes = parse_codes(rows.options.gap_code, rows.table, label).get(label, ())
-        held = held[~np.isin(held, gap_codes)]
+        missing_codes = parse_codes(rows.options.gap_code, rows.table, label).get(label, ())
+        held = held[~np.isin(held, missing_codes)]
     beyond = held[(held < training.min()) | (held > training.max())]
     has_trend = len(beyond) > max(_STRAY_ROWS, _STRAY_SHARE * len(held))
     return np.concatenate([training, beyond]) if has_trend else training
@@ -199,7 +199,7 @@ def vectors_like(
             row_count = number_of(len(unknown_rows), "rows")
             note(f"skipped {row_count} whose class the schema does not have: {some_of(unknown)}")
             rows.skip({row: f"the schema has no class {quoted(text)}" for row, text in unknown_rows.items()})
-    # The schema has already decided which gaps are filled, so this table's --gaps does not apply.
+    # The schema has already decided which missing values are imputed, so this table's --gaps does not apply.
     rows.read_values(schema.columns, schema.user, fill=False, known=False)
     all_rows = list(range(len(rows.labels)))
     return rows.examples(schema, [all_rows])[0]
@@ -214,7 +214,7 @@ class _Rows:
     Attributes:
         contents: the parsed cells of `table` by column. Both are replaced when cells are emptied or rows are skipped.
         labels: class of each row as a string, or its quantity as float64 [n], once they are read.
-        values: values of each row, float32 [n, values] with NaN for gaps, once they are read.
+        values: values of each row, float32 [n, values] with NaN for missing values, once they are read.
         origin: the rows of the table that these values come from, for the later checks of the data.
     """
 
@@ -232,8 +232,8 @@ class _Rows:
         self.note = note
         self._skipped: list[SkippedEntry] = []
 
-    def clear(self, codes: GapCodes) -> bool:
-        """Empty the cells that have a code for a gap, and return whether there were any."""
+    def clear(self, codes: MissingCodes) -> bool:
+        """Empty the cells that have a code for a missing value, and return whether there were any."""
         table = without_codes(self.contents, codes)
         if table is self.table:
             return False
@@ -277,10 +277,10 @@ class _Rows:
         self.skip(dict.fromkeys(rows, f"no label in column {label}"))
 
     def read_values(self, columns: Sequence[Column], user: str | None, *, fill: bool, known: bool) -> None:
-        """Encode the columns as `values`, and skip the rows whose gaps cannot be filled.
+        """Encode the columns as `values`, and skip the rows whose missing values cannot be imputed.
 
-        With `fill` (--gaps fill), only rows without any value are skipped. Otherwise, a row is skipped if it has a gap
-        in a column that has no number to fill it with.
+        With `fill` (--gaps fill), only rows without any value are skipped. Otherwise, a row is skipped if it has a
+        missing value in a column that has no number to fill it with.
 
         `known` is true if the columns were inferred from this table, and false if they are those of another one.
         Raises TableError if no row is left.
@@ -298,7 +298,7 @@ class _Rows:
                 is_empty = ~self.values[:, span].any(axis=1, keepdims=True)
                 missing[:, span] = fill & is_empty
             elif column.gap is not None:
-                # `examples` will fill this column's gaps.
+                # `examples` will impute this column's missing values.
                 missing[:, span] = False
         incomplete = np.flatnonzero(missing.all(axis=1) if fill else missing.any(axis=1)).tolist()
         if not incomplete:
@@ -320,7 +320,7 @@ class _Rows:
         self.origin = self.origin.at(kept)
 
     def _describe_skipped(self, rows: Collection[int], user: str | None) -> str:
-        """Say how many rows have a gap. This is a warning if they are many, or more than half of one class."""
+        """Say how many rows have a missing value. It is a warning if they are many, or over half of one class."""
         sentence = f"skipped {number_of(len(rows), 'rows')} with a gap"
         of_class = ""
         has_classes = self.labels.dtype == object
@@ -334,7 +334,7 @@ class _Rows:
         return f"warning: {sentence}, {len(rows) / len(self.table):.0%} of all{of_class}{of_user}"
 
     def examples(self, schema: TableSchema, parts: Iterable[list[int]]) -> list[Examples]:
-        """Return the rows of each part, with gaps filled and labels named. The first also lists the skipped rows."""
+        """Return the rows of each part, imputed and with labels named. The first also lists the skipped rows."""
         for column, span in positions_of(schema.columns):
             if not isinstance(column, CategoryColumn) and column.gap is not None:
                 values = self.values[:, span]
@@ -458,7 +458,7 @@ def _describe_loss(group: str, names: Sequence[str | None], skipped: Iterable[in
 
 
 def _filled(columns: Sequence[Column], values: NDArray[np.float32]) -> tuple[Column, ...]:
-    """Return the columns with the mean of their values, which fills gaps."""
+    """Return the columns with the mean of their values, for imputation."""
     filled = []
     for column, span in positions_of(columns):
         if not isinstance(column, CategoryColumn):

@@ -3,7 +3,7 @@
 Any change to this arithmetic would move examples to the other side.
 
 A key must survive an export in another format or notation, so cells are hashed by their meaning: 1, "1.0" and "yes" are
-equal. A word of `NONE` counts as a gap. Sums of keys wrap around.
+equal. A word of `NONE` counts as missing. Sums of keys wrap around.
 """
 
 from __future__ import annotations
@@ -104,7 +104,7 @@ def row_keys(contents: Contents, names: Iterable[str]) -> Keys:
         cells = compared_cells(table, name)
         if isinstance(cells, Cells):
             cells = without_unit(cells.without(NONE))
-            # The code of gaps is -1, which chooses the last element.
+            # The code of missing values is -1, which chooses the last element.
             keys += np.append(_salted(_text_cell_keys(cells, contents.notation), name), np.uint64(0))[cells.codes]
             continue
         # A cell can be an array.
@@ -117,21 +117,22 @@ def row_keys(contents: Contents, names: Iterable[str]) -> Keys:
 def _salted(keys: Keys, name: str, position: int = 0) -> Keys:
     """Tie the keys of cells to their column and position, so that the order of their sum is free."""
     salted = _mixed(keys ^ text_keys([f"{name}[{position}]"]))
-    # Gaps and zeros add nothing, because sparse formats do not write them.
+    # Missing values and zeros add nothing, because sparse formats do not write them.
     salted[keys == 0] = 0
     return salted
 
 
 def exact_row_keys(contents: Contents, keys: Keys) -> Keys:
-    """Return keys that, unlike these `row_keys` of all columns, tell a gap from a zero.
+    """Return keys that, unlike these `row_keys` of all columns, tell a missing value from a zero.
 
-    They serve to detect edited rows. Replacing a gap by 0 is such an edit, since it changes the counts a site reports.
+    They serve to detect edited rows. Replacing a missing value by 0 is such an edit, since it changes the counts a site
+    reports.
     """
     keys = keys.copy()
     for name in contents:
-        gaps = _gaps(compared_cells(contents.table, name)).reshape(len(keys), -1)
-        if gaps.any():
-            keys += gaps.sum(axis=1, dtype=np.uint64) * text_keys([name])
+        missing = _are_missing(compared_cells(contents.table, name)).reshape(len(keys), -1)
+        if missing.any():
+            keys += missing.sum(axis=1, dtype=np.uint64) * text_keys([name])
     return keys
 
 
@@ -140,7 +141,7 @@ def paired_keys(first: Keys, second: Keys) -> Keys:
     return _mixed(first) + second
 
 
-def _gaps(cells: NDArray[Any] | Cells) -> NDArray[np.bool_]:
+def _are_missing(cells: NDArray[Any] | Cells) -> NDArray[np.bool_]:
     if isinstance(cells, Cells):
         return cells.without(NONE).codes < 0
     return np.isnan(cells) if cells.dtype.kind in "fM" else np.zeros(len(cells), bool)
@@ -179,7 +180,7 @@ def _is_hashed_as_date(word: str) -> bool:
 
 
 def _number_keys(numbers: NDArray[Any]) -> Keys:
-    """Return the bits of numbers as float32, on which all file formats agree. A gap has those of 0."""
+    """Return the bits of numbers as float32, on which all file formats agree. A missing value has those of 0."""
     largest = float(np.finfo(np.float32).max)
     rounded = numbers.astype(np.float64, copy=False).clip(-largest, largest).astype(np.float32)
     # This also turns -0 into 0.

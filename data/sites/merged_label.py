@@ -158,7 +158,7 @@ def _report_codings(name: str, shown: BySite, conflict: Note) -> None:
 
 
 def _check_further_classes(name: str, classes: Sequence[str], columns: BySite, check: Note) -> None:
-    """Report classes that may be codes for gaps, and filled cells that surely have none of the classes."""
+    """Report classes that may be codes for missing values, and filled cells that surely have none of the classes."""
     codes = [code for code in shown_codes(columns) if code in classes]
     if codes:
         check(

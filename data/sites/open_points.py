@@ -101,7 +101,7 @@ def check_invalid_values(name: str, columns: BySite, check: Note, *, last_way: s
 
 
 def shown_codes(columns: BySite) -> list[str]:
-    """Return the frequent numbers of a column that seem to be codes for gaps."""
+    """Return the frequent numbers of a column that seem to be codes for missing values."""
     rows = Counter[float]()
     for column in columns.values():
         if column.frequent is None and column.shows_values:

@@ -5,8 +5,8 @@ input is set in one patient's row only, for example by listing a rare diagnosis 
 change that input's weights, so the site's model update would reveal the row.
 
 The rules work on the scaled values that a model gets. So they hold whatever the schema's categories and scaling are,
-and whichever number it fills into gaps, and for prepared data too. They never refuse a schema, because a refusal would
-tell the server that a guessed value exists.
+and whichever number it imputes, and for prepared data too. They never refuse a schema, because a
+refusal would tell the server that a guessed value exists.
 
 Held-out rows are merged like the training rows. The *core* of a column of numbers is the range that remains without its
 `min_count - 1` smallest and largest ones. Each column is judged alone, so a rare combination of frequent values stays
@@ -35,10 +35,11 @@ _INPUT_REACH = 1
 """How far an input may lie outside the core, in widths of the core. A normal number hardly ever lies further out."""
 _LABEL_REACH = 3
 """How far a regression target may lie outside the core. Costs and durations have long tails, which a model needs."""
-_GAP_TOLERANCE = 1e-5
-"""A value this close to the number for gaps counts as a gap.
+_IMPUTED_TOLERANCE = 1e-5
+"""A value this close to the imputed one counts as missing.
 
-fedbus's default model for tables detects gaps too, with a smaller tolerance. So all that it detects are covered here.
+fedbus's default model for tables detects missing values too, with a smaller tolerance. So all that it detects are
+covered here.
 """
 
 
@@ -58,10 +59,10 @@ def merge_rare_inputs(
             is_set = _scaled(1, scaling, positions)
             _merge_categories(blocks, unset, is_set, min_count)
         else:
-            gaps = _scaled(np.nan if column.gap is None else column.gap, scaling, positions)
+            imputed_at = _scaled(np.nan if column.gap is None else column.gap, scaling, positions)
             has_codes = isinstance(column, NumberColumn) and bool(column.gap_codes)
-            for index, gap in enumerate(gaps):
-                _merge_with_gaps([block[:, index] for block in blocks], gap, min_count, has_codes=has_codes)
+            for index, imputed in enumerate(imputed_at):
+                _merge_with_missing([block[:, index] for block in blocks], imputed, min_count, has_codes=has_codes)
         if not np.array_equal(before, blocks[0]):
             changed.append(column.name)
     return changed
@@ -83,7 +84,7 @@ def merge_rare_quantities(levels: NDArray[np.int64], label: QuantityLabel, min_c
 
 
 def without_outliers(numbers: Values, min_count: int) -> Values:
-    """Return numbers without gaps, and without the few distant ones that would show in their mean or deviation."""
+    """Return numbers without NaN, and without the few distant ones that would show in their mean or deviation."""
     ranked = np.sort(numbers[~np.isnan(numbers)].astype(np.float64), axis=None)
     if not len(ranked):
         return ranked
@@ -136,30 +137,33 @@ def _merge_categories(blocks: Sequence[Values], unset: Values, is_set: Values, m
         block[:] = np.where(categories[:, None] == np.arange(len(unset)), is_set, unset)
 
 
-def _merge_with_gaps(columns: Sequence[Values], gap: np.float32, min_count: int, *, has_codes: bool) -> None:
-    """Merge the numbers of one input in place, so that neither its gaps nor its filled cells are a rare group.
+def _merge_with_missing(columns: Sequence[Values], imputed: np.float32, min_count: int, *, has_codes: bool) -> None:
+    """Merge the numbers of one input in place, so that neither its empty nor its filled cells are a rare group.
 
     `columns` has the input's values in each part, training first. `gap` is the value that stands for an empty cell, or
     NaN if the schema has none. `has_codes` says whether the schema also treats some numbers, such as -9, as empty.
     """
-    are_gaps = [np.isclose(column, gap, rtol=_GAP_TOLERANCE, atol=_GAP_TOLERANCE) for column in columns]
-    ranked = np.sort(columns[0][~are_gaps[0]])
-    if len(ranked) < min_count and not np.isnan(gap):
-        # The filled cells are rare, so all cells become gaps.
+    are_missing = [np.isclose(column, imputed, rtol=_IMPUTED_TOLERANCE, atol=_IMPUTED_TOLERANCE) for column in columns]
+    ranked = np.sort(columns[0][~are_missing[0]])
+    if len(ranked) < min_count and not np.isnan(imputed):
+        # The filled cells are rare, so all cells become missing.
         for column in columns:
-            column[:] = gap
+            column[:] = imputed
         return
-    has_enough_gaps = np.count_nonzero(are_gaps[0]) >= min_count
-    # Rare gaps become the median. But held-out rows should keep theirs, so that scores match the exported model, which
-    # gets `gap` for empty cells. That is safe if `gap` lies within the core, and if there are no codes. With a code,
-    # the server could turn a guessed number into a gap, and see from the scores whether a row has it.
-    is_usual_gap = len(ranked) >= min_count and ranked[min_count - 1] <= gap <= ranked[-min_count] and not has_codes
-    for column, is_gap in zip(columns, are_gaps, strict=True):
-        column[is_gap] = ranked[len(ranked) // 2]
+    has_enough_missing = np.count_nonzero(are_missing[0]) >= min_count
+    # Rare missing values become the median. But held-out rows should keep theirs, so that scores match the exported
+    # model, which gets `gap` for empty cells. That is safe if `gap` lies within the core, and if there are no codes.
+    # With a code, the server could turn a guessed number into a missing value, and see from the scores whether a row
+    # has it.
+    is_imputed_usual = (
+        len(ranked) >= min_count and ranked[min_count - 1] <= imputed <= ranked[-min_count] and not has_codes
+    )
+    for column, is_missing in zip(columns, are_missing, strict=True):
+        column[is_missing] = ranked[len(ranked) // 2]
         column[:] = _merged_numbers(column, ranked, min_count, _INPUT_REACH)
         is_held_out = column is not columns[0]
-        if has_enough_gaps or (is_held_out and is_usual_gap):
-            column[is_gap] = gap
+        if has_enough_missing or (is_held_out and is_imputed_usual):
+            column[is_missing] = imputed
 
 
 def _merged_numbers(numbers: Values, ranked: Values, min_count: int, reach: float) -> Values:

@@ -109,7 +109,7 @@ def _table_fields(file: SchemaFile) -> dict[str, Any]:
     _check_table(file, len(classes))
     names = file.value_names
     scales = _known_scales(file)
-    columns = tuple(_with_gap(column, scales) for column in file.columns)
+    columns = tuple(_with_imputation(column, scales) for column in file.columns)
     # All sites receive this schema. The list of unused columns would reveal to each what the others record.
     table = file.table.model_copy(update={"columns": columns, "left_out": ()})
     # "scaling": null turns standardisation off. If the field is absent, as in a handwritten schema, it is derived.
@@ -162,7 +162,7 @@ def _known_scales(file: SchemaFile) -> dict[str, tuple[float, float]]:
     return scales
 
 
-def _with_gap(column: Column, scales: dict[str, tuple[float, float]]) -> Column:
+def _with_imputation(column: Column, scales: dict[str, tuple[float, float]]) -> Column:
     """Give a column its mean as the value for empty cells, unless it has such a value or needs none."""
     if isinstance(column, CategoryColumn) or column.gap is not None:
         return column

@@ -1,8 +1,8 @@
 """Convert each cell of a site's table by itself, as a run's schema declares it. No cell raises an error.
 
-The schema is a contract: it names each column's type, unit, categories and codes for gaps. An invalid value becomes NaN
-like a gap, and is marked, so that the site can tell the analyst. Differential privacy relies on this too: its noise
-hides one row only if that row cannot change how another is read.
+The schema is a contract: it names each column's type, unit, categories and codes for missing values. An invalid value
+becomes NaN like a missing value, and is marked, so that the site can tell the analyst. Differential privacy relies on
+this too: its noise hides one row only if that row cannot change how another is read.
 """
 
 from __future__ import annotations
@@ -51,10 +51,10 @@ class ReadColumn:
 
     Attributes:
         values: [rows], or [rows, width] for arrays. A category or class is its index, and an unlisted category the
-            index after the last one. A date is the days since the column's `first`. Gaps and invalid values are NaN.
+            index after the last one. A date is the days since the column's `first`. Missing and invalid values are NaN.
         is_invalid: whether each row has a filled cell that does not fit.
-        words: for categories and classes, an index of each row's own word, and -1 for a gap. Rows with one index get
-            the same value under any schema that lists one spelling of each word.
+        words: for categories and classes, an index of each row's own word, and -1 for a missing value. Rows with one
+            index get the same value under any schema that lists one spelling of each word.
     """
 
     source: Source
@@ -140,7 +140,7 @@ def _in_any_position(mask: Mask) -> Mask:
 
 
 def _are_filled(source: Source) -> Mask:
-    """Return which numbers, dates or yes/no cells are filled. Among these, words such as "unknown" mark gaps."""
+    """Return which numbers, dates or yes/no cells are filled. Among these, words such as "unknown" count as missing."""
     if isinstance(source, Cells):
         return source.without(NONE).codes >= 0
     return np.asarray(~np.isnan(_flat(source)))
@@ -270,7 +270,7 @@ def _first_indices(names: Sequence[str], key_of: KeyOf) -> dict[str, int]:
 
 
 def _keyed(cells: Cells, key_of: KeyOf) -> tuple[list[str], NDArray[np.int32]]:
-    """Return the distinct keys of a column's words, and each row's index among them, which is -1 for a gap."""
+    """Return the distinct keys of a column's words, and each row's index among them, or -1 if it has none."""
     index: dict[str, int] = {}
     indices = [index.setdefault(key_of(as_text(value) or ""), len(index)) for value in cells.values]
     return list(index), np.array([*indices, -1], np.int32)[cells.codes]

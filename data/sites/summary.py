@@ -69,7 +69,7 @@ class ColumnSummary(Frozen):
     """A column. `count` cells have its type, and `sums` has an entry for each number in a cell.
 
     Rows that are in neither `count` nor `gaps` are invalid values, such as `<5` among numbers. If those are rare, all
-    but one count as gaps. They have no field of their own, because released coordinators would reject the whole
+    but one count as missing. They have no field of their own, because released coordinators would reject the whole
     summary.
 
     `frequent` has the rows of each frequent value, or is None if the values are no categories. A summary with noise
@@ -197,8 +197,8 @@ def _column(contents: Contents, name: str, rows: Rows, min_count: int, *, is_all
     numbers = _as_numbers(content)[rows].astype(np.float64).reshape(len(rows), -1)
     is_read = ~np.isnan(numbers).all(axis=1)
     count = int(np.count_nonzero(is_read))
-    gaps = len(rows) - count - _shown_invalid_values(content, rows[~is_read], min_count)
-    fields = dict[str, Any](name=name, type="text" if is_text else content.kind, count=count, gaps=gaps)
+    missing = len(rows) - count - _shown_invalid_values(content, rows[~is_read], min_count)
+    fields = dict[str, Any](name=name, type="text" if is_text else content.kind, count=count, gaps=missing)
     if count < min_count:
         return ColumnSummary(**fields)
     if is_text:
@@ -236,7 +236,7 @@ def _shown_invalid_values(content: Content, unread_rows: Rows, min_count: int) -
 
 
 def _as_numbers(content: Content) -> NDArray[Any]:
-    """Return the number in each row, or the index of its word. Gaps are NaN."""
+    """Return the number in each row, or the index of its word. Missing values are NaN."""
     if content.kind == "words" and content.cells:
         word_indices = np.arange(content.distinct, dtype=float)
         return content.cells.spread(word_indices)

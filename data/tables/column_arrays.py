@@ -1,6 +1,6 @@
 """Build the numpy array of a table's column from Python values, with a type that suits all of them.
 
-A gap is given as None or as an empty string. It becomes NaN among numbers, and NaT among dates.
+A missing value is given as None or as an empty string. It becomes NaN among numbers, and NaT among dates.
 """
 
 from __future__ import annotations
@@ -28,19 +28,19 @@ def as_column(cells: Sequence[Any]) -> NDArray[Any]:
 
     Lists of equal length become an array with further axes.
     """
-    gaps = [cell == "" if isinstance(cell, str) else cell is None for cell in cells]
-    types = {type(cell) for cell, gap in zip(cells, gaps, strict=True) if not gap}
+    missing = [cell == "" if isinstance(cell, str) else cell is None for cell in cells]
+    types = {type(cell) for cell, is_missing in zip(cells, missing, strict=True) if not is_missing}
     if types and types <= {int, float}:
         with suppress(OverflowError):
-            if not any(gaps):
+            if not any(missing):
                 return np.array(cells)
-            return np.array([math.nan if gap else cell for cell, gap in zip(cells, gaps, strict=True)])
-    if types == {bool} and not any(gaps):
+            return np.array([math.nan if is_missing else cell for cell, is_missing in zip(cells, missing, strict=True)])
+    if types == {bool} and not any(missing):
         return np.array(cells)
     if types and types <= {date, datetime}:
-        days = [None if gap else cell for cell, gap in zip(cells, gaps, strict=True)]
+        days = [None if is_missing else cell for cell, is_missing in zip(cells, missing, strict=True)]
         return np.array(days, "datetime64[us]")
-    if types == {list} and not any(gaps):
+    if types == {list} and not any(missing):
         with suppress(ValueError, TypeError):
             array = np.array(cells)
             return array if array.dtype.kind in "iufb" else np.array(cells, object)

@@ -33,9 +33,9 @@ class Content:
 
     Attributes:
         kind: the kind of its cells. A column without any cell has words.
-        numbers: its cells as numbers [n, ...], with NaN for gaps and unreadable cells. Dates are days since 1970, yes
-            is 1 and no is 0. Empty for words.
-        cells: the distinct cells, without gaps, if the column has text.
+        numbers: its cells as numbers [n, ...], with NaN for missing values and unreadable cells. Dates are days since
+            1970, yes is 1 and no is 0. Empty for words.
+        cells: the distinct cells, without missing values, if the column has text.
         unreadable: number of cells that are not of this kind.
         example: index of the first row with such a cell, and the cell.
     """

@@ -30,6 +30,6 @@ def _frame_column(series: Any) -> NDArray[Any]:
         return values
     if values.dtype.kind == "M":
         return values.astype("datetime64[us]")
-    # A column of pandas may have several kinds of gaps. Those of polars are None already.
+    # A column of pandas may have several kinds of missing values. Those of polars are None already.
     missing = series.isna() if hasattr(series, "isna") else series.is_null()
-    return as_column([None if gap else cell for cell, gap in zip(series.to_list(), missing, strict=True)])
+    return as_column([None if is_missing else cell for cell, is_missing in zip(series.to_list(), missing, strict=True)])

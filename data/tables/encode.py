@@ -117,7 +117,7 @@ def _encode_words(column: CategoryColumn, content: Content, target: NDArray[np.f
     # Look up each distinct word as it is, and then regardless of case. Unknown words share the last position.
     unknown_position = len(index)
     word_positions = [index.get(word, folded.get(category_key(word), unknown_position)) for word in words]
-    # The code of a gap is -1, which selects the appended -1.
+    # The code of a missing value is -1, which selects the appended -1.
     positions = np.array([*word_positions, -1])[cells.codes]
     target[:] = 0
     filled = np.flatnonzero(positions >= 0)

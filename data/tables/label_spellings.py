@@ -13,7 +13,7 @@ from typing import Literal
 
 from fedbus.data.errors import QuestionError
 from fedbus.data.tables.content import MANY_CLASSES
-from fedbus.data.tables.marks import is_gap, is_value
+from fedbus.data.tables.marks import is_missing, is_value
 from fedbus.data.tables.spellings import folded, plain, plain_label, without_stop
 from fedbus.data.wording import quoted, some_of, summarised
 
@@ -22,13 +22,13 @@ _RECURRING_SHARE = 0.1
 """A mark such as NA may be a class if it has at least this share of the rows that the median class has."""
 _MANY_LETTERS = 10
 """Fewest different one-character labels that suggest the letters of a text, where a blank is a class too. Fewer may be
-grades or codes, where a blank is a gap."""
+grades or codes, where a blank is missing."""
 
 
 def merged_labels(
     labels: Sequence[str | None], name: str, *, classes: Sequence[str] = (), marks: LabelMarks | None = None
 ) -> tuple[list[str | None], list[str]]:
-    """Return labels in which each class is written in one way, with None for gaps, and notes on what was merged.
+    """Return labels in which each class is written in one way, with None if missing, and notes on what was merged.
 
     Blanks at the ends are removed, and `1.0` is 1. Spellings that differ only in case, blanks or a full stop at the end
     become the most frequent one, except single letters: a and A may be two classes.
@@ -37,22 +37,23 @@ def merged_labels(
         labels: the cells of the column.
         name: name of the column, for messages.
         classes: the classes of a model or a schema, if there is one. A label that is one of them stays as it is.
-        marks: whether marks such as NA are classes or gaps. By default, `classes` or the other labels decide.
+        marks: whether marks such as NA are classes or missing values. By default, `classes` or the other labels decide.
 
-    Raises QuestionError if a mark may be a class or a gap.
+    Raises QuestionError if a mark may be a class or a missing value.
     """
     counts = Counter(label for label in labels if label is not None)
-    # 1. Set aside the labels that are known classes, and decide which others are gaps.
+    # 1. Set aside the labels that are known classes, and decide which others are missing.
     known = _labels_among(counts, frozenset(classes))
-    gaps = set(filter(is_gap, counts)) - known.keys()
+    missing = set(filter(is_missing, counts)) - known.keys()
     must_guess_marks = marks is None and not classes
     if marks == "class":
-        gaps -= _visible_marks(gaps, counts)
+        missing -= _visible_marks(missing, counts)
     elif must_guess_marks:
-        gaps -= _marks_that_are_classes(name, counts, gaps)
+        missing -= _marks_that_are_classes(name, counts, missing)
 
-    # 2. Give each remaining label the most frequent spelling of its class. Gaps get no entry, and so become None.
-    settled = gaps | known.keys()
+    # 2. Give each remaining label the most frequent spelling of its class. Missing values get no entry, and so become
+    # None.
+    settled = missing | known.keys()
     spelling_by_label = _tidied([label for label in counts if label not in settled])
     groups = _spellings_by_class(spelling_by_label, counts)
     usual_spelling: dict[str, str] = {}
@@ -63,7 +64,7 @@ def merged_labels(
 
     notes = _notes_on_spellings(groups, rows=len(labels))
     if must_guess_marks:
-        notes += _notes_on_gaps(name, gaps)
+        notes += _notes_on_missing(name, missing)
     return [None if label is None else class_by_label.get(label) for label in labels], notes
 
 
@@ -115,32 +116,33 @@ def _notes_on_spellings(groups: Sequence[Counter[str]], rows: int) -> list[str]:
     return notes
 
 
-def _notes_on_gaps(name: str, gaps: set[str]) -> list[str]:
-    marks = sorted({quoted(plain(gap)) for gap in gaps if plain(gap)})
+def _notes_on_missing(name: str, missing: set[str]) -> list[str]:
+    marks = sorted({quoted(plain(mark)) for mark in missing if plain(mark)})
     if not marks:
         return []
     return [f"{some_of(marks)} in {name} means that a row has no label; --label-marks class makes it a class"]
 
 
-def _visible_marks(gaps: set[str], labels: Iterable[str]) -> set[str]:
-    """Return the gaps that could be classes. A blank can be one only if all labels are single characters."""
+def _visible_marks(missing: set[str], labels: Iterable[str]) -> set[str]:
+    """Return the missing values that could be classes. A blank can be one only if all labels are single characters."""
     if _are_characters(labels):
-        return set(gaps)
-    return {gap for gap in gaps if plain(gap)}
+        return set(missing)
+    return {mark for mark in missing if plain(mark)}
 
 
 def _are_characters(labels: Iterable[str]) -> bool:
     return all(len(label) == 1 for label in labels)
 
 
-def _marks_that_are_classes(name: str, counts: Counter[str], gaps: set[str]) -> set[str]:
+def _marks_that_are_classes(name: str, counts: Counter[str], missing: set[str]) -> set[str]:
     """Return the marks that are classes in this column. Raise QuestionError if only the user can know.
 
-    Evidence: the labels are the characters of a text, or "-" stands beside "+". Among numbers, a mark is always a gap.
-    Limits: a rare class that is called NA is taken for a gap, with a note.
+    Evidence: the labels are the characters of a text, or "-" stands beside "+". Among numbers, a mark is always a
+        missing value.
+    Limits: a rare class that is called NA is taken for a missing value, with a note.
     """
-    others = {plain(label): count for label, count in counts.items() if label not in gaps}
-    marks = _visible_marks(gaps, counts)
+    others = {plain(label): count for label, count in counts.items() if label not in missing}
+    marks = _visible_marks(missing, counts)
     if _are_characters(counts):
         # Punctuation suggests the characters of a text, among which ? and - are classes. A plus alone does not,
         # because it may be the result of a test.
@@ -151,7 +153,7 @@ def _marks_that_are_classes(name: str, counts: Counter[str], gaps: set[str]) -> 
     minus_signs: set[str] = set()
     if "+" in others:
         minus_signs = {mark for mark in marks if plain(mark) in ("-", "--")}
-    # If all other labels are numbers or dates, the remaining marks are gaps without asking.
+    # If all other labels are numbers or dates, the remaining marks count as missing without asking.
     if not all(map(is_value, others)):
         _ask_about_frequent_marks(name, counts, marks - minus_signs, others)
     return minus_signs

@@ -8,7 +8,7 @@ from typing import Any
 
 from numpy.typing import NDArray
 
-from fedbus.data.tables.marks import DASHES, GAPS, NONE
+from fedbus.data.tables.marks import DASHES, MISSING_MARKS, NONE
 from fedbus.data.tables.notation import unit_of
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, NumberColumn, QuantityLabel, YesNoColumn
 from fedbus.data.tables.table import Cells, Table, distinct_cells
@@ -35,7 +35,7 @@ def names_listed(column: Declared) -> tuple[str, ...]:
 def listed_marks(column: Declared) -> frozenset[str]:
     """Return the marks such as `NA` that are categories, in lower case. Beside a listed `-`, `--` is a word too."""
     names = {name.strip().lower() for name in names_listed(column)}
-    marks = GAPS.intersection(names) - {""}
+    marks = MISSING_MARKS.intersection(names) - {""}
     return marks | DASHES if marks & DASHES else marks
 
 
@@ -43,7 +43,7 @@ def compared_cells(table: Table, name: str) -> Cells | NDArray[Any]:
     """Return `Table.cells` in a form that stays the same if a further row turns categories into numbers."""
 
     def form(label: ValueLabel) -> str:
-        # A comparison of rows takes words such as "None" for gaps.
+        # A comparison of rows takes words such as "None" for missing values.
         return f"({label.word})" if label.word.lower() in NONE else label.word
 
     return _rewritten(table, name, lambda labels: {label: form(label) for label in labels.labels})
@@ -91,7 +91,7 @@ def _listed(labels: ValueLabels, names: Iterable[str | float]) -> _Forms:
 
 
 def _numbers(labels: ValueLabels, unit: str) -> _Forms:
-    """Return the number of each meaning, or else a word that is neither a number nor a mark of a gap."""
+    """Return the number of each meaning, or else a word that is neither a number nor a mark of a missing value."""
     numbers: _Forms = {}
     for label in labels.labels:
         if unit and labels.are_categories:

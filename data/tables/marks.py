@@ -1,4 +1,4 @@
-"""Recognise what a single cell's text stands for: a gap, yes or no, a value, or the index of a data frame."""
+"""Recognise what a single cell's text stands for: a missing value, yes or no, a value, or the index of a data frame."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ def _words(text: str) -> frozenset[str]:
 
 
 DASHES = _words("- -- – —")
-GAPS = (
+MISSING_MARKS = (
     DASHES
     | _words(r"na n/a n.a. #na <na> nan nat null \n ? .")
     # Spreadsheets show these for formulas without a result.
@@ -23,7 +23,7 @@ GAPS = (
 )
 """Cells that mean that a value is missing, in lower case."""
 NONE = _words("none nil k.a. missing unknown")
-"""Further marks of gaps among numbers and dates. Among words, they are ordinary words: "none" may be a diagnosis."""
+"""Further marks of missing values among numbers and dates. Among words, "none" may be a diagnosis."""
 YES = _words("yes true y t ja j wahr oui vrai sí si sì sim verdadero tak ano")
 NO = _words("no false n f nein nei nej nee falsch non faux não nao falso nie ne")
 """Words for yes and no, in lower case."""
@@ -34,12 +34,12 @@ SEXES = {
 """The sex that each word means, in lower case."""
 YES_CELLS = YES | {"1", "1.0"}
 NO_CELLS = NO | {"0", "0.0"}
-"""All cells that a column of yes and no accepts. pandas writes 1.0 and 0.0 if the column has gaps."""
+"""All cells that a column of yes and no accepts. pandas writes 1.0 and 0.0 if the column has missing values."""
 
 
-def is_gap(cell: str) -> bool:
+def is_missing(cell: str) -> bool:
     """Return whether a cell is empty or has a mark for a missing value."""
-    return cell.strip().lower() in GAPS
+    return cell.strip().lower() in MISSING_MARKS
 
 
 def is_index(name: str) -> bool:

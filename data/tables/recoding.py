@@ -1,4 +1,4 @@
-"""Turn numbers that stand for a missing value, such as -9, into gaps, as `--gap-code` asks."""
+"""Turn numbers that stand for a missing value, such as -9, into empty cells, as `--gap-code` asks."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from fedbus.data.tables.spellings import folded
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import quoted
 
-GapCodes = Mapping[str, tuple[float, ...]]
-"""The numbers that stand for a gap, by column."""
+MissingCodes = Mapping[str, tuple[float, ...]]
+"""The numbers that stand for a missing value, by column."""
 
 
-def parse_codes(values: Iterable[str | float], table: Table, label: str) -> GapCodes:
+def parse_codes(values: Iterable[str | float], table: Table, label: str) -> MissingCodes:
     """Parse the values of `--gap-code`, such as `-9` or `pressure=0`. Python callers may also pass a single value.
 
     A code without a column applies to all columns except `label`. Case and blanks in a column's name do not matter.
@@ -46,7 +46,7 @@ def parse_codes(values: Iterable[str | float], table: Table, label: str) -> GapC
     return codes
 
 
-def without_codes(contents: Contents, codes: GapCodes) -> Table:
+def without_codes(contents: Contents, codes: MissingCodes) -> Table:
     """Return the table with empty cells in place of the codes, or the same object if no cell has one.
 
     Only columns of numbers, or with value labels, change.

@@ -14,7 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.errors import TableError
-from fedbus.data.tables.marks import GAPS
+from fedbus.data.tables.marks import MISSING_MARKS
 from fedbus.data.tables.spellings import folded, plain
 from fedbus.data.tables.value_labels import ValueLabels
 from fedbus.data.wording import listed, some_of
@@ -28,10 +28,10 @@ class Cells:
     """The cells of a column of text, in a form in which each distinct cell is parsed only once.
 
     Attributes:
-        values: the distinct cells, without gaps. Texts have no blanks around them.
-        codes: index of the cell of each row in `values`, [n]; -1 for a gap.
+        values: the distinct cells, without missing values. Texts have no blanks around them.
+        codes: index of the cell of each row in `values`, [n]; -1 for a missing value.
         unit: the unit that was removed from all cells.
-        marks: the distinct texts, such as `NA`, that have become gaps.
+        marks: the distinct texts, such as `NA`, that have become missing.
     """
 
     values: Sequence[Any]
@@ -46,30 +46,33 @@ class Cells:
 
     @property
     def filled(self) -> int:
-        """Number of rows without a gap."""
+        """Number of rows without a missing value."""
         return int(self.counts.sum())
 
     def spread(self, numbers: NDArray[np.float64]) -> NDArray[np.float64]:
-        """Return the number of each row's cell, float64 [n], given those of `values`. Gaps are NaN."""
-        # The code of gaps is -1, which chooses the appended NaN.
+        """Return the number of each row's cell, float64 [n], given those of `values`. Missing values are NaN."""
+        # The code of missing values is -1, which chooses the appended NaN.
         return np.append(numbers, np.nan).take(self.codes)
 
     def first_row(self, value: int) -> int:
         """Return the first row that has the cell with this index in `values`."""
         return int(np.argmax(self.codes == value))
 
-    def without(self, gaps: frozenset[str]) -> Cells:
-        """Return a copy in which these words, given in lower case, count as gaps too."""
+    def without(self, missing: frozenset[str]) -> Cells:
+        """Return a copy in which these words, given in lower case, count as missing too."""
         # This is several times as fast as the loop, for a long column of ids.
         with suppress(TypeError):
-            if gaps.isdisjoint(map(str.lower, self.values)):
+            if missing.isdisjoint(map(str.lower, self.values)):
                 return self
-        found = [index for index, value in enumerate(self.values) if isinstance(value, str) and value.lower() in gaps]
+        found = [
+            index for index, value in enumerate(self.values) if isinstance(value, str) and value.lower() in missing
+        ]
         if not found:
             return self
         kept = np.ones(len(self.values), bool)
         kept[found] = False
-        # Map each old code to its new one. The appended last element maps the code -1 of existing gaps to itself.
+        # Map each old code to its new one. The appended last element maps the code -1 of existing missing values to
+        # itself.
         codes = np.append(np.where(kept, np.cumsum(kept) - 1, -1), -1).astype(np.int32)
         marks = (*self.marks, *(self.values[index] for index in found))
         return Cells(list(compress(self.values, kept)), codes[self.codes], self.unit, marks)
@@ -85,7 +88,7 @@ class Cells:
         return Cells([self.values[code] for code in used.tolist()], renumbered[codes], self.unit)
 
 
-def distinct_cells(column: NDArray[Any], gaps: frozenset[str] = GAPS) -> Cells:
+def distinct_cells(column: NDArray[Any], missing: frozenset[str] = MISSING_MARKS) -> Cells:
     """Return the distinct cells of a column [n], without those that are among `gaps` in lower case."""
     import pandas
 
@@ -97,7 +100,7 @@ def distinct_cells(column: NDArray[Any], gaps: frozenset[str] = GAPS) -> Cells:
     values = found.tolist()
     stripped = _plain_cells(values)
     if stripped != values:
-        # Merge cells that differed only in surrounding blanks or Unicode form. The last -1 keeps gaps as gaps.
+        # Merge cells that differed only in surrounding blanks or Unicode form. The last -1 is for missing values.
         index: dict[Any, int] = {}
         merged = [index.setdefault(value, len(index)) for value in stripped]
         codes = np.array([*merged, -1], np.int64)[codes]
@@ -105,7 +108,7 @@ def distinct_cells(column: NDArray[Any], gaps: frozenset[str] = GAPS) -> Cells:
     cells = Cells(stripped, codes.astype(np.int32))
     if column.dtype == object and not {0, 1}.isdisjoint(stripped):
         cells = _with_truth_values_apart(cells, column)
-    return cells.without(gaps)
+    return cells.without(missing)
 
 
 def _plain_cells(values: list[Any]) -> list[Any]:
@@ -234,11 +237,11 @@ class Table:
         return self.distinct[name]
 
     def cells_with(self, name: str, marks: frozenset[str]) -> NDArray[Any] | Cells:
-        """Return `cells`, in which these marks of gaps, given in lower case, are words."""
+        """Return `cells`, in which these marks of missing values, given in lower case, are words."""
         cells = self.cells(name)
         if not isinstance(cells, Cells) or marks.isdisjoint(map(str.lower, cells.marks)):
             return cells
-        return distinct_cells(self._with_class_names(name), GAPS - marks)
+        return distinct_cells(self._with_class_names(name), MISSING_MARKS - marks)
 
     def _with_class_names(self, name: str) -> NDArray[Any]:
         if name not in self.classes:

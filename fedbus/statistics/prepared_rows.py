@@ -1,7 +1,7 @@
 """Restore the raw rows of a table from a dataset that was prepared for neural networks.
 
-A fit reads ``Rows`` with NaN for each gap. A prepared dataset instead has standardised values, a fill value in each
-gap, and the index of the nearest level for a quantity.
+A fit reads ``Rows`` with NaN for each missing value. A prepared dataset instead has standardised values, imputed values
+in place of missing ones, and the index of the nearest level for a quantity.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.data.errors import PreparationError
 from fedbus.data.tables.encode import positions_of
-from fedbus.data.tables.filled_gaps import GAP_TOLERANCE, encoded_gaps
+from fedbus.data.tables.imputed_values import IMPUTED_TOLERANCE, imputed_values
 from fedbus.data.tables.schema import CategoryColumn, QuantityLabel, TableSchema
 from fedbus.statistics.fits.formula import Rows, formula_of
 
@@ -29,21 +29,21 @@ class PreparedRows:
         self._label = dataset.table.label
         self._scaling = dataset.scaling
         self._formula = formula_of(dataset.table, dataset.scaling)
-        self._gaps = _recognisable(encoded_gaps(dataset.table, dataset.scaling), dataset.table)
-        """The fill value that marks a gap, by position in an encoded row."""
-        self._fills = encoded_gaps(dataset.table, dataset.scaling)
+        self._imputed = _recognisable(imputed_values(dataset.table, dataset.scaling), dataset.table)
+        """The fill value that marks a missing value, by position in an encoded row."""
+        self._fills = imputed_values(dataset.table, dataset.scaling)
 
     def are_exact(self, examples: NDArray[Any]) -> bool:
-        """Return whether no label is rounded, and no value may be a filled gap that ``rows`` takes for a number."""
-        doubtful = {position: fill for position, fill in self._fills.items() if position not in self._gaps}
+        """Return whether no label is rounded, and no value may be an imputed value that ``rows`` takes for a number."""
+        doubtful = {position: fill for position, fill in self._fills.items() if position not in self._imputed}
         may_be_filled = any(_is_at(examples[:, position], fill).any() for position, fill in doubtful.items())
         return not may_be_filled and not isinstance(self._label, QuantityLabel)
 
     def rows(self, examples: NDArray[Any], labels: NDArray[np.int64]) -> Rows:
         """Return the rows of encoded examples [n, values] with these indices of classes or levels."""
         values = examples.astype(np.float64)
-        for position, gap in self._gaps.items():
-            values[_is_at(examples[:, position], gap), position] = np.nan
+        for position, imputed in self._imputed.items():
+            values[_is_at(examples[:, position], imputed), position] = np.nan
         if self._scaling is not None:
             values = values * self._scaling.deviation + self._scaling.mean
         outcomes = np.array(self._label.levels)[labels] if isinstance(self._label, QuantityLabel) else labels
@@ -51,17 +51,17 @@ class PreparedRows:
 
 
 def _is_at(values: NDArray[Any], fill: float) -> NDArray[np.bool]:
-    return np.less(np.abs(values - np.float32(fill)), GAP_TOLERANCE)
+    return np.less(np.abs(values - np.float32(fill)), IMPUTED_TOLERANCE)
 
 
-def _recognisable(gaps: dict[int, float], table: TableSchema) -> dict[int, float]:
-    """Remove from ``gaps`` the fill values that cannot be told from real values, and return it.
+def _recognisable(imputed_at: dict[int, float], table: TableSchema) -> dict[int, float]:
+    """Remove from ``imputed_at`` the fill values that cannot be told from real values, and return it.
 
-    A gap is filled with its column's mean. If that has at most one decimal, such as 2 for the doses 1, 2 and 3, real
-    values probably equal it, and must not be taken for gaps.
+    A missing value is imputed with its column's mean. If that has at most one decimal, such as 2 for the doses 1, 2 and
+    3, real values probably equal it, and must not be taken for missing values.
     """
     for column, positions in positions_of(table.columns):
         if not isinstance(column, CategoryColumn) and column.gap is not None and column.gap == round(column.gap, 1):
             for position in range(positions.start, positions.stop):
-                del gaps[position]
-    return gaps
+                del imputed_at[position]
+    return imputed_at

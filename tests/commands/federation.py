@@ -46,7 +46,7 @@ def evaluate(parameters, task):
 
 
 def patients(seed: int, count: int = 150) -> pd.DataFrame:
-    """Return rows whose wards and gaps depend on the seed."""
+    """Return rows whose wards and missing values depend on the seed."""
     random = np.random.default_rng(seed)
     age, pressure = random.normal(52 + 2 * seed, 10, count).round(3), random.normal(130, 15, count).round(3)
     ill = (age - 55) / 10 + (pressure - 130) / 15 + random.normal(0, 0.6, count) > 0

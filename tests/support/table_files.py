@@ -152,7 +152,7 @@ def _ods(path: Path, rows: Rows) -> None:
 
 
 def _typed_columns(rows: Rows) -> dict[str, list[Any]]:
-    """Give each column the type of most of its cells. A cell that this type cannot hold becomes a gap."""
+    """Give each column the type of most of its cells. A cell that this type cannot hold becomes missing."""
     names, *cells = rows
     columns = {}
     for index, name in enumerate(names):

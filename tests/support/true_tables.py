@@ -56,18 +56,18 @@ def one_of(random, options):
     return options[random.integers(len(options))]
 
 
-def evenly(random, values, gaps=0):
-    """Return each value about equally often, and some gaps."""
-    cells = [None] * gaps + [values[row % len(values)] for row in range(ROWS - gaps)]
+def evenly(random, values, missing=0):
+    """Return each value about equally often, and some missing values."""
+    cells = [None] * missing + [values[row % len(values)] for row in range(ROWS - missing)]
     return [cells[row] for row in random.permutation(ROWS)]
 
 
-def words(values, *spellings, gaps=(None, "NA", "N/A", "?", "."), harmless=True):
+def words(values, *spellings, missing=(None, "NA", "N/A", "?", "."), harmless=True):
     """Return a drawer of categories, which a site writes in one of these ways."""
 
     def draw(random):
-        truth = evenly(random, values, gaps=10)
-        cell_of = dict(zip(values, one_of(random, [values, *spellings]), strict=True)) | {None: one_of(random, gaps)}
+        truth = evenly(random, values, missing=10)
+        cell_of = dict(zip(values, one_of(random, [values, *spellings]), strict=True)) | {None: one_of(random, missing)}
         return truth, Written([cell_of[value] for value in truth], harmless)
 
     return draw
@@ -94,11 +94,11 @@ def dates(first_year, last_year, formats, harmless):
     return draw
 
 
-def numbers(values, write=lambda number: number, gaps=(None,), harmless=True, dtypes=(None,)):
+def numbers(values, write=lambda number: number, missing=(None,), harmless=True, dtypes=(None,)):
     def draw(random):
-        truth = evenly(random, values, gaps=10 if gaps else 0)
-        gap = one_of(random, gaps or [None])
-        cells = [gap if number is None else write(number) for number in truth]
+        truth = evenly(random, values, missing=10 if missing else 0)
+        mark = one_of(random, missing or [None])
+        cells = [mark if number is None else write(number) for number in truth]
         return truth, Written(cells, harmless, dtype=one_of(random, dtypes))
 
     return draw
@@ -112,7 +112,7 @@ def coded(random):
 
 
 def zero_is_not_measured(random):
-    truth = evenly(random, [*range(150, 190)], gaps=12)
+    truth = evenly(random, [*range(150, 190)], missing=12)
     cells = [0 if height is None else height for height in truth]
     return truth, Written(cells, False, {0: "scale broken"}, without_labels=truth)
 
@@ -153,7 +153,9 @@ CASES = {
     "side": Case(two_spellings, 'I({x} == "left")', "left".__eq__, "", 'spellings = "merge"'),
     "smoker": Case(a_few_capitals, 'I({x} == "never")', "never".__eq__, 'categories = ["current", "never", "former"]'),
     "answer": Case(
-        words(["Yes", "No"], ["yes", "no"], ["Y", "N"], ["TRUE", "FALSE"], [1, 0], gaps=(None, "NA", "-", "unknown")),
+        words(
+            ["Yes", "No"], ["yes", "no"], ["Y", "N"], ["TRUE", "FALSE"], [1, 0], missing=(None, "NA", "-", "unknown")
+        ),
         "{x}",
         "Yes".__eq__,
         'type = "yes-no"',
@@ -172,21 +174,21 @@ CASES = {
         'categories = ["-", "+", "++"]',
     ),
     "continent": Case(
-        words(["EU", "NA", "AS"], gaps=(None,), harmless=False),
+        words(["EU", "NA", "AS"], missing=(None,), harmless=False),
         'I({x} == "EU")',
         "EU".__eq__,
         "",
         'categories = ["EU", "NA", "AS"]',
     ),
     "enzyme": Case(
-        words(["present", "null", "weak"], gaps=(None,), harmless=False),
+        words(["present", "null", "weak"], missing=(None,), harmless=False),
         'I({x} == "weak")',
         "weak".__eq__,
         "",
         'categories = ["present", "null", "weak"]',
     ),
     "ion": Case(
-        words(["Na", "K", "Cl"], gaps=("NA",), harmless=False),
+        words(["Na", "K", "Cl"], missing=("NA",), harmless=False),
         'I({x} == "K")',
         "K".__eq__,
         'categories = ["Na", "K", "Cl"]',
@@ -204,13 +206,15 @@ CASES = {
     "widened": Case(
         numbers([0.1, 0.3, 0.7], lambda number: float(np.float32(number))), "I({x} > 0.3)", (0.3).__lt__, NUMBER
     ),
-    "pressure": Case(numbers([*range(100, 180)], gaps=(None, "NA", "-", "n/a", "None", ".")), "{x}", float, NUMBER),
+    "pressure": Case(numbers([*range(100, 180)], missing=(None, "NA", "-", "n/a", "None", ".")), "{x}", float, NUMBER),
     "cigarettes": Case(
-        numbers([0, 5, 10, 20], lambda count: count or "none", gaps=(), harmless=False), "{x}", float, NUMBER
+        numbers([0, 5, 10, 20], lambda count: count or "none", missing=(), harmless=False), "{x}", float, NUMBER
     ),
-    "costs": Case(numbers([0, 30, 75, 410], lambda cost: cost or "-", gaps=(), harmless=False), "{x}", float, NUMBER),
+    "costs": Case(
+        numbers([0, 30, 75, 410], lambda cost: cost or "-", missing=(), harmless=False), "{x}", float, NUMBER
+    ),
     "dose": Case(
-        numbers([10, 20, 40], gaps=("-",), harmless=False), "{x}", float, NUMBER, f'{NUMBER}, missing = ["-"]'
+        numbers([10, 20, 40], missing=("-",), harmless=False), "{x}", float, NUMBER, f'{NUMBER}, missing = ["-"]'
     ),
     "grade": Case(numbers([1, 2, 3], {1: 1, 2: "2-", 3: 3}.get, harmless=False), "{x}", float, NUMBER),
     "share": Case(

@@ -12,7 +12,7 @@ from fedbus.data.errors import TableError
 from fedbus.data.examples import standardise
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.encode import encode
-from fedbus.data.tables.marks import GAPS, NO, NONE, YES
+from fedbus.data.tables.marks import MISSING_MARKS, NO, NONE, YES
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.schema import CategoryColumn, Column, DateColumn, NumberColumn, YesNoColumn
 from fedbus.data.tables.table import Table
@@ -50,9 +50,9 @@ Fay;42;nurse;28.02.2018;nein;yes
 
 def table_cases() -> dict[str, object]:
     """Return cells with the values that each becomes, and a whole file with its standardised examples."""
-    gaps = [*sorted(GAPS), *sorted(NONE)]
-    dates = [*DATES.split(), *WITH_BLANKS, "2020-02-30", "13", "x", "2020-01-01 25:00", *gaps]
-    words = [*sorted(YES), *sorted(NO), "YES", "1", "0", "1.0", "maybe", "2", *gaps]
+    missing = [*sorted(MISSING_MARKS), *sorted(NONE)]
+    dates = [*DATES.split(), *WITH_BLANKS, "2020-02-30", "13", "x", "2020-01-01 25:00", *missing]
+    words = [*sorted(YES), *sorted(NO), "YES", "1", "0", "1.0", "maybe", "2", *missing]
     cells: list[tuple[Column, Notation, Sequence[str]]] = [
         (
             NUMBER,
@@ -70,7 +70,7 @@ def table_cases() -> dict[str, object]:
                 "x",
                 "1e39",
                 "--5",
-                *gaps,
+                *missing,
             ],
         ),
         (DATE.model_copy(update={"last": "2020-03-15"}), GERMAN, ["15.03.55", "15.03.20", "16.03.20", "1.1.2055"]),
@@ -95,7 +95,7 @@ def table_cases() -> dict[str, object]:
                 "e\u0301le\u0300ve",
                 "\ufeffcook",
                 "other",
-                *gaps,
+                *missing,
             ],
         ),
     ]

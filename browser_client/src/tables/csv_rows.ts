@@ -9,7 +9,7 @@ import Papa from 'papaparse';
 import type { TableSchema } from '../schemas/generated/tables';
 import { decodeFile } from '../texts/decode';
 import { findDayFirst, MS_PER_DAY, timeOf } from './dates';
-import { categoryOf, type Column, encodeCell, isGap, isRequired, plain as normalised } from './encode';
+import { categoryOf, type Column, encodeCell, isMissing, isRequired, plain as normalised } from './encode';
 import { findDecimal, type Notation, numberOf, withoutUnit } from './notation';
 
 /** A row in the plain notation, in the order of the schema's columns. The label is empty if the file has none. */
@@ -126,7 +126,7 @@ function quoted(cell: string): string {
 
 /** Return a cell in the plain notation, or an empty text if it marks a missing value or is not of the column's type. */
 function plainCell(column: Column, cell: string, notation: Notation): string {
-  if (isGap(column, cell, notation)) return '';
+  if (isMissing(column, cell, notation)) return '';
   // A known category gets the schema's spelling. An unknown one stays as it is.
   if (column.type === 'category') return column.categories[categoryOf(column.categories, cell)] ?? cell;
   // Every other type is encoded as a single number, which is NaN if the cell cannot be read.

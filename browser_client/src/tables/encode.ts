@@ -1,9 +1,9 @@
 /**
  * Converts the cells of a table's row into the vector that a model takes, as data/tables/encode.py does. A category
- * becomes one-hot values, with a last one for unknown words. A gap becomes all zeros in a category, and the number
- * `column.gap` in other columns.
+ * becomes one-hot values, with a last one for unknown words. A missing value becomes all zeros in a category, and
+ * the number `column.gap` in other columns.
  */
-import { GAPS, NO, NO_VALUE, type Scaling, type TableSchema, YES } from '../schemas/generated/tables';
+import { MISSING_MARKS, NO, NO_VALUE, type Scaling, type TableSchema, YES } from '../schemas/generated/tables';
 import type { Rows } from '../training/shards';
 import { daysOf, MS_PER_DAY, timeOf } from './dates';
 import { type Notation, numberOf, PLAIN, withoutUnit } from './notation';
@@ -34,16 +34,16 @@ export const plain = (text: string): string =>
     .trim();
 
 /** Return whether a cell is empty or has a mark for a missing value. */
-export function isGap(column: Column, cell: string, notation: Notation = PLAIN): boolean {
+export function isMissing(column: Column, cell: string, notation: Notation = PLAIN): boolean {
   if (column.type === 'number') {
-    // Some tables mark a gap with a number such as -999.
+    // Some tables mark a missing value with a number such as -999.
     const value = valueOf(column, plain(cell), notation);
     if (value !== null && column.gap_codes.includes(value)) return true;
   }
   const word = plain(cell).toLowerCase();
   if (column.type === 'category' && column.categories.includes(plain(cell))) return false;
-  if (GAPS.includes(word)) return true;
-  // `GAPS` mark a missing value in any column, but a word in `NO_VALUE` can be the name of a real category.
+  if (MISSING_MARKS.includes(word)) return true;
+  // `MISSING_MARKS` mark a missing value in any column, but a word in `NO_VALUE` can be the name of a real category.
   return column.type !== 'category' && NO_VALUE.includes(word);
 }
 
@@ -54,10 +54,10 @@ export function isGap(column: Column, cell: string, notation: Notation = PLAIN):
 export function encodeCell(column: Column, cell: string, notation: Notation = PLAIN): readonly number[] {
   const text = plain(cell);
   if (column.type === 'category') {
-    const category = isGap(column, cell) ? null : categoryOf(column.categories, text);
+    const category = isMissing(column, cell) ? null : categoryOf(column.categories, text);
     return Array.from({ length: widthOf(column) }, (_, index) => (index === category ? 1 : 0));
   }
-  if (isGap(column, cell, notation)) return [NaN];
+  if (isMissing(column, cell, notation)) return [NaN];
   return [valueOf(column, text, notation) ?? NaN];
 }
 

@@ -34,12 +34,12 @@ describe('the browser encodes as data/tables/encode.py does', () => {
     expect(Object.fromEntries(encoded)).toEqual(values);
   });
 
-  test('a code for a gap', () => {
+  test('a code for a missing value', () => {
     const column: Column = { type: 'number', name: 'a', low: 1, high: 9, gap: 5, width: 1, unit: '', gap_codes: [-9] };
     expect([...encodeRows({ columns: [column] }, [['-9.0'], ['9']], null).data]).toEqual([5, 9]);
   });
 
-  test('a file, with gaps, unknown words and standardised values', () => {
+  test('a file, with missing values, unknown words and standardised values', () => {
     const schema = parseJson(JSON.stringify(file.schema), TableSchema, 'schema');
     const { rows, problem } = readCsv('people.csv', new TextEncoder().encode(file.text), schema);
     expect(problem).toBe('');

@@ -41,7 +41,7 @@ def safe_text(text: str) -> str:
 
 
 def plain_cell(cell: Any) -> str | float | bool:
-    """Return a cell as a text, a float or a truth value. A gap is the empty text."""
+    """Return a cell as a text, a float or a truth value. A missing value is the empty text."""
     match cell:
         case str():
             return safe_text(cell)
@@ -62,7 +62,7 @@ def plain_cell(cell: Any) -> str | float | bool:
 
 
 def named_rows(names: Sequence[str], rows: Iterable[tuple[int, Sequence[Any] | None]]) -> FileRows:
-    """Return numbered rows without the empty ones. Missing cells are gaps, and surplus ones are ignored.
+    """Return numbered rows without the empty ones. Absent cells are missing values, and surplus ones are ignored.
 
     None stands for a line that is not a row.
     """

@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 
 from fedbus.data.tables.column_arrays import object_column
 from fedbus.data.tables.label_meanings import meaning_of
-from fedbus.data.tables.marks import NO, YES, is_gap
+from fedbus.data.tables.marks import NO, YES, is_missing
 from fedbus.data.tables.notation import numbers_in
 from fedbus.data.tables.spellings import plain
 from fedbus.data.tables.table import as_text
@@ -30,7 +30,7 @@ _NO_ANSWER = re.compile(
     r"|fehlend|unbekannt|verweigert|keine angabe|wei(ß|ss) nicht|nicht (erhoben|gemessen)"
     r"|manquante?|inconnue?|ne sait pas|desconocid[oa]|no (sabe|contesta)|onbekend)\b"
 )
-_USUAL_GAP_CODE = re.compile(r"-.*|[89]|9[9.]*[6-9]|([678])\1+")
+_USUAL_MISSING_CODE = re.compile(r"-.*|[89]|9[9.]*[6-9]|([678])\1+")
 _SCALE_POINTS = (*range(8), 10, 100)
 """Codes whose labels usually describe a point of a scale, as in 0 = "no pain" and 10 = "worst pain"."""
 
@@ -45,7 +45,7 @@ def with_labels(column: NDArray[Any], labels: Labels) -> tuple[NDArray[Any], Val
     unlabelled = [code for code in codes if code not in labels]
     are_categories = column.dtype == object or _are_categories(labels, len(unlabelled))
     meanings = _meanings(labels, unlabelled, are_categories=are_categories)
-    # The index of a gap is -1, which chooses the last cell.
+    # The index of a missing value is -1, which chooses the last cell.
     cells = [meanings[code].cell if code in meanings else code for code in codes]
     if cells != codes:
         column = object_column([*cells, ""])[rows]
@@ -60,7 +60,7 @@ def _are_categories(labels: Labels, unlabelled: int) -> bool:
     """Return whether at least two codes name answers, and fewer different values have no label."""
     answers = [code for code, label in labels.items() if not _NO_ANSWER.search(label)]
     if unlabelled:
-        answers = [code for code in answers if not _USUAL_GAP_CODE.fullmatch(_text(code))]
+        answers = [code for code in answers if not _USUAL_MISSING_CODE.fullmatch(_text(code))]
     return len(answers) > max(1, unlabelled)
 
 
@@ -74,7 +74,7 @@ def _meanings(labels: Labels, unlabelled: Sequence[Code], *, are_categories: boo
     for code, label in labels.items():
         full_name = f"{label} ({_text(code)})"
         is_unique = uses[label_key(label)] == 1
-        word = label if is_unique and not is_gap(label) else full_name
+        word = label if is_unique and not is_missing(label) else full_name
         # In a measurement, a label that is a number would also name the cells with that number.
         is_name = is_unique and (are_categories or written[code] is None)
         names = [label] if is_name else []
@@ -115,7 +115,7 @@ def _amounts(labels: Labels, unlabelled: Sequence[Code]) -> dict[Code, float | N
             return True
         is_repeated = _text(number) in re.findall(r"\d+(?:\.\d+)?", label)
         is_plausible = is_repeated or lowest < number < highest
-        return is_plausible and not _USUAL_GAP_CODE.fullmatch(_text(number))
+        return is_plausible and not _USUAL_MISSING_CODE.fullmatch(_text(number))
 
     pairs = zip(labels, numbers, strict=True)
     return {code: number if is_amount(number, labels[code]) else None for code, number in pairs}

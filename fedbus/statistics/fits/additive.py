@@ -1,6 +1,7 @@
 """Fit a generalised additive model.
 
-A numeric input gets a linear spline and a flag for its gaps. A categorical input gets an effect for each level.
+A numeric input gets a linear spline and a flag for its missing values. A categorical input gets an effect for each
+level.
 """
 
 from __future__ import annotations
@@ -53,7 +54,7 @@ class AdditiveFit(TableFit):
         return super().start(formula)
 
     def fewest_coefficients(self, formula: Formula) -> int:
-        """Return the number of coefficients if each curve is a straight line, and no row has a gap.
+        """Return the number of coefficients if each curve is a straight line, and no row has a missing value.
 
         One level of each categorical input is not counted, because the catch-all category "other" may have no rows.
         """
@@ -138,17 +139,17 @@ def _terms_with(most_knots: int, description: Description) -> Iterator[Term]:
     """Yield a term for each input that differs between the rows."""
     for index, tally in enumerate(description.inputs):
         variable = tally.variable
-        has_gaps = tally.filled < description.totals.rows
+        has_missing = tally.filled < description.totals.rows
         if not tally.filled:
             continue
         term: Term
         if variable.levels:
-            gap_level = len(variable.levels)  # Gaps count as one more category, after the real ones.
-            levels = tally.present_levels + ([gap_level] if has_gaps else [])
+            missing_level = len(variable.levels)  # Missing values count as one more category, after the real ones.
+            levels = tally.present_levels + ([missing_level] if has_missing else [])
             term = Levels(input=index, levels=tuple(levels), reference=levels[0])
         else:
             knots, median = knots_of(grid_of(variable), tally.counts, most_knots)
-            term = Curve(input=index, knots=knots, median=median, has_flag=has_gaps)
+            term = Curve(input=index, knots=knots, median=median, has_flag=has_missing)
         # A term with a single column is the same in all rows, and would only repeat the intercept.
         if term.width > 1:
             yield term

@@ -39,7 +39,7 @@ class Slope(Frozen):
         return 1
 
     def fill(self, design: Floats, values: Floats, variable: Variable) -> None:
-        """Write the standardised values into ``design`` [1, n]. Gaps stay NaN."""
+        """Write the standardised values into ``design`` [1, n]. Missing values stay NaN."""
         np.subtract(values, self.centre, out=design[0])
         design *= 1 / self.spread
 
@@ -66,8 +66,8 @@ class Curve(Frozen):
     """A line through one coefficient at each knot. It is flat beyond the outer knots.
 
     Attributes:
-        median: the index of the knot nearest to the median. It fills gaps, and is the reference in reports.
-        has_flag: whether a last column marks the gaps.
+        median: the index of the knot nearest to the median. It imputes missing values, and is the reference in reports.
+        has_flag: whether a last column marks the missing values.
     """
 
     kind: Literal["curve"] = "curve"
@@ -97,15 +97,15 @@ class Curve(Frozen):
 
     def fill(self, design: Floats, values: Floats, variable: Variable) -> None:
         """Write into ``design`` [width, n] the weights that interpolate each value linearly between two knots."""
-        is_gap = np.isnan(values)
-        below, above, weights = self.neighbours(np.where(is_gap, self.knots[self.median], values))
+        is_missing = np.isnan(values)
+        below, above, weights = self.neighbours(np.where(is_missing, self.knots[self.median], values))
         rows = np.arange(len(values))
         design[:] = 0
         # At the last knot, both neighbours are the same. The weight 1 of the lower one must then be written last.
         design[above, rows] = weights
         design[below, rows] = 1 - weights
         if self.has_flag:
-            design[-1] = is_gap
+            design[-1] = is_missing
 
 
 Term = Annotated[Slope | Levels | Curve, Field(discriminator="kind")]
@@ -146,7 +146,7 @@ class Basis(Frozen):
             yield block, self.design(block)
 
     def predictors(self, rows: Rows, coefficients: Floats) -> Floats:
-        """Return the linear predictors [outputs, n]. In a ``Slope``, a gap counts as the value ``centre``."""
+        """Return the linear predictors [outputs, n]. In a ``Slope``, a missing value counts as the value ``centre``."""
         by_output = coefficients.reshape(-1, self.width)
         parts = [np.empty((len(by_output), 0))]
         for _, design in self.blocks(rows):

@@ -21,7 +21,7 @@ class Contributor:
 
     Args:
         rows: the rows that the fit uses.
-        incomplete: the rows that the fit leaves out because of a gap.
+        incomplete: the rows that the fit leaves out because of a missing value.
         has_grids: whether to count each numeric input on a fixed grid, as a histogram. An additive model needs that.
         merged: the indices of the variables in which a site's rules may have replaced rare values.
         unlisted: the rows whose class the schema lacks. Only the counts for a shared minimum contain them.
@@ -33,7 +33,7 @@ class Contributor:
         self.rows = rows
         self.unlisted = unlisted
         self._incomplete = len(incomplete)
-        self._gaps_left_out = np.isnan(incomplete.columns).sum(axis=1)
+        self._missing_left_out = np.isnan(incomplete.columns).sum(axis=1)
         self._has_grids = has_grids
         self._merged = merged
 
@@ -73,7 +73,7 @@ class Contributor:
             variable,
             # Added up over all contributors, this counts those who may have replaced values of the variable.
             merging=len(rows) > 0 and index in self._merged,
-            gaps=len(rows) - len(values) + self._gaps_left_out[index],
+            missing=len(rows) - len(values) + self._missing_left_out[index],
             filled=len(values),
             total=float(standardised.sum()),
             squares=float((standardised**2).sum()),

@@ -35,7 +35,7 @@ class Totals(NamedTuple):
         refusing: contributors whose rules forbid this step. The round's other sums are useless then.
         abstaining: contributors whose rules allow no sums, because they have too few rows.
         coarsening: contributors whose rules have simplified a curve or left out an input in this step.
-        incomplete: rows that are left out because of a gap.
+        incomplete: rows that are left out because of a missing value.
     """
 
     refusing: int = 0
@@ -50,14 +50,14 @@ class VariableSums(NamedTuple):
 
     Attributes:
         merging: the contributors whose rules may have changed its values.
-        gaps: the rows without a value, including those that are left out.
+        missing: the rows without a value, including those that are left out.
         filled, total, squares: the count, the sum and the sum of squares of its standardised numbers.
         counts: the rows with each level, or those at each point of a number's grid.
     """
 
     variable: Variable
     merging: float
-    gaps: float
+    missing: float
     filled: float
     total: float
     squares: float
@@ -169,7 +169,7 @@ class Description:
         return RowsDescription(rows=self.totals.rows, incomplete=self.totals.incomplete, lines=lines)
 
     def _lines(self, tally: VariableSums) -> Iterator[Characteristic]:
-        """Yield a variable's lines in that table: one for each level or one for its numbers, and one for any gaps."""
+        """Yield a variable's lines in that table: one for each level or for its numbers, and one if any are missing."""
         variable = tally.variable
         column = variable.name[:LONGEST_NAME]
         if variable.levels:
@@ -183,5 +183,5 @@ class Description:
                 yield Characteristic(
                     column=column, rows=round(tally.filled), mean=tally.mean, deviation=tally.deviation
                 )
-        if gaps := self.totals.rows - round(tally.filled):
-            yield Characteristic(column=column, level=MISSING, rows=gaps)
+        if missing := self.totals.rows - round(tally.filled):
+            yield Characteristic(column=column, level=MISSING, rows=missing)

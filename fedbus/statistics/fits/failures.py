@@ -20,7 +20,7 @@ from fedbus.statistics.fits.families import family_of
 from fedbus.statistics.fits.formula import Formula
 from fedbus.statistics.fits.interface import FitFailedError
 from fedbus.statistics.fits.model import TableModel
-from fedbus.statistics.fits.notes import gaps_in_words
+from fedbus.statistics.fits.notes import missing_in_words
 
 _NOTABLE_SHARE = 1e-3
 """A column takes part in a linear dependence if it adds more than this share of the dependent column's size."""
@@ -62,10 +62,10 @@ def check_rows(description: Description) -> None:
 
 
 def too_few_rows(description: Description, problem: str) -> FitFailedError:
-    """Return an error that counts the rows with gaps, and the sites that sent no sums."""
+    """Return an error that counts the rows with missing values, and the sites that sent no sums."""
     parts = [problem]
     if description.totals.incomplete:
-        parts.append(f"the fit leaves out {gaps_in_words(description)}")
+        parts.append(f"the fit leaves out {missing_in_words(description)}")
     if sites := description.totals.abstaining:
         parts.append(f"{number_of(sites, 'sites')} sent no sums, for lack of rows, of events or of rows in a class")
     return FitFailedError("; ".join([*parts, "leave columns out, or add rows"]))
@@ -82,7 +82,7 @@ def constant(tallies: Sequence[VariableSums], description: Description) -> FitFa
     else:
         message = f"the columns {names} are constant in {rows}; leave them out"
     if description.totals.incomplete > description.totals.rows:
-        message += f", or the columns with most gaps: the fit leaves out {gaps_in_words(description)}"
+        message += f", or the columns with most gaps: the fit leaves out {missing_in_words(description)}"
     return FitFailedError(message)
 
 

@@ -34,7 +34,7 @@ from fedbus.data.tables.schema import (
 LABEL = "label"
 """The role of the outcome that every family has."""
 MISSING = "(missing)"
-"""The name of a gap among the levels of a column."""
+"""The name of a missing value among the levels of a column."""
 _DAYS_OF_A_YEAR = 365.0
 """The spread of dates whose schema has no scaling."""
 
@@ -60,7 +60,7 @@ class Variable(Frozen):
         return (numbers - self.centre) / self.spread
 
     def codes(self, values: Floats) -> NDArray[np.int64]:
-        """Return the index of each value's level. Gaps count as one more level, with the index ``len(levels)``."""
+        """Return the index of each value's level. Missing values are one more level, with the index ``len(levels)``."""
         return np.where(np.isnan(values), len(self.levels), values).astype(np.int64)
 
     def text(self, value: float) -> str:
@@ -168,7 +168,7 @@ def _scale_of_range(column: NumberColumn | QuantityLabel) -> tuple[float, float]
 
 @dataclass(frozen=True)
 class Rows:
-    """Rows of a formula. ``columns`` [variables, n] has numbers in their units, indices of levels, and NaN in gaps."""
+    """Rows of a formula. ``columns`` [variables, n] has numbers in their units, indices of levels, NaN if missing."""
 
     formula: Formula
     columns: Floats

@@ -20,7 +20,7 @@ from fedbus.statistics.fits.row_support import ROWS_PER_PARAMETER
 
 
 class LevelMerge(NamedTuple):
-    """The rare levels of a column, and the level that they join. The last two levels are "other" and the gaps."""
+    """The rare levels of a column, and the level that they join. The last two levels are "other" and "missing"."""
 
     is_rare: NDArray[np.bool]
     host: int
@@ -44,8 +44,8 @@ class LevelMerge(NamedTuple):
     def may_move_rows(self, counts: Floats) -> bool:
         """Return whether a row may change its level. The result is the same for a right and a wrong guess of a word."""
         other = len(counts) - 2
-        has_rare_gaps = self.is_rare[-1] and counts[-1] > 0
-        return bool(self.host != other or self.is_rare[:other].any() or has_rare_gaps)
+        has_rare_missing = self.is_rare[-1] and counts[-1] > 0
+        return bool(self.host != other or self.is_rare[:other].any() or has_rare_missing)
 
 
 class MergingAdditiveFit(AdditiveFit):
@@ -92,7 +92,7 @@ class MergingAdditiveFit(AdditiveFit):
         return tally._replace(merging=is_changed, filled=merged[:-1].sum(), counts=merged[:-1])
 
     def _with_merged_numbers(self, tally: VariableSums, rows: int) -> VariableSums:
-        """Group the histogram, so that each knot has enough rows. Rare gaps count as numbers, and the reverse."""
+        """Group the histogram, so each knot has enough rows. Rare missing values count as numbers, and the reverse."""
         if not tally.filled:
             return tally
         if tally.filled < self._minimum:
@@ -109,7 +109,7 @@ class MergingAdditiveFit(AdditiveFit):
 
 
 def _level_counts(tally: VariableSums, rows: int) -> Floats:
-    """Return the rows of each level, and then the gaps."""
+    """Return the rows of each level, and then the missing values."""
     return np.append(tally.counts, rows - tally.filled)
 
 

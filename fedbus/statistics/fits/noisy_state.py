@@ -43,7 +43,7 @@ Knots = Annotated[tuple[Number, ...], Field(min_length=1, max_length=MAX_COEFFIC
 
 
 class Histogram(Frozen):
-    """The rows at each knot of a variable, and then those with a gap. The knots of categories are their indices.
+    """The rows at each knot of a variable, and then those without a value. The knots of categories are their indices.
 
     A number between two knots counts for both, by its distance. ``counts`` is empty until the sites have answered.
     """
@@ -53,7 +53,7 @@ class Histogram(Frozen):
 
 
 class Features(Frozen):
-    """The features of one input. Each has a value at each knot and a last one for gaps, and is straight in between."""
+    """The features of one input. Each is straight between its values at the knots. A last value is for NaN."""
 
     # The index in ``Formula.inputs``. ``values`` is indexed by feature, and then by knot.
     input: NonNegativeInt

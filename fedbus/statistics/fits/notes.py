@@ -23,7 +23,7 @@ def notes_on(model: TableModel, description: Description) -> Iterator[str]:
         yield f"{WARNING}The fit went on without {some_of(model.absent, _SHOWN_NAMES)}."
     if totals.incomplete:
         all_rows = number_of(totals.rows + totals.incomplete, "rows")
-        yield f"Of {all_rows}, the fit uses {totals.rows:,}, and leaves out {gaps_in_words(description)}."
+        yield f"Of {all_rows}, the fit uses {totals.rows:,}, and leaves out {missing_in_words(description)}."
     if empty := list(_empty_categories(description)):
         yield f"No row of the fit has {some_of(empty, _SHOWN_NAMES)}. That is too rare, or the schema misspells it."
     unlisted = [tally.variable.name for tally in description.inputs if _has_unlisted_values(tally)]
@@ -71,8 +71,8 @@ def _changes_by_rules(description: Description) -> Iterator[str]:
         yield f"{number_of(totals.coarsening, 'sites')} sent sums for simpler curves, for lack of rows"
 
 
-def gaps_in_words(description: Description) -> str:
+def missing_in_words(description: Description) -> str:
     """Return the number of incomplete rows, and the columns that most of them lack."""
-    tallies = sorted(description.tallies, key=lambda tally: -tally.gaps)
-    columns = [f"{tally.variable.name}: {tally.gaps:,.0f}" for tally in tallies if tally.gaps]
+    tallies = sorted(description.tallies, key=lambda tally: -tally.missing)
+    columns = [f"{tally.variable.name}: {tally.missing:,.0f}" for tally in tallies if tally.missing]
     return f"{number_of(description.totals.incomplete, 'rows')} with a gap ({some_of(columns)})"

@@ -1,8 +1,8 @@
 """Penalise the terms of an additive model, and choose the weights of the penalties from the pooled sums.
 
 A penalty is a matrix S that adds ``weight * βᵀ S β`` to the loss. All curves share one penalty on their bends and one
-on their slopes. All categories share a third, and all flags for gaps a fourth. The weights follow Wood and Fasiolo, A
-generalized Fellner-Schall method (Biometrics 73, 2017).
+on their slopes. All categories share a third, and all flags for missing values a fourth. The weights follow Wood and
+Fasiolo, A generalized Fellner-Schall method (Biometrics 73, 2017).
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ Weights = Mapping[str, float]
 class _Block(NamedTuple):
     """Neighbouring coefficients that are penalised together."""
 
-    kind: Literal["knots", "levels", "gaps"]
+    kind: Literal["knots", "levels", "missing"]
     size: int
 
     def penalties(self) -> dict[str, Floats]:
@@ -53,7 +53,7 @@ def _blocks(basis: Basis) -> Iterator[tuple[int, _Block]]:
             continue
         yield span.start, _Block("knots", len(term.knots))
         if term.has_flag:
-            yield span.stop - 1, _Block("gaps", 1)
+            yield span.stop - 1, _Block("missing", 1)
 
 
 def _weighted(matrices: Mapping[str, Floats], weights: Weights) -> Floats:

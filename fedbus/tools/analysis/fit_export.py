@@ -29,7 +29,7 @@ def write_graph(
 ) -> None:
     """Write the ONNX file. Its metadata are the task type, the model's description, and ``properties``.
 
-    ``filled_by`` is the schema that has filled the gaps of the rows before the fit, if one has.
+    ``filled_by`` is the schema that has imputed the missing values of the rows before the fit, if one has.
     """
     graph = graph_of(model, fillings_of(filled_by) if filled_by else None)
     described = {TASK_TYPE_KEY: manifest.kind, MODEL_SPEC_KEY: manifest.model.model_dump_json()}
@@ -46,7 +46,7 @@ def readme_of(result: FitResult, table: TableSchema, about: str, graph: str) -> 
     sections.append(f"`{COEFFICIENTS}` has the estimates in the units of the columns.")
     # The example program reads a CSV file.
     if has_plain_cells(table):
-        sections.append(table_usage(table, _output_code(printing, graph), keeps_gaps=True))
+        sections.append(table_usage(table, _output_code(printing, graph), keeps_missing=True))
     sections.append(
         f"## {graph}\n\n`{INPUTS}` is float32 [n, {len(table.value_names)}], in the columns' own units. A missing "
         "number is NaN. A column of words has 1 at its category, and only zeros if it is empty. "

@@ -1,10 +1,10 @@
 """Convert the model of a fit into an ONNX graph.
 
 The graph takes encoded rows, float32 [n, positions]. A numeric column has one *position*, with the unscaled value, or
-NaN for a gap. A column of words has a position for each category (one-hot).
+NaN for a missing value. A column of words has a position for each category (one-hot).
 
 Each term of the model is a sum of *pieces* of the form ``slope * clip(value, low, high)``. So the whole graph is one
-gather, one clip and one matrix product, plus a constant and what the gaps add.
+gather, one clip and one matrix product, plus a constant and what the missing values add.
 """
 
 from __future__ import annotations
@@ -41,8 +41,8 @@ class _Pieces:
 
     Attributes:
         constant: what the model adds to each output, [outputs].
-        fillings: the value that replaces a gap at each position.
-        of_gaps: what a gap adds, [positions, outputs].
+        fillings: the value that replaces a missing value at each position.
+        of_missing: what a missing value adds, [positions, outputs].
         is_known: 1 at the position of each category that the model has an estimate for.
     """
 
@@ -56,7 +56,7 @@ class _Pieces:
         # Without an intercept, the first coefficients belong to a term.
         self.constant = coefficients[0] * (1.0 if model.basis.has_intercept else 0.0)
         self.fillings = np.zeros(positions[-1].stop)
-        self.of_gaps = np.zeros((len(self.fillings), len(self.constant)))
+        self.of_missing = np.zeros((len(self.fillings), len(self.constant)))
         self.is_known = np.zeros((len(self.fillings), 1))
         for term, span in model.basis.spans():
             match term:
@@ -88,10 +88,10 @@ class _Pieces:
             self.is_known[positions.start + level] = level in (term.reference, *term.levels)
 
     def _add_curve(self, term: Curve, heights: Floats, position: int) -> None:
-        """Add a curve from its heights at the knots. If the term has a flag for gaps, the last row is its effect."""
-        # A gap counts as the median knot, whose index is ``term.median``.
+        """Add a curve from its heights at the knots. With a flag for missing values, the last row is its effect."""
+        # A missing value counts as the median knot, whose index is ``term.median``.
         self.fillings[position] = term.knots[term.median]
-        self.of_gaps[position] = heights[-1] * (1.0 if term.has_flag else 0.0)
+        self.of_missing[position] = heights[-1] * (1.0 if term.has_flag else 0.0)
         # Limits of 1 make this piece a constant: the height at the first knot.
         self.pieces.append(_Piece(position, heights[0], 1.0, 1.0))
         # Each segment adds ``slopes * (clip(value, low, high) - low)``: nothing below it, and its whole rise above it.
@@ -130,19 +130,19 @@ def graph_of(model: TableModel, fillings: NDArray[np.float32] | None = None) -> 
     positions, slopes, lows, highs = zip(*parts.pieces, strict=True)
     graph = _Nodes()
     rows = INPUTS if fillings is None else graph.add("Where", graph.add("IsNaN", INPUTS), fillings, INPUTS)
-    is_gap = graph.add("IsNaN", rows)
-    gaps = graph.add("Cast", is_gap, to=TensorProto.DOUBLE)
-    values = graph.add("Where", is_gap, parts.fillings, graph.add("Cast", rows, to=TensorProto.DOUBLE))
+    is_missing = graph.add("IsNaN", rows)
+    missing = graph.add("Cast", is_missing, to=TensorProto.DOUBLE)
+    values = graph.add("Where", is_missing, parts.fillings, graph.add("Cast", rows, to=TensorProto.DOUBLE))
     picked = graph.add("Gather", values, positions, axis=1)
     limited = graph.add("Min", graph.add("Max", picked, lows), highs)
-    total = graph.add("Sum", graph.add("MatMul", limited, slopes), graph.add("MatMul", gaps, parts.of_gaps))
+    total = graph.add("Sum", graph.add("MatMul", limited, slopes), graph.add("MatMul", missing, parts.of_missing))
     total = graph.add("Add", total, parts.constant)
     if fit_named(model.fit).is_for_estimates:
         # A model for estimates, such as odds ratios, was fitted only on complete rows, so the graph returns NaN for
-        # others. ``filled`` counts a row's known categories minus its gaps. Only a complete row reaches the number of
-        # columns of words.
+        # others. ``filled`` counts a row's known categories minus its missing values. Only a complete row reaches the
+        # number of columns of words.
         word_columns = sum(bool(variable.levels) for variable in model.formula.inputs)
-        filled = graph.add("Sub", graph.add("MatMul", values, parts.is_known), graph.add("ReduceSum", gaps, [1]))
+        filled = graph.add("Sub", graph.add("MatMul", values, parts.is_known), graph.add("ReduceSum", missing, [1]))
         total = graph.add("Where", graph.add("Less", filled, float(word_columns)), np.nan, total)
     shape: list[str | int] = ["n", len(parts.constant)]
     if len(parts.constant) == 1:

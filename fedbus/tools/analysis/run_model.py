@@ -88,7 +88,7 @@ class RunModel:
         doubts: sentences on why its score may mean little.
         own_agents: sentences on the own agents that have labelled its examples or scored it.
         fitted: the result of a fit, if this is its last model.
-        has_prepared_rows: whether its data were a prepared dataset, in which the schema has filled the gaps.
+        has_prepared_rows: whether its data were a prepared dataset, in which the schema has imputed the missing values.
         uses_all_rows: whether it was also fitted to the rows that sites hold out.
     """
 

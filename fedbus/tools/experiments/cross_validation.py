@@ -23,7 +23,7 @@ from fedbus.data.dataset import HELD_OUT, MANIFEST_NAME, USERS, Dataset, load_da
 from fedbus.data.errors import PartitionError
 from fedbus.data.examples import Examples, standardise
 from fedbus.data.owner_groups import Counts, Owner, counts_of, folds_of, total_of
-from fedbus.data.tables.filled_gaps import encoded_gaps, with_gaps_of
+from fedbus.data.tables.imputed_values import imputed_values, with_imputed_of
 from fedbus.data.wording import some_of
 from fedbus.tools.experiments.central import central_run
 from fedbus.tools.experiments.planned_run import PlannedRun, Speed, checked_run
@@ -228,14 +228,14 @@ def _unscaled(examples: Examples) -> Examples:
 def _standardised_anew(parts: Sequence[Examples]) -> list[Examples]:
     """Standardise a fold's training and held-out examples, in this order, by the statistics of the training examples.
 
-    The model recognises a gap by its standardised number. All folds start from the same model, so these numbers stay as
-    they were.
+    The model recognises a missing value by its standardised number. All folds start from the same model, so these
+    numbers stay as they were.
     """
     table = parts[0].table
-    gaps = encoded_gaps(table, parts[0].scaling) if table else {}
+    imputed = imputed_values(table, parts[0].scaling) if table else {}
     rescaled = standardise([_unscaled(part) for part in parts])
     return [
-        replace(new, values=with_gaps_of(old.values, new.values, gaps))
+        replace(new, values=with_imputed_of(old.values, new.values, imputed))
         for old, new in zip(parts, rescaled, strict=True)
     ]
 

@@ -10,7 +10,7 @@ from typing import Literal, NamedTuple, Protocol
 
 from fedbus.data.sites.single_cells import word_key
 from fedbus.data.sites.sums import number_in
-from fedbus.data.tables.marks import NO_CELLS, YES_CELLS, is_gap
+from fedbus.data.tables.marks import NO_CELLS, YES_CELLS, is_missing
 from fedbus.data.wording import listed, quoted, short
 from fedbus.statistics.studies.expressions import Call, Constant, Expression, FunctionName, Groups, Missing
 from fedbus.tools.plans.mistakes import MistakeError, nearest
@@ -93,7 +93,7 @@ class Value:
             return categories
         word = code_text(code)
         advice = nearest(word, [*self.codes, *self.levels])
-        if is_gap(word):
+        if is_missing(word):
             advice = "; it counts as a missing value, unless you list it in the column's categories"
         raise MistakeError(f"{short(self.text)} has no category {quoted(word)} in [variables] or the summaries{advice}")
 

@@ -138,8 +138,8 @@ def _content(column: Column) -> str:
 
 def _replacement(column: Column) -> str:
     """Describe what replaces the missing values of a column."""
-    gap = None if isinstance(column, CategoryColumn) else column.gap
-    return f"{gap:.9g} in {column.name}" if gap is not None else f"nothing in {column.name}"
+    imputed = None if isinstance(column, CategoryColumn) else column.gap
+    return f"{imputed:.9g} in {column.name}" if imputed is not None else f"nothing in {column.name}"
 
 
 def check_labelled(dataset: Dataset, folder: Path, indices: Iterable[int], purpose: str) -> None:

@@ -62,7 +62,7 @@ def _doubts(schema: TableSchema, summaries: Mapping[str, bytes], sites: Sequence
     comparison = SiteComparison(usable_summaries(summaries), sites)
     _check_centuries(schema, comparison)
     columns = [*map(_as_in_plan, (*schema.columns, schema.label, *schema.further_outcomes.values()))]
-    doubts = [*comparison.doubts(columns, {}, has_outlines=False), *_on_gaps(columns, comparison)]
+    doubts = [*comparison.doubts(columns, {}, has_outlines=False), *_on_missing(columns, comparison)]
     # Sites report their invalid values themselves, and the analyst's advice about a far code is for a plan.
     kept = [doubt for doubt in doubts if doubt.kind not in ("settled", "misfits")]
     return [doubt._replace(detail="") if doubt.kind == "far_codes" else doubt for doubt in kept]
@@ -88,7 +88,7 @@ def _as_in_plan(column: Column | ClassLabel | QuantityLabel) -> DeclaredColumn:
     return declared(name=column.name, type=column.type)
 
 
-def _on_gaps(columns: Sequence[DeclaredColumn], comparison: SiteComparison) -> Iterator[ColumnDoubt]:
+def _on_missing(columns: Sequence[DeclaredColumn], comparison: SiteComparison) -> Iterator[ColumnDoubt]:
     for column in columns:
         summaries = comparison.summaries_of(column.name).values()
         if any(summary.shows_values and summary.gaps > summary.count + summary.invalid for summary in summaries):

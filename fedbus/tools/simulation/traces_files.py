@@ -181,7 +181,7 @@ class _Columns:
         return index, names
 
     def numbers(self, kind: Property, *, least: float = 1e-9) -> NDArray[np.float64] | None:
-        """Return a column in seconds, bytes or examples per second, with NaN for gaps, or None if it is missing.
+        """Return a column in seconds, bytes or examples per second, with NaN for empty cells, or None if it is absent.
 
         Values below ``least`` are refused. The default excludes 0, because speeds and times are used as divisors.
         """
@@ -211,10 +211,10 @@ class _Columns:
         limits = self._limits()
         if not limits:
             return None
-        # A gap means that the period has no such limit.
-        gaps = np.full(len(index), np.nan)
-        starts = limits.get("from", gaps)
-        ends = limits.get("to", gaps)
+        # A missing value means that the period has no such limit.
+        missing = np.full(len(index), np.nan)
+        starts = limits.get("from", missing)
+        ends = limits.get("to", missing)
         starts = np.where(np.isnan(starts), 0.0, starts)
         ends = np.where(np.isnan(ends), np.inf, ends)
         backwards = np.flatnonzero(ends < starts)
@@ -230,7 +230,7 @@ class _Columns:
         return merged_periods(index, starts, ends, repeat_s)
 
     def _limits(self) -> dict[Property, NDArray[np.float64]]:
-        """Return starts and ends of the periods in seconds since the start of the run, with NaN for gaps."""
+        """Return starts and ends of the periods in seconds since the start of the run, with NaN for missing values."""
         names = {kind: self._found[kind].name for kind in _LIMITS if kind in self._found}
         dates = {}
         for kind, name in names.items():
@@ -249,7 +249,7 @@ class _Columns:
             raise self._error(f"has {error}", hint="write all of them in the same way") from None
 
     def of_device(self, values: NDArray[np.float64], index: NDArray[np.int64], count: int) -> array[float]:
-        """Return the value of each device. Its rows must agree; some may have gaps."""
+        """Return the value of each device. Its rows must agree; some may have missing values."""
         result = np.full(count, np.nan)
         is_filled = ~np.isnan(values)
         # With repeated indices, the last assignment wins. Reversing the rows thus keeps each device's first value.
@@ -289,7 +289,7 @@ class _MixedTimesError(ValueError):
 
 
 def _seconds_since_start(columns: Sequence[Content]) -> list[NDArray[np.float64]]:
-    """Return columns of dates in seconds since the start of the run, with NaN for gaps.
+    """Return columns of dates in seconds since the start of the run, with NaN for missing values.
 
     The run starts at the midnight before the earliest date of all columns, in the time zone of that date.
 

@@ -37,7 +37,7 @@ class ReadTable:
 
     Attributes:
         contents: the table, with its headers spelt as in the schema.
-        schema: the run's schema with the site's notation, and with a value for the gaps of each column.
+        schema: the run's schema with the site's notation, and with a value to impute in each column.
         columns: the inputs and the outcomes, by name.
     """
 
@@ -100,7 +100,7 @@ class ReadTable:
         return [names[word] for word in words.tolist()], (*declared.classes, *own_classes)
 
     def _vectors(self, rows: Indices) -> NDArray[np.float32]:
-        """Return the inputs [rows, values], with categories one-hot and with gaps filled."""
+        """Return the inputs [rows, values], with categories one-hot and with missing values imputed."""
         vectors = np.empty((len(rows), len(self.schema.value_names)), np.float32)
         for column, positions in positions_of(self.schema.columns):
             width = positions.stop - positions.start
@@ -141,7 +141,7 @@ def _declared_in(schema: TableSchema) -> list[Declared]:
 
 
 def _with_fill_value(column: Column) -> Column:
-    """Give a column a value for its missing cells (``gap``), even if the schema has none and would skip their rows.
+    """Give a column a value to impute (``gap``), even if the schema has none and would skip such rows.
 
     Otherwise, a coordinator could declare nearly all values to be missing, so that only chosen rows remain.
     """

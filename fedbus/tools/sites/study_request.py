@@ -157,7 +157,7 @@ def _names(names: Iterable[object]) -> str:
 def _data_lines(dataset: RunDataset) -> Iterator[str]:
     """Describe the label and the columns that the run reads.
 
-    Every class, category and gap code (a number that stands for a missing value) is named in full, because a
+    Every class, category and missing-value code is named in full, because a
     coordinator could use any of them to single out a person.
     """
     # Take the general description of the data. For a table, its lines on the columns are replaced by fuller ones.

@@ -50,7 +50,7 @@ def test_the_folder_of_prepared_data_stands_for_them(tmp_path):
         request_of({}, tmp_path / "vists.csv", "model")
 
 
-def test_gaps_keep_the_value_that_the_model_knows_when_a_fold_is_scaled_anew():
+def test_missing_values_keep_the_value_that_the_model_knows_when_a_fold_is_scaled_anew():
     table = TableSchema(
         columns=(NumberColumn(name="dose", low=0, high=9, gap=4),), label=ClassLabel(name="ill", classes=("no", "yes"))
     )

@@ -62,7 +62,7 @@ def test_a_data_frame_gives_the_same_data_as_its_file(tmp_path: Path) -> None:
     )
 
 
-def test_gaps_of_every_kind_are_gaps(tmp_path: Path) -> None:
+def test_missing_values_of_every_kind_are_recognised(tmp_path: Path) -> None:
     table = frame().astype({"age": "Int64", "job": "object"})
     table.loc[3, "age"] = pandas.NA
     table.loc[4, "seen"] = pandas.NaT

@@ -52,12 +52,12 @@ linear = { formula = "days ~ g:x", family = "gaussian" }
 """
 
 
-def rehearsed(folder, plan, rows_and_events, gaps=0, **options):
+def rehearsed(folder, plan, rows_and_events, missing=0, **options):
     """Return a run with these rows and events in each level, and its complete rows."""
     random = np.random.default_rng(0)
     pairs = [(g, int(row < events)) for g, (rows, events) in rows_and_events.items() for row in range(rows)]
     table = pd.DataFrame(pairs, columns=["g", "ill"]).sample(frac=1, random_state=0)
-    table["x"] = np.where(np.arange(len(table)) < gaps, np.nan, random.normal(size=len(table)).round(2))
+    table["x"] = np.where(np.arange(len(table)) < missing, np.nan, random.normal(size=len(table)).round(2))
     table["visits"] = random.poisson(4, len(table))
     table["days"] = random.integers(1, 100, len(table))
     trial = write_trial(folder, plan)
@@ -69,7 +69,7 @@ def rehearsed(folder, plan, rows_and_events, gaps=0, **options):
 @pytest.mark.parametrize("masked", [False, True])
 def test_each_level_has_the_rows_and_events_of_the_complete_rows(tmp_path, masked):
     levels = {"a": (90, 30), "b": (120, 70), "d": (80, 40)}
-    run, complete = rehearsed(tmp_path, BY_LEVEL, levels, gaps=20, masked=masked, updates=True)
+    run, complete = rehearsed(tmp_path, BY_LEVEL, levels, missing=20, masked=masked, updates=True)
     found = run.table("levels").groupby("model")
     by_level = complete.groupby("g")
     for model, outcome in {"logistic": "ill", "cox": "ill", "counts": "visits", "linear": None}.items():

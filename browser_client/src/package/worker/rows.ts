@@ -1,6 +1,6 @@
 /** Converts the rows that a page gives, as cells by column name, into the vectors of a run that trains on a table. */
 import { RunDataset } from '../../schemas/generated/tables';
-import { encodeCell, encodeRows, isGap, isRequired, widthOf } from '../../tables/encode';
+import { encodeCell, encodeRows, isMissing, isRequired, widthOf } from '../../tables/encode';
 import type { Field, Row } from '../api';
 import type { RunSource } from './messages';
 import { InputError } from './problems';
@@ -45,8 +45,8 @@ export class Table {
   vectorOf(row: Row, index: number): Float32Array {
     const cells = this.schema.columns.map((column) => {
       const cell = String(row[column.name] ?? '');
-      // A gap is wrong only in a required column. Any other cell encodes as NaN if it is unreadable.
-      const isWrong = isGap(column, cell) ? isRequired(column) : encodeCell(column, cell).some(Number.isNaN);
+      // A missing value is wrong only in a required column. Any other cell encodes as NaN if it is unreadable.
+      const isWrong = isMissing(column, cell) ? isRequired(column) : encodeCell(column, cell).some(Number.isNaN);
       // Even an optional column must be present, so that a misspelt name does not pass as a missing value.
       if (Object.hasOwn(row, column.name) && !isWrong) return cell;
       const hint = '`model.about.columns` describes a row. Give null for an unknown value that is not required.';

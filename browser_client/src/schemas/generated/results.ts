@@ -50,7 +50,7 @@ export const FAMILIES = {
 };
 /** Name of the score of a survival model. */
 export const CONCORDANCE = 'concordance';
-/** The level that stands for a gap in the result of a fit. */
+/** The level that stands for a missing value in the result of a fit. */
 export const MISSING = '(missing)';
 /** The settings and groups of settings that a fit does not have. */
 export const OF_AVERAGING = ['rounds', 'fraction', 'training', 'strategy', 'strategy_settings', 'over_norm',

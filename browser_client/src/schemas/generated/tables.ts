@@ -5,10 +5,10 @@ import { type Checked, byType, flag, integer, list, literal, optional, real, rec
 import { Ref } from './protocol';
 
 /** Cells that mean that a value is missing, in lower case. */
-export const GAPS: readonly string[] = ['', '#bezug!', '#div/0!', '#n/a', '#na', '#name?', '#null!', '#num!', '#nv',
-  '#ref!', '#value!', '#wert!', '#zahl!', '-', '--', '.', '<na>', '?', '\\n', 'n.a.', 'n/a', 'na', 'nan', 'nat',
+export const MISSING_MARKS: readonly string[] = ['', '#bezug!', '#div/0!', '#n/a', '#na', '#name?', '#null!', '#num!',
+  '#nv', '#ref!', '#value!', '#wert!', '#zahl!', '-', '--', '.', '<na>', '?', '\\n', 'n.a.', 'n/a', 'na', 'nan', 'nat',
   'null', '–', '—'];
-/** Further marks of gaps among numbers and dates. Among words, they are words. */
+/** Further marks of missing values among numbers and dates. Among words, they are words. */
 export const NO_VALUE: readonly string[] = ['k.a.', 'missing', 'nil', 'none', 'unknown'];
 /** Words for yes, in lower case. */
 export const YES: readonly string[] = ['ano', 'j', 'ja', 'oui', 'si', 'sim', 'sì', 'sí', 't', 'tak', 'true',

@@ -8,5 +8,5 @@ A noisy Hessian is too poor for Newton's method. So the fit takes many short ste
 
 The norm 1 that a row may add to a sum is its *bound*. Sites compute with scaled *features* of the inputs, and only the
 result is converted to the terms of an exact fit. Here, a *knot* is a category, or a point on the axis of a number.
-Histograms and features have a value at each knot, and a last one for gaps.
+Histograms and features have a value at each knot, and a last one for missing values.
 """

@@ -100,16 +100,16 @@ def in_blocks(rows: Rows) -> Iterator[Rows]:
 def _neighbouring_knots(knots: Sequence[float], values: Floats) -> tuple[NDArray[np.intp], NDArray[np.intp], Floats]:
     """Return the indices of the knots below and above each value, and the interpolation weight of the one above.
 
-    A gap gives its whole weight to the index ``len(knots)``.
+    A missing value gives its whole weight to the index ``len(knots)``.
     """
     points = np.array(knots)
-    is_gap = np.isnan(values)
-    inside = np.where(is_gap, points[0], values).clip(points[0], points[-1])
+    is_missing = np.isnan(values)
+    inside = np.where(is_missing, points[0], values).clip(points[0], points[-1])
     below = points.searchsorted(inside, side="right") - 1
     above = np.minimum(below + 1, len(points) - 1)
     distances = np.where(above > below, points[above] - points[below], 1.0)
     weights = (inside - points[below]) / distances
-    below[is_gap] = len(points)
+    below[is_missing] = len(points)
     return below, above, weights
 
 

@@ -28,10 +28,11 @@ _FIRST_KNOTS = (-3.0, -1.5, -0.5, 0.0, 0.5, 1.0, 2.0, 4.0)
 _COMMON_VALUES = (0.0, 1.0)
 """Many rows have exactly these numbers, so each replaces the first knot that is nearest to it."""
 _CLEAR_KNOT = 1.5
-_CLEAR_GAPS = 3.0
+_CLEAR_MISSING = 3.0
 _CLEAR_LEVEL = 1.0
 """A count is *clear* if it is too large to be mere noise. These are the multiples of the noise that it must exceed at a
-numeric knot, for the gaps, and for a category. Most columns have no gaps, so gaps need the strongest evidence."""
+numeric knot, for the missing values, and for a category. Most columns have no missing values, so these need
+the strongest evidence."""
 _ROWS_PER_KNOT = 4.0
 """The rows that a new knot should have, in deviations of the noise."""
 _ROUNDING_SHARE = 0.5
@@ -83,11 +84,11 @@ def clear_levels(histogram: Histogram, noise: float) -> Histogram:
     counts = np.array(histogram.counts[:-1])
     clear = np.where(counts > _CLEAR_LEVEL * noise, counts, 0.0)
     clear[counts.argmax()] = max(counts.max(), noise)
-    return Histogram(knots=histogram.knots, counts=(*clear, _clear_gaps(histogram.counts[-1], noise)))
+    return Histogram(knots=histogram.knots, counts=(*clear, _clear_missing(histogram.counts[-1], noise)))
 
 
-def _clear_gaps(count: float, noise: float) -> float:
-    return count if count > _CLEAR_GAPS * noise else 0.0
+def _clear_missing(count: float, noise: float) -> float:
+    return count if count > _CLEAR_MISSING * noise else 0.0
 
 
 def clear_knots(asked: Histogram, counts: Floats, noise: float) -> Histogram:
@@ -102,7 +103,7 @@ def clear_knots(asked: Histogram, counts: Floats, noise: float) -> Histogram:
         is_kept[np.where(is_neighbour, at_knots, -np.inf).argmax()] = True
     # Noise can make a count negative. A small positive floor keeps the ranks of the knots strictly ascending.
     kept = at_knots[is_kept].clip(min=noise / 2)
-    return Histogram(knots=tuple(np.array(asked.knots)[is_kept]), counts=(*kept, _clear_gaps(counts[-1], noise)))
+    return Histogram(knots=tuple(np.array(asked.knots)[is_kept]), counts=(*kept, _clear_missing(counts[-1], noise)))
 
 
 def refined(histogram: Histogram, noise: float, most_knots: int) -> Histogram:

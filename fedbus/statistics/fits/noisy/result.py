@@ -89,10 +89,10 @@ def _method(design: Design, reach: float, privacy: str) -> str:
 
 
 def _lines(formula: Formula, state: NoisyState) -> Iterator[Characteristic]:
-    """Yield the counts of categories and of gaps. The histograms are too rough for the mean of a number."""
+    """Yield the counts of categories and of missing values. The histograms are too rough for the mean of a number."""
     *inputs, label = zip(formula.variables, state.histograms, strict=True)
     for variable, histogram in (label, *inputs):
-        # Only categories and yes/no columns have fixed knots. For any other column, just the gaps are listed.
+        # Only categories and yes/no columns have fixed knots. For any other column, just the missing values are listed.
         names = map(variable.text, histogram.knots) if fixed_knots(variable) else ()
         counts = [*zip(names, histogram.counts, strict=False), (MISSING, histogram.counts[-1])]
         for level, count in counts:

@@ -38,7 +38,7 @@ class InputFeatures(NamedTuple):
     """The features of an input.
 
     Attributes:
-        values: the features at the knots and in a gap [features, knots + 1].
+        values: the features at the knots and for a missing value [features, knots + 1].
         covariance: the covariance of the features, estimated from the histogram.
         columns, offsets: the map from the term to the features, [features, the term's width] and [features]. For any
             row, features = columns @ (the term's entries in the design matrix) + offsets.
@@ -62,7 +62,7 @@ def additive_encoding(index: int, variable: Variable, histogram: Histogram) -> I
         return None
     if not variable.levels:
         return _curve(index, histogram)
-    # Each level that occurs gets a feature, and so do gaps.
+    # Each level that occurs gets a feature, and so do missing values.
     values = np.eye(len(histogram.counts))[present]
     if len(present) == 2:
         # Two categories need only one feature, a flag. It lies half of its height below or above 0.
@@ -83,18 +83,19 @@ def _curve(index: int, histogram: Histogram) -> InputFeatures:
         # Cosines flatten towards the ends, where a straight effect is largest.
         mean, deviation = moments_of(histogram)
         waves = np.vstack([waves, (np.array(histogram.knots) - mean) * (_TREND_HEIGHT / deviation)])
-    # Centre each feature over the rows that have a value. Then append a 0 as its entry for gaps.
+    # Centre each feature over the rows that have a value. Then append a 0 as its entry for missing values.
     waves -= applied(waves, shares_of(histogram.counts[:-1]))[:, None]
     values = np.pad(waves, ((0, 0), (0, 1)))
     median = int(np.abs(ranks - 0.5).argmin())
     term = Curve(input=index, knots=histogram.knots, median=median, has_flag=histogram.counts[-1] > 0)
     if not term.has_flag:
-        # The counts show no gaps. Any that occur are treated like the median.
+        # The counts show no missing values. Any that occur are treated like the median.
         values[:, -1] = values[:, median]
         return _centred(term, histogram, values, waves)
-    gap_flag = _FLAG_HEIGHT * np.eye(knots + 1)[-1]
-    values = np.vstack([values, gap_flag])
-    # A ``Curve`` fills a gap with its median knot, so its column for gaps carries only the difference from that knot.
+    missing_flag = _FLAG_HEIGHT * np.eye(knots + 1)[-1]
+    values = np.vstack([values, missing_flag])
+    # A ``Curve`` imputes a missing value with its median knot, so its column for missing values carries only the
+    # difference from that knot.
     columns = values.copy()
     columns[:, -1] -= values[:, median]
     return _centred(term, histogram, values, columns)
@@ -120,8 +121,8 @@ def linear_encoding(index: int, variable: Variable, histogram: Histogram) -> Inp
     counts = histogram.counts[:-1]
     levels = list(range(len(counts)))
     if variable.levels and counts[-1] < _RAREST_SHARE * math.fsum(counts):
-        # Without the gaps, the last count is that of the catch-all category "other". It is so rare that it gets no
-        # feature, and its rows count as the most frequent category.
+        # Without the missing values, the last count is that of the catch-all category "other". It is so rare that it
+        # gets no feature, and its rows count as the most frequent category.
         levels.pop()
     if len(levels) < 2:
         return None
@@ -143,7 +144,7 @@ def linear_encoding(index: int, variable: Variable, histogram: Histogram) -> Inp
 
 
 def _slope(index: int, histogram: Histogram) -> InputFeatures | None:
-    """Return one straight feature between two distant knots, or None for a constant. A gap counts as the mean."""
+    """Return one straight feature between two distant knots, or None for a constant. NaN counts as the mean."""
     mean, deviation = moments_of(histogram)
     if not deviation:
         return None

@@ -55,7 +55,7 @@ def read_new(source: Path, graph: Path, session: ExportedSession, note: Note, *,
         case VectorSpec() as model:
             from fedbus.tools.analysis.prediction.rows import new_rows
 
-            return new_rows(source, graph, note, keeps_gaps=model.architecture in FITS)
+            return new_rows(source, graph, note, keeps_missing=model.architecture in FITS)
     raise PredictionError(
         "this model continues texts, and gives them no class",
         hint="fedbus model export writes a README.md with a program for it",

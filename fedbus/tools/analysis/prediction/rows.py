@@ -25,8 +25,8 @@ from fedbus.tools.analysis.prediction.model_files import EXPORT_AGAIN, beside
 _LIKE_TRAINING = "correct the table, so that it has the columns of the training data, and cells like theirs"
 
 
-def new_rows(source: Path, graph: Path, note: Note, *, keeps_gaps: bool) -> NewExamples:
-    """Return the rows for the exported model ``graph``. With ``keeps_gaps``, missing numbers reach it as NaN."""
+def new_rows(source: Path, graph: Path, note: Note, *, keeps_missing: bool) -> NewExamples:
+    """Return the rows for the exported model ``graph``. With ``keeps_missing``, missing numbers reach it as NaN."""
     schema = _schema_in(beside(graph, SCHEMA_NAME))
     if source.is_dir():
         raise PredictionError(f"the model takes the rows of a table, but {source} is a folder", hint="name the table")
@@ -39,17 +39,19 @@ def new_rows(source: Path, graph: Path, note: Note, *, keeps_gaps: bool) -> NewE
             error.hint = "save the table as UTF-8" if "--encoding" in error.hint else _LIKE_TRAINING
         raise
     is_usable = _is_usable(values, schema)
-    if not keeps_gaps:
+    if not keeps_missing:
         values = np.where(np.isnan(values), fillings_of(schema), values)
     names = schema.value_names
 
     def example_of(number: int, row: NDArray[np.float32], has_value: bool) -> Example:
         if not has_value:
             return Example(str(number), problem="it has no number and no known word")
-        is_gap = np.isnan(row)
-        if not is_gap.any():
+        is_missing = np.isnan(row)
+        if not is_missing.any():
             return Example(str(number), row)
-        return Example(str(number), row if keeps_gaps else None, f"no value in the column {names[is_gap.argmax()]}")
+        return Example(
+            str(number), row if keeps_missing else None, f"no value in the column {names[is_missing.argmax()]}"
+        )
 
     numbers = table.row_numbers.tolist()
     return table_rows(numbers, map(example_of, numbers, values, is_usable))

@@ -95,7 +95,7 @@ def admission_of(read: ReadRows, fit: TableFit, setup: SiteSetup, run: SiteRun) 
     remarks += _on_invalid_values(read, fit, stops, own_minimum, setup.min_count)
     remarks.sort(key=lambda remark: remark.kind not in OBSTACLES)
     remarks += _on_findings(read, fit)
-    remarks += _on_gaps(read, setup.min_count) if fit.is_for_estimates else []
+    remarks += _on_missing(read, setup.min_count) if fit.is_for_estimates else []
     label_index = read.rows.formula.index_of(LABEL)
     counts_unlisted = fit.is_for_estimates and label_index in stops
     return Admission(
@@ -139,7 +139,7 @@ def _on_questions(read: ReadRows) -> Iterator[Remark]:
 def _on_invalid_values(
     read: ReadRows, fit: TableFit, stops: set[int], own_minimum: int, min_count: int
 ) -> Iterator[Remark]:
-    """Yield a remark for each column with cells that do not fit. An additive model counts them as gaps."""
+    """Yield a remark for each column with cells that do not fit. An additive model counts them as missing values."""
     formula = read.rows.formula
     for index, invalid in read.invalid_values.items():
         variable = formula.variables[index]
@@ -174,11 +174,11 @@ def _on_findings(read: ReadRows, fit: TableFit) -> Iterator[Remark]:
             yield Remark(kind="repeated", column=finding.column[:LONGEST_NAME])
 
 
-def _on_gaps(read: ReadRows, min_count: int) -> Iterator[Remark]:
-    """Yield the inputs whose gaps remove most rows. The few complete rows then have small cells everywhere."""
+def _on_missing(read: ReadRows, min_count: int) -> Iterator[Remark]:
+    """Yield the inputs whose missing values remove most rows. The few complete rows then have many small cells."""
     for variable, values in zip(read.rows.formula.inputs, read.rows.columns, strict=False):
-        gaps = int(np.count_nonzero(np.isnan(values)))
-        if gaps >= min_count and 2 * gaps > len(values):
+        missing = int(np.count_nonzero(np.isnan(values)))
+        if missing >= min_count and 2 * missing > len(values):
             yield Remark(kind="mostly_gaps", column=variable.name[:LONGEST_NAME])
 
 

@@ -205,7 +205,7 @@ class _OwnCurve(_OwnTerm):
         self._term = term
         self._min_count = min_count
         self._ranked = np.sort(values[~np.isnan(values)])
-        self._has_gaps = len(self._ranked) < len(values)
+        self._has_missing = len(self._ranked) < len(values)
         numbers, self._counts = np.unique(self._ranked, return_counts=True)
         self._below, self._above, self._upper = term.neighbours(numbers)
         self._products = self._products_of(numbers, self._counts.astype(np.float64))
@@ -224,7 +224,7 @@ class _OwnCurve(_OwnTerm):
 
     @property
     def parameters(self) -> int:
-        has_flag = self._has_gaps and len(self._ranked) > 0
+        has_flag = self._has_missing and len(self._ranked) > 0
         return len(self._used) - 1 + int(has_flag)
 
     def skip_weakest_inner(self) -> None:
@@ -244,11 +244,11 @@ class _OwnCurve(_OwnTerm):
         spread = np.linalg.solve(lines @ products @ lines.T, lines @ products).astype(np.float64)
         if not self._term.has_flag:
             return lines, spread
-        # A gap lies at the median knot, and must stay there.
-        of_gap = np.eye(knots)[self._term.median] - lines[:, self._term.median] @ spread
+        # A missing value lies at the median knot, and must stay there.
+        of_missing = np.eye(knots)[self._term.median] - lines[:, self._term.median] @ spread
         column = np.zeros((len(lines), 1))
         simplified = np.block([[lines, column], [np.zeros(knots), 1]])
-        return simplified, np.block([[spread, column], [of_gap, 1]])
+        return simplified, np.block([[spread, column], [of_missing, 1]])
 
     def products(self) -> Floats:
         products = np.zeros((self._term.width, self._term.width))

@@ -40,7 +40,7 @@ def merge_rare_values(training: Rows, held_out: Rows, min_count: int) -> Merged:
         scored = merged.held_out.columns[index]
         if variable.levels:
             _merge_levels(merged, index, variable, min_count)
-        elif _merge_gaps(values, scored, min_count):
+        elif _merge_missing(values, scored, min_count):
             merged.changed.add(index)
     return merged
 
@@ -60,35 +60,36 @@ def with_grouped_numbers(rows: Rows, training: Rows, min_count: int) -> Rows:
 
 
 def _merge_levels(merged: Merged, index: int, variable: Variable, min_count: int) -> None:
-    gap = len(variable.levels)
-    other = gap - 1
+    missing_level = len(variable.levels)
+    other = missing_level - 1
     values = merged.training.columns[index]
     codes = variable.codes(values)
-    counts = np.bincount(codes, minlength=gap + 1).astype(np.float64)
+    counts = np.bincount(codes, minlength=missing_level + 1).astype(np.float64)
     # "Other" has about the average effect, which predicts a rare word better than any frequent category does.
     scored = merged.held_out.columns[index]
     scored[counts[variable.codes(scored)] < min_count] = other
     merge = LevelMerge.of(counts, min_count)
     if merge is None:
         return
-    values[merge.is_rare[codes]] = np.nan if merge.host == gap else merge.host
-    # The summary tells whether a column has gaps, so a site without any need not pretend that it may have some.
-    merge.is_rare[gap] &= counts[gap] > 0
+    values[merge.is_rare[codes]] = np.nan if merge.host == missing_level else merge.host
+    # The summary tells whether a column has missing values, so a site without any need not pretend that it may have
+    # some.
+    merge.is_rare[missing_level] &= counts[missing_level] > 0
     merged.merges[index] = merge
     if merge.may_move_rows(counts):
         merged.changed.add(index)
 
 
-def _merge_gaps(values: Floats, scored: Floats, min_count: int) -> bool:
-    """Fill rare gaps with the median, or turn rare numbers into gaps. Return whether a training row has changed."""
-    is_gap = np.isnan(values)
-    gaps = int(np.count_nonzero(is_gap))
-    if len(values) - gaps < min_count:
+def _merge_missing(values: Floats, scored: Floats, min_count: int) -> bool:
+    """Impute rare missing values with the median, or blank rare numbers. Return whether a training row has changed."""
+    is_missing = np.isnan(values)
+    missing = int(np.count_nonzero(is_missing))
+    if len(values) - missing < min_count:
         values[:] = scored[:] = np.nan
-        return gaps < len(values)
-    if gaps >= min_count:
+        return missing < len(values)
+    if missing >= min_count:
         return False
-    if gaps or np.isnan(scored).any():
-        median = np.quantile(values[~is_gap], 0.5, method="higher")
-        values[is_gap] = scored[np.isnan(scored)] = median
-    return gaps > 0
+    if missing or np.isnan(scored).any():
+        median = np.quantile(values[~is_missing], 0.5, method="higher")
+        values[is_missing] = scored[np.isnan(scored)] = median
+    return missing > 0

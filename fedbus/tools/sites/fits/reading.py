@@ -68,11 +68,11 @@ class ReadRows(NamedTuple):
     """A site's rows. The keys of ``words`` and ``invalid_values`` are indices of ``formula.variables``.
 
     Attributes:
-        rows: every row, also those without a label, training rows first. A gap, a cell that does not fit and a class
-            that the schema lacks are NaN. An unlisted category of an input is "other".
+        rows: every row, also those without a label, training rows first. A missing value, a cell that does not fit and
+            a class that the schema lacks are NaN. An unlisted category of an input is "other".
         training: the number of first rows that are not held out.
-        words: for each variable with levels, an index of each row's own word, and -1 for a gap. It does not depend on
-            the schema, and rows with one index are in one level under any schema.
+        words: for each variable with levels, an index of each row's own word, and -1 for a missing value. It does not
+            depend on the schema, and rows with one index are in one level under any schema.
         invalid_values: the cells of another type or unit, negative times, events that are neither yes nor no, numbers
             that are too large for the sums, and unlisted classes.
         findings: the warnings of the data checks.

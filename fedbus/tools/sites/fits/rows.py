@@ -33,7 +33,7 @@ class SiteRows(NamedTuple):
     Attributes:
         used: the rows that go into the gradient and the Hessian.
         described: the same rows, as their counts and moments describe them.
-        incomplete: the rows that are left out because of a gap.
+        incomplete: the rows that are left out because of a missing value.
         merged: the indices of the variables that the rules may have changed.
         merges: how the rare categories were merged, by input. None if the rules do not apply.
         shortage: why the site sends no sums, or None if it sends them.
@@ -71,11 +71,11 @@ def have_rare_class(read: ReadRows, fit: TableFit, min_count: int) -> Mask:
 
 
 def exact_rows(read: ReadRows, fit: TableFit, min_count: int = 1) -> SiteRows:
-    """Return the rows without any change. A class below ``min_count`` never counts among the gaps of the label."""
+    """Return the rows without any change. A class below ``min_count`` never counts among the missing labels."""
     is_usable = fit.are_usable(read.rows)
     rows = _divided(read, fit, is_usable)
     incomplete = read.rows[~is_usable]
-    # The number of gaps would otherwise tell whether the schema lists the rare class of an incomplete row.
+    # The number of missing values would otherwise tell whether the schema lists the rare class of an incomplete row.
     incomplete.labels[have_rare_class(read, fit, min_count)[~is_usable]] = 0
     return rows._replace(incomplete=incomplete)
 

@@ -32,7 +32,7 @@ class SmallCell(NamedTuple):
 
 
 def have_rare_word(words: Words, is_counted: Mask, min_count: int) -> Mask:
-    """Return for each row whether fewer than ``min_count`` counted rows have its word. A gap is a word too."""
+    """Return for each row whether fewer than ``min_count`` counted rows have its word. "Missing" is a word too."""
     counts = np.bincount(words[is_counted] + 1, minlength=int(words.max(initial=0)) + 2)
     return np.asarray(counts[words + 1] < min_count)
 

@@ -1,7 +1,7 @@
 """Read the table of a site with a privacy budget (``--epsilon``), for a differentially private fit.
 
 The coordinator learns the kind of each error, and no noise covers that. So no error here depends on a cell, and the
-files are read in a fixed format (``fixed_formats.py``). A cell that does not match the schema counts as a gap or as
+files are read in a fixed format (``fixed_formats.py``). A cell that does not match the schema counts as missing or as
 "other", and only the site's operator is told (``invalid_values``).
 """
 
@@ -98,7 +98,7 @@ def _read_columns(table: Table, schema: TableSchema, setup: SiteSetup) -> Iterat
 
 
 def _columns(table: Table, schema: TableSchema, setup: SiteSetup) -> Floats:
-    """Return the inputs and the label as numbers [columns, rows]. A category becomes its index, and a gap NaN."""
+    """Return the inputs and the label as numbers [columns, rows]. A category is its index, a missing value NaN."""
     return np.array([column.values for column in _read_columns(table, schema, setup)])
 
 

@@ -40,7 +40,7 @@ def _spellings_by_level(column: AskedColumn, levels: int) -> Mapping[int, Counte
     """Count the rows of each spelling that counts as a listed category."""
     cells = column.read.source
     assert isinstance(cells, Cells)
-    # Equal cells have equal values, so any of their rows will do. The last element takes those of gaps.
+    # Equal cells have equal values, so any of their rows will do. The last element takes those of missing values.
     level_of_cell = np.full(len(cells.values) + 1, np.nan)
     level_of_cell[cells.codes] = column.values
     by_level = defaultdict[int, Counter[str]](Counter)

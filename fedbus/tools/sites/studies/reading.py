@@ -16,7 +16,7 @@ from fedbus.data.checks.repeated_persons import repeated_persons_in
 from fedbus.data.sites.single_cells import ReadColumn, are_among, cells_of, read_column
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.tables.content import Contents
-from fedbus.data.tables.marks import GAPS, NONE
+from fedbus.data.tables.marks import MISSING_MARKS, NONE
 from fedbus.data.tables.notation import Notation, find_notation
 from fedbus.data.tables.questions import Question
 from fedbus.data.tables.spellings import word_key
@@ -146,8 +146,10 @@ class _FileColumn:
         column = self._column
         is_frequent = ~self.has_rare_word
         categories = np.isin(range(len(column.categories)), self.read.values[is_frequent])
-        # A word that marks a gap anyway changes nothing, unless it is a category too.
-        marks = GAPS | NONE if self.read.words is None else GAPS - {*map(str.lower, column.categories)}
+        # A word that marks a missing value anyway changes nothing, unless it is a category too.
+        marks = (
+            MISSING_MARKS | NONE if self.read.words is None else MISSING_MARKS - {*map(str.lower, column.categories)}
+        )
         words = [cell for cell in column.missing if str(cell).lower() not in marks]
         if column.type == "number":
             words = [cell for cell in words if isinstance(cell, str)]
@@ -223,9 +225,9 @@ def _on_invalid_values(column: DeclaredColumn, parts: Sequence[_FileColumn]) -> 
 
 def _doubts(column: DeclaredColumn, values: Floats, min_count: int) -> Iterator[ColumnFact]:
     name = column.name
-    gaps = int(np.count_nonzero(np.isnan(values)))
-    if gaps >= min_count and 2 * gaps > len(values):
-        yield ColumnFact("mostly_gaps", name, f"{quoted(name)} is missing in {gaps:,} of {len(values):,} rows")
+    missing = int(np.count_nonzero(np.isnan(values)))
+    if missing >= min_count and 2 * missing > len(values):
+        yield ColumnFact("mostly_gaps", name, f"{quoted(name)} is missing in {missing:,} of {len(values):,} rows")
     if column.type == "number" and (codes := codes_among(values[np.isfinite(values)])):
         cells = " or ".join(f"{code:g}" for code in codes)
         rows = number_of(int(np.count_nonzero(np.isin(values, codes))), "rows")

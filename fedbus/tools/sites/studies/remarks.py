@@ -76,7 +76,7 @@ def _remarks(admission: StudyAdmission) -> Iterator[tuple[Remark, int]]:
                 index,
             )
         if judged.holding:
-            # Gaps are the usual cause of small cells. Other doubts matter only for a result.
+            # Missing values are the usual cause of small cells. Other doubts matter only for a result.
             concerning = [fact for fact in doubts if fact.kind == "mostly_gaps"]
         else:
             concerning = doubts

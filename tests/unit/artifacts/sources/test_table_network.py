@@ -1,4 +1,4 @@
-"""The suggested network for tables learns from gaps and heavy tails at sites, and does not get worse as it trains."""
+"""The suggested network for tables learns from missing values and heavy tails at sites, and keeps what it learned."""
 
 import math
 from pathlib import Path
@@ -36,7 +36,7 @@ from fedbus.tools.starting.site_run import with_criterion
 
 LABEL = ClassLabel(name="ill", classes=("no", "yes"))
 YEAR = 2011.37
-"""A mean that float32 rounds by much more than the tolerance of a gap."""
+"""A mean that float32 rounds by much more than the tolerance of a missing value."""
 TABLE = TableSchema(
     columns=(
         CategoryColumn(name="ward", categories=("north",)),
@@ -50,7 +50,7 @@ SCALING = Scaling(mean=(0, 0, YEAR, 0, 4), deviation=(1, 1, 3, 1, 2))
 
 
 def debtors(seed: int, count: int) -> pd.DataFrame:
-    """Return rows whose label depends on a gap and on the logarithm of an amount. The other columns are noise."""
+    """Return rows whose label depends on a missing value and on the logarithm of an amount. The rest is noise."""
     draw = np.random.default_rng(seed)
     size, has_no_income = draw.normal(size=count), draw.random(count) < 0.15
     logit = size + 4 * has_no_income - 3
@@ -65,7 +65,7 @@ def debtors(seed: int, count: int) -> pd.DataFrame:
 
 
 @pytest.mark.large
-def test_a_default_run_at_sites_learns_from_gaps_and_heavy_tails_and_keeps_it(tmp_path):
+def test_a_default_run_at_sites_learns_from_missing_values_and_heavy_tails_and_keeps_it(tmp_path):
     sites = {name: tmp_path / f"{name}.csv" for name in ("oslo", "lyon")}
     debtors(0, 2400).to_csv(sites["oslo"], index=False)
     debtors(1, 600).to_csv(sites["lyon"], index=False)
@@ -84,7 +84,7 @@ def test_a_default_run_at_sites_learns_from_gaps_and_heavy_tails_and_keeps_it(tm
 
 
 @pytest.mark.parametrize("scaling", [SCALING, None])
-def test_only_a_gap_sets_the_flag_of_its_column(scaling):
+def test_only_a_missing_value_sets_the_flag_of_its_column(scaling):
     rows = np.array([[1, 0, YEAR, 1, 4], [0, 0, 2011.38, 0.25, 4], [0, 1, 2011, 0, 0]], np.float32)
     if scaling:
         rows = ((rows - scaling.mean) / scaling.deviation).astype(np.float32)
@@ -137,7 +137,7 @@ def test_the_auc_chooses_the_best_round_only_where_it_exists_and_nothing_else_is
 
 
 @pytest.mark.large
-async def test_the_engines_and_the_exported_model_see_the_same_gaps(tmp_path):
+async def test_the_engines_and_the_exported_model_see_the_same_missing_values(tmp_path):
     held_out = debtors(3, 100)
     held_out.to_csv(tmp_path / "held_out.csv", index=False)
     debtors(2, 400).to_csv(tmp_path / "debtors.csv", index=False)
@@ -152,8 +152,8 @@ async def test_the_engines_and_the_exported_model_see_the_same_gaps(tmp_path):
 
     async with fetched_model(run._bus, run.view.started, None) as model:
         write_model(model, tmp_path / "model", [ExportFormat.ONNX])
-        gaps = {column.name: column.gap for column in model.table.columns}
-    raw = held_out[[*gaps]].fillna(gaps).to_numpy(np.float32)
+        imputed_at = {column.name: column.gap for column in model.table.columns}
+    raw = held_out[[*imputed_at]].fillna(imputed_at).to_numpy(np.float32)
     (logits,) = InferenceSession(str(tmp_path / "model" / "inference.onnx")).run(None, {INPUTS: raw})
     labels = torch.tensor((held_out.fails == "yes").to_numpy(np.int64))
     assert torch.nn.functional.cross_entropy(torch.from_numpy(logits), labels).item() == loss

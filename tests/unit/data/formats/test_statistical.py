@@ -80,7 +80,7 @@ def test_other_files_with_these_endings_are_read_as_what_they_are(tmp_path: Path
     assert [detect_format(tmp_path / name) for name in ("a.sav", "a.dta")] == ["arrays", "text"]
 
 
-def test_declared_and_tagged_missing_values_are_gaps(tmp_path: Path) -> None:
+def test_declared_and_tagged_missing_values_are_recognised(tmp_path: Path) -> None:
     spss = written(tmp_path / "a.sav", [5, -1, 97, 99], missing_ranges={"X": [-1, {"lo": 97, "hi": 99}]})
     stata = written(tmp_path / "a.dta", [5, "a", "z", nan], missing_user_values={"X": ["a", "z"]})
     for path in (spss, stata):

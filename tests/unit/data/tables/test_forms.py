@@ -256,7 +256,7 @@ def test_an_ambiguous_notation_is_a_question(
     assert (caught.value.option, caught.value.choices) == (option, choices)
 
 
-def test_an_empty_list_is_a_gap_and_keeps_its_row(tmp_path: Path) -> None:
+def test_an_empty_list_is_a_missing_value_and_keeps_its_row(tmp_path: Path) -> None:
     path = tmp_path / "rows.csv"
     rest = ", 1" * 19
     rows = [f'"[{row}.5{rest}]","[{row}.5{rest}]",{row % 2}' for row in range(6)]

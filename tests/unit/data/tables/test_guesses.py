@@ -57,14 +57,16 @@ def test_an_input_that_may_be_an_id_is_a_warning(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("gaps", "start"),
+    ("missing", "start"),
     [
         (2, "skipped 2 rows with a gap; --gaps"),
         (3, "warning: skipped 3 rows with a gap, 5% of all; the class 'stand' loses most, 3 of 4; --gaps"),
     ],
 )
-def test_a_class_that_loses_most_of_its_rows_is_a_warning(gaps, start, tmp_path):
-    table = "a,b,label\n" + rows(lambda at: f"{at % 7},{'' if at < gaps else at % 3},{'stand' if at < 4 else 'walk'}")
+def test_a_class_that_loses_most_of_its_rows_is_a_warning(missing, start, tmp_path):
+    table = "a,b,label\n" + rows(
+        lambda at: f"{at % 7},{'' if at < missing else at % 3},{'stand' if at < 4 else 'walk'}"
+    )
     assert any(note.startswith(start) for note in prepared(table, tmp_path).notes)
 
 

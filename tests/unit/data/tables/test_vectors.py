@@ -1,4 +1,4 @@
-"""Rows of tables become vectors: which columns they have, what happens to gaps, and how they are standardised."""
+"""Rows of tables become vectors: which columns they have, their missing values, and how they are standardised."""
 
 from __future__ import annotations
 
@@ -130,7 +130,7 @@ def test_pixels_are_kept_together(name: str, tmp_path: Path) -> None:
     assert np.allclose(users.scaling.mean[0], pixels.mean())
 
 
-def test_with_the_schema_of_another_table_the_hint_on_gaps_names_that_table(tmp_path: Path) -> None:
+def test_with_the_schema_of_another_table_the_hint_on_missing_values_names_that_table(tmp_path: Path) -> None:
     (tmp_path / "site.csv").write_text(PEOPLE.replace("1.75", ""))
     site, notes = read_table(tmp_path / "site.csv"), []
 
@@ -143,7 +143,7 @@ def test_with_the_schema_of_another_table_the_hint_on_gaps_names_that_table(tmp_
     assert kept(gaps="fill") == 3
 
 
-def test_rows_with_a_gap_are_skipped_and_listed_or_filled(tmp_path: Path) -> None:
+def test_rows_with_a_missing_value_are_skipped_and_listed_or_filled(tmp_path: Path) -> None:
     table = "age,height,label\n30,1.5,a\n40,,b\n,,b\n50,2,a\n"
     found = prepared(table, tmp_path)
     assert found.users.values.tolist() == [[30, 1.5], [50, 2]]

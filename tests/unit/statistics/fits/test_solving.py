@@ -129,7 +129,7 @@ def test_a_curve_finds_a_bend_and_its_band_has_the_truth():
     assert max(abs(knot.estimate - value) for knot, value in zip(knots[1:-1], truth[1:-1], strict=True)) < 0.25
 
 
-def test_an_additive_model_learns_from_gaps_and_names_a_constant_column():
+def test_an_additive_model_learns_from_missing_values_and_names_a_constant_column():
     rows = rows_of(0)
     rows.columns[1, (rows.labels == 1) & (np.arange(400) % 3 == 0)] = np.nan
     rows.columns[2] = 7

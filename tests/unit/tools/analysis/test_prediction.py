@@ -146,19 +146,19 @@ def test_rows_without_labels_get_the_score_of_the_run(fit: tuple, label: str, tm
         "-o",
         run,
     )
-    # Another program has saved the new rows, and the last one has a gap.
+    # Another program has saved the new rows, and the last one has a missing value.
     rows = pd.concat([new[["town", "area"]], pd.DataFrame({"town": ["Ulm"]})])
     rows.to_csv(tmp_path / "rows.csv", index=False, sep=";", decimal=",")
 
-    *answers, with_gap = predicted(run, tmp_path / "rows.csv")
-    assert [value for value in with_gap.values() if value] == ["302"]
+    *answers, with_missing = predicted(run, tmp_path / "rows.csv")
+    assert [value for value in with_missing.values() if value] == ["302"]
     score = result_in(run)["score"]
     if label == "dear":
         assert np.mean([row["class"] for row in answers] == new.dear) == pytest.approx(score["accuracy"])
     else:
         error = np.abs([float(row["estimate"]) for row in answers] - new.rent).mean()
         assert error == pytest.approx(score["mean_absolute_error"], rel=0.05)
-    assert predicted(run / "recording.jsonl.gz", tmp_path / "rows.csv") == [*answers, with_gap]
+    assert predicted(run / "recording.jsonl.gz", tmp_path / "rows.csv") == [*answers, with_missing]
     onnx.checker.check_model(run / INFERENCE, full_check=True)
 
     if not fit:
@@ -173,7 +173,7 @@ def test_rows_without_labels_get_the_score_of_the_run(fit: tuple, label: str, tm
 
 @pytest.mark.large
 @pytest.mark.parametrize("fit", ["linear", "additive"])
-def test_a_simulated_fit_fills_gaps_as_its_training_did_and_empty_rows_stay(fit: str, tmp_path: Path) -> None:
+def test_a_simulated_fit_fills_missing_values_as_its_training_did_and_empty_rows_stay(fit: str, tmp_path: Path) -> None:
     flats = write_flats(tmp_path / "old.csv", 0)
     flats.assign(area=flats.area.mask(flats.index % 7 == 0)).to_csv(tmp_path / "old.csv", index=False)
     columns = ["--label", "rent", "--column", "area", "--column", "town", "--gaps", "fill", "--held-out", 0.2]

@@ -139,7 +139,7 @@ def test_the_program_predicts_for_the_original_rows(
     assert len(run_program(card)) == 1
 
 
-def test_the_program_predicts_only_for_rows_without_gaps_that_the_schema_does_not_fill(
+def test_the_program_predicts_only_for_rows_without_missing_values_that_the_schema_does_not_fill(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)

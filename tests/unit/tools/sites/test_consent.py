@@ -157,7 +157,7 @@ async def test_a_refusal_stops_a_repeated_message_and_the_next_frame_of_an_updat
     wire.send.assert_not_called()
 
 
-def test_screen_and_audit_hide_no_category_or_gap_code(run: SiteRun, capsys: pytest.CaptureFixture) -> None:
+def test_screen_and_audit_hide_no_category_or_missing_value_code(run: SiteRun, capsys: pytest.CaptureFixture) -> None:
     words = (*(f"ward{number}" for number in range(48)), "long " * 30 + "Zebulon", "\x1b[2J\nnoise: much")
     columns = CategoryColumn(name="ward", categories=words), NumberColumn(name="age", low=0, high=1, gap_codes=(61.25,))
     table = run.dataset.table.model_copy(update={"columns": columns})

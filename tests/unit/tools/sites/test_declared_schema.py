@@ -269,7 +269,7 @@ def test_values_below_a_limit_leave_a_column_numeric_and_are_counted(below: int,
     assert re.search(rf'crp has up to {told} cells at s0 .*"misfits": "missing".*--map.*delete', schema.checks)
 
 
-def test_a_summary_does_not_tell_how_many_of_a_few_gaps_are_invalid_values() -> None:
+def test_a_summary_does_not_tell_how_many_of_a_few_missing_values_are_invalid_values() -> None:
     tables = (rows(100, crp=["<5"] * few + [None] * (8 - few) + [7.5, 9.25] * 46) for few in (1, 4, 8))
     assert len({summary_of(site("lyon", table, held_out=Path("lyon.csv"))) for table in tables}) == 1
 

@@ -282,7 +282,7 @@ def test_codes_with_decimal_commas_are_the_listed_categories():
     assert_as_pooled(exported(fit()), [rows.astype({"ward": str}) for rows in tables], "ill")
 
 
-def test_a_refusal_names_the_column_whose_gaps_leave_few_rows():
+def test_a_refusal_names_the_column_whose_missing_values_leave_few_rows():
     tables = [cohort(seed) for seed in range(3)]
     agreed(tables)
     for number, filled in enumerate([12, 0, 300]):

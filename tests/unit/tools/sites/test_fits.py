@@ -97,13 +97,13 @@ def test_a_linear_model_equals_statsmodels_on_the_pooled_rows(label, capsys, mon
     assert not re.search("rules|warning", report)
 
     new = {"age": [50, 60, None, 50], "dose": 20, "smoker": "no", "ward": ["east", "west", "east", "moon"]}
-    first, second, with_gap, unknown = predicted(pd.DataFrame(new), capsys, monkeypatch)
+    first, second, with_missing, unknown = predicted(pd.DataFrame(new), capsys, monkeypatch)
     age, _, _, _, west = coefficients.estimate[-5:]
     assert predictor_in(second) - predictor_in(first) == pytest.approx(10 * age + west, rel=5e-3)
     if label == "days":
         means = pd.concat(tables).dropna()[["age", "dose"]].mean()
         assert predictor_in(first) == pytest.approx(np.dot([50, 20] - means, coefficients.estimate[:2]), abs=1e-3)
-    assert "no prediction" in with_gap
+    assert "no prediction" in with_missing
     assert "no prediction" in unknown
 
 
@@ -122,7 +122,7 @@ def test_the_exported_additive_model_follows_its_reported_curves(label, capsys, 
     assert [*map(predictor_in, lines)] == pytest.approx([*(effects.estimate.iloc[0] + of_age.estimate)], abs=0.01)
 
 
-def test_a_number_that_equals_the_mean_is_no_gap():
+def test_a_number_that_equals_the_mean_is_no_missing_value():
     tables = agreed("ill", lambda rows: rows.assign(dose=np.arange(len(rows)) % 3 + 1))
     schema = json.loads(Path("schema.json").read_text())
     schema["columns"][1]["gap"] = 2
