@@ -106,7 +106,7 @@ class LabellerSettings(BaseSettings):
     openai_api_key: SecretStr | None = Field(
         default=None,
         validation_alias="OPENAI_API_KEY",
-        description="for the provider [`openai`](../browsers/labels.md#label-with-a-vision-model)",
+        description="for the provider [`openai`](../browsers/labels.md#label-through-an-api)",
     )
     openai_base_url: str | None = Field(
         default=None,
