@@ -3,7 +3,7 @@
 The modules in this folder describe and read artifacts. Open ``manifest.py`` first. No module connects to a broker.
 
 - Other manifests: ``code_manifest.py`` and ``fit_manifest.py``, for runs without graphs.
-- Inputs and outputs: ``model_specs.py``, ``model_input.py``, ``graph_names.py`` and ``quantities.py``.
+- Inputs and outputs: ``model_specs.py``, ``model_input.py``, ``graph_names.py`` and ``regression_targets.py``.
 - Settings of a build: ``options.py`` and ``train_mode.py``.
 - Weights: ``weights.py``, ``lora_weights.py`` and ``quantize.py``.
 

@@ -37,7 +37,7 @@ ACTIVATIONS = "activations"
 LABELS = "labels"
 """Class indices for onnxruntime's training build, int64 [n]."""
 LOGITS = "logits"
-QUANTITY = "quantity"
+ESTIMATE = "quantity"
 """Output of an exported regression model: the estimate in the label's own unit, float32 [n]."""
 # Parts that peft's wrapper modules add to parameter names.
 _WRAPPER_NAMES = re.compile(r"base_model\.model\.|base_layer\.|modules_to_save\.default\.|(?<=lora_[AB]\.)default\.")

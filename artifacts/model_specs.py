@@ -61,11 +61,11 @@ class ImageSpec(ManifestPart):
         return (self.channels, self.height, self.width)
 
 
-class QuantitySpec(ManifestPart):
-    """The unit of a model that estimates a quantity, such as a price.
+class TargetScale(ManifestPart):
+    """The unit of a model that estimates a number, such as a price.
 
-    The torch module returns (quantity - mean) / deviation. The artifacts' graphs return an output for each level of the
-    quantity: the squared difference between the module's value and the standardised level, with a negative sign. So the
+    The torch module returns (target - mean) / deviation. The artifacts' graphs return an output for each level of the
+    target: the squared difference between the module's value and the standardised level, with a negative sign. So the
     largest output belongs to the nearest level.
     """
 
@@ -76,7 +76,7 @@ class QuantitySpec(ManifestPart):
 class VectorSpec(ManifestPart):
     """A model of vectors. An example has `values` float32 numbers, which the model takes as stored in the data.
 
-    A classifier has no `quantity`. With `quantity`, the classes are levels of a quantity, in ascending order.
+    A classifier has no `quantity`. With `quantity`, the classes are levels of a regression target, in ascending order.
     """
 
     architecture: str
@@ -84,7 +84,7 @@ class VectorSpec(ManifestPart):
     classes: ClassNames
     parameters_total: Annotated[int, Field(gt=0)]
     licence: str
-    quantity: Annotated[QuantitySpec | None, OMIT_NONE] = None
+    quantity: Annotated[TargetScale | None, OMIT_NONE] = None
 
     @model_validator(mode="after")
     def _levels_ascend(self) -> Self:
@@ -145,6 +145,6 @@ ModelFacts = ImageSpec | VectorSpec | TextSpec | TextClassifierSpec
 """Description of a model. Each type of input has its own."""
 
 
-def quantity_in(model: ModelFacts) -> QuantitySpec | None:
+def target_scale_in(model: ModelFacts) -> TargetScale | None:
     """Return the mean and deviation of a regression model's target, or None for any other model."""
     return model.quantity if isinstance(model, VectorSpec) else None

@@ -11,7 +11,7 @@ from typing import Annotated, Literal
 
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import ORT_TRAINING, STEP, STEP_HALF, OptimizerKind, ReducedAs
-from fedbus.artifacts.model_specs import ModelFacts, quantity_in
+from fedbus.artifacts.model_specs import ModelFacts, target_scale_in
 
 TEXT_MODEL = "sentence-transformers/all-MiniLM-L6-v2"
 """Text encoder that hints suggest."""
@@ -129,11 +129,12 @@ def options_for(model: ModelFacts, options: BuildOptions) -> BuildOptions:
 
     Raises ExportError for label smoothing with such a model.
     """
-    if quantity_in(model) is None:
+    if target_scale_in(model) is None:
         return options
     if options.label_smoothing:
         raise ExportError("label smoothing is for classes, and the labels are quantities", hint="leave it out")
-    # A quantity is encoded as levels. The three significant digits of float16 cannot distinguish 1,000 of them.
+    # A regression target is encoded as levels. The three significant digits of float16 cannot distinguish 1,000 of
+    # them.
     return replace(options, engines=tuple(engine for engine in options.engines if engine != STEP_HALF))
 
 

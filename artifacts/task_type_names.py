@@ -8,7 +8,7 @@ from __future__ import annotations
 DEFAULT_TASK_TYPE = "image-classification"
 """Task type of a manifest or a run that names none."""
 REGRESSION = "regression"
-"""Task type of models that estimate a quantity."""
+"""Task type of models that estimate a number."""
 NEXT_TOKEN = "text"
 """Task type of models that predict the next token. Their classes are the tokens of a vocabulary."""
 OWN_CODE = "code"

@@ -3,7 +3,7 @@
 Usage: ``python -m benchmarks.tables FOLDER [TABLE ...]``. The folder has a subfolder for each table, with a CSV file
 for each site. ``LABELS`` names the tables; pass another one as ``TABLE=LABEL``. It needs scikit-learn.
 
-All models are scored on the rows that the sites hold out: by the AUC, or by R² for a quantity. The baselines of
+All models are scored on the rows that the sites hold out: by the AUC, or by R² for a regression. The baselines of
 scikit-learn have its defaults, and their rows are not guarded by ``--min-count``.
 """
 
@@ -131,12 +131,12 @@ def encode(table: Table, dataset: DatasetManifest) -> Rows:
             is_missing[:, span] = examples.values[:, span] == np.float32(column.gap)
     filled = ((examples.values - dataset.scaling.mean) / dataset.scaling.deviation).astype(np.float32)
     names = [entry.label or "" for entry in examples.entries]
-    labels = np.array(names, float) if dataset.quantity else np.array([*map(dataset.classes.index, names)])
+    labels = np.array(names, float) if dataset.continuous_label else np.array([*map(dataset.classes.index, names)])
     return Rows(filled, np.where(is_missing, np.nan, filled), labels)
 
 
 def score(predicted: Array, labels: Array) -> float:
-    """Return the R² of quantities [n], or the mean AUC over the classes of probabilities [n, classes]."""
+    """Return the R² of regression targets [n], or the mean AUC over the classes of probabilities [n, classes]."""
     metrics = sklearn("metrics")
     if predicted.ndim == 1:
         return float(metrics.r2_score(labels, predicted))
@@ -166,7 +166,7 @@ def additive(schema: Path, files: Mapping[str, Path], held_out: Rows, **settings
     session = InferenceSession(graph_of(fitted.model).SerializeToString())
     outputs = session.run(None, {INPUTS: held_out.in_own_units(dataset)})[0].astype(np.float64)
     return Additive(
-        score=score(outputs if dataset.quantity else softmax(outputs, axis=1), held_out.labels),
+        score=score(outputs if dataset.continuous_label else softmax(outputs, axis=1), held_out.labels),
         rounds=fitted.rounds,
     )
 
@@ -174,7 +174,9 @@ def additive(schema: Path, files: Mapping[str, Path], held_out: Rows, **settings
 def boosting(training: Rows, held_out: Rows, dataset: DatasetManifest) -> float:
     """Return the score of gradient boosting, which handles missing values itself."""
     ensemble = sklearn("ensemble")
-    kind = ensemble.HistGradientBoostingRegressor if dataset.quantity else ensemble.HistGradientBoostingClassifier
+    kind = (
+        ensemble.HistGradientBoostingRegressor if dataset.continuous_label else ensemble.HistGradientBoostingClassifier
+    )
     # scikit-learn refuses a column that has only missing values, as some have at a single site.
     is_known = ~np.isnan(training.with_missing).all(axis=0)
     fitted = kind(random_state=0).fit(training.with_missing[:, is_known], training.labels)
@@ -184,14 +186,14 @@ def boosting(training: Rows, held_out: Rows, dataset: DatasetManifest) -> float:
 def linear(training: Rows, held_out: Rows, dataset: DatasetManifest) -> float:
     """Return the score of a ridge regression or a logistic regression."""
     models = sklearn("linear_model")
-    model = models.Ridge() if dataset.quantity else models.LogisticRegression(max_iter=1000)
+    model = models.Ridge() if dataset.continuous_label else models.LogisticRegression(max_iter=1000)
     fitted = model.fit(training.filled, training.labels)
     return score(_predict(fitted, held_out.filled, dataset), held_out.labels)
 
 
 def _predict(fitted: Any, values: Array, dataset: DatasetManifest) -> Array:
-    """Return quantities, or the probabilities of all classes, also of those that the training rows lack."""
-    if dataset.quantity:
+    """Return regression targets, or the probabilities of all classes, also of those that the training rows lack."""
+    if dataset.continuous_label:
         return np.asarray(fitted.predict(values))
     probabilities = np.zeros((len(values), len(dataset.classes)))
     probabilities[:, fitted.classes_] = fitted.predict_proba(values)

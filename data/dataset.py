@@ -32,7 +32,7 @@ from fedbus.data.errors import DatasetError, DatasetIntegrityError, reading
 from fedbus.data.findings import Finding
 from fedbus.data.image_format import GreyRange, ImageFormat, Resizing, is_none
 from fedbus.data.labeller_score import LabellerScore
-from fedbus.data.tables.schema import QuantityLabel, Scaling, TableSchema, schema_file
+from fedbus.data.tables.schema import ContinuousLabel, Scaling, TableSchema, schema_file
 from fedbus.data.user_dataset import FORMS, TENSOR_ERRORS, form_name
 
 MANIFEST_NAME = "manifest.json"
@@ -161,9 +161,9 @@ class DatasetManifest(Frozen):
         return self.tokens is not None and self.vocabulary is None
 
     @property
-    def quantity(self) -> QuantityLabel | None:
-        """The label if it is a quantity. The classes are then its levels."""
-        return self.table.label if self.table is not None and isinstance(self.table.label, QuantityLabel) else None
+    def continuous_label(self) -> ContinuousLabel | None:
+        """The label if it is a regression target. The classes are then its levels."""
+        return self.table.label if self.table is not None and isinstance(self.table.label, ContinuousLabel) else None
 
     @model_validator(mode="after")
     def _has_one_form(self) -> Self:

@@ -18,7 +18,7 @@ _SIZE_TOLERANCE = 0.2
 Owner = str | int
 """The name of a user, or the index of an example without a user."""
 Counts = Counter[str | None]
-"""Number of examples of each class. None stands for examples whose class does not matter, such as quantities."""
+"""Number of examples of each class. None stands for examples whose class does not matter, as in a regression."""
 
 
 def owners_of(users: Iterable[str | None]) -> list[Owner]:

@@ -16,9 +16,9 @@ from fedbus.data.example_schema import ExampleSchema
 from fedbus.data.tables.schema import (
     CategoryColumn,
     ClassLabel,
+    ContinuousLabel,
     DateColumn,
     NumberColumn,
-    QuantityLabel,
     SchemaFile,
     YesNoColumn,
 )
@@ -26,7 +26,7 @@ from fedbus.data.wording import quoted
 
 Entries = dict[str, type[BaseModel]]
 _COLUMNS: Entries = {"number": NumberColumn, "yes-no": YesNoColumn, "date": DateColumn, "category": CategoryColumn}
-_LABELS: Entries = {"classes": ClassLabel, "quantity": QuantityLabel}
+_LABELS: Entries = {"classes": ClassLabel, "quantity": ContinuousLabel}
 _LISTS_OF_NAMES = ("categories", "classes")
 
 

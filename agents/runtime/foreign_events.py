@@ -261,13 +261,13 @@ class _Check:
         for site in data.users:
             self._check_site(site)
         traits = traits_of(self._config.kind)
-        _refuse_any(evaluation_problems(data, is_quantity=traits.quantity))
+        _refuse_any(evaluation_problems(data, is_regression=traits.regression))
         if data.details is None:
             return
         details = await self._document("details", data.details, EvaluationDetails)
         classes = self._run.classes
         if details and classes:
-            _refuse_any(details_problems(data, details, ranges_of(classes) if traits.quantity else classes))
+            _refuse_any(details_problems(data, details, ranges_of(classes) if traits.regression else classes))
 
     async def _check_end(self, data: events.RunFinished) -> None:
         # After a failed round that the run has survived, its count of rounds names one without a model.

@@ -181,6 +181,6 @@ def _criterion_for(config: RunConfig, base: Score, score: Score) -> Criterion:
 def scored_classes(kind: str, classes: Sequence[str]) -> int:
     """Return the size of the confusion matrix for the task type ``kind``.
 
-    The "classes" of a quantity are its many levels, so they are grouped into a few ranges.
+    The "classes" of a regression target are its many levels, so they are grouped into a few ranges.
     """
-    return min(MAX_RANGES, len(classes)) if traits_of(kind).quantity else len(classes)
+    return min(MAX_RANGES, len(classes)) if traits_of(kind).regression else len(classes)

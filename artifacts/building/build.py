@@ -50,11 +50,11 @@ from fedbus.artifacts.manifest import (
     TrainableTensor,
     training_roles,
 )
-from fedbus.artifacts.model_specs import ModelFacts, TextClassifierSpec, TextSpec, quantity_in
+from fedbus.artifacts.model_specs import ModelFacts, TextClassifierSpec, TextSpec, target_scale_in
 from fedbus.artifacts.options import BuildOptions, check_options, options_for
 from fedbus.artifacts.ort_training.building.files import wants_training_files, write_training_files
 from fedbus.artifacts.progress import Stage, repeating
-from fedbus.artifacts.quantities import standardised_levels
+from fedbus.artifacts.regression_targets import standardised_levels
 from fedbus.artifacts.train_mode import parse_mode
 
 # Packages whose versions the manifest records, because they affect the result of a build.
@@ -148,16 +148,16 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
     takes_tokens = isinstance(declared, TextSpec | TextClassifierSpec)
     model = TrainableModel(base.module, mode, seed=options.seed, tokens=takes_tokens, example=example).eval()
     spec = base.describe(sum(parameter.numel() for _, parameter in model.plain_parameters()))
-    quantity = quantity_in(spec)
+    target_scale = target_scale_in(spec)
     trained = {name: value.detach().numpy() for name, value in model.plain_parameters() if value.requires_grad}
     with remembering_body(model, trained):
-        if quantity is None:
+        if target_scale is None:
             model.read_form(example, len(spec.classes))
         check_outputs(model, example, spec)
     options = options_for(spec, options)
-    if quantity is not None:
+    if target_scale is not None:
         # Engines expect one output for each class.
-        model.compare_with(torch.from_numpy(standardised_levels(spec.classes, quantity)))
+        model.compare_with(torch.from_numpy(standardised_levels(spec.classes, target_scale)))
 
     with staging(directory) as folder:
         # 2. Write the files for onnxruntime's training build. They come first, because that build decides in which

@@ -12,7 +12,7 @@ import torch
 from fedbus.artifacts.building.diagnosis import forward_error
 from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.model_specs import ModelFacts, TextSpec, quantity_in
+from fedbus.artifacts.model_specs import ModelFacts, TextSpec, target_scale_in
 
 
 def check_module(module: torch.nn.Module) -> None:
@@ -43,7 +43,7 @@ def check_outputs(model: torch.nn.Module, example: torch.Tensor, spec: ModelFact
             hint="return the logits as one tensor, as the first entry of a tuple, or under the name logits",
         )
     tensor = f"a {returned_type} that starts with a tensor" if returned_type in ("tuple", "list") else "a tensor"
-    if quantity_in(spec):
+    if target_scale_in(spec):
         if outputs.shape not in ((len(example), 1), (len(example),)):
             raise ExportError(
                 f"{call} returns {tensor} of shape {list(outputs.shape)}, but the labels are quantities, for which a "

@@ -76,7 +76,7 @@ class TrainableModel(torch.nn.Module):
     def compare_with(self, levels: torch.Tensor) -> None:
         """Turn this into a regression model: from now on, `forward` returns a logit for each of the levels.
 
-        `levels` are standardised like the wrapped model's estimate, float32 [levels]. `QuantitySpec` defines the
+        `levels` are standardised like the wrapped model's estimate, float32 [levels]. `TargetScale` defines the
         logits.
         """
         self.register_buffer(_LEVELS_BUFFER, levels)

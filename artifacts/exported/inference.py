@@ -49,7 +49,7 @@ def inference_pieces(
     """Return a serialised ONNX model that contains all its weights, in pieces that share their memory.
 
     The input of an image model is named PIXELS: float32 [n, C, H, W], computed as (uint8/255 - mean) / std. That of
-    other models is named INPUTS. The output is LOGITS float32 [n, ...], or QUANTITY for a regression model.
+    other models is named INPUTS. The output is LOGITS float32 [n, ...], or ESTIMATE for a regression model.
 
     Args:
         manifest: the manifest of the artifacts that the model was trained with.
@@ -92,7 +92,7 @@ def inference_pieces(
         properties = {**properties, SCALING_KEY: scaling.model_dump_json()}
     if for_web and isinstance(manifest.model, TextClassifierSpec):
         whole_graph.take_token_ids(model, manifest.model)
-    whole_graph.return_quantity(model, manifest.model)
+    whole_graph.return_estimate(model, manifest.model)
     constants = folded(model, take_constants(model.graph, weights))
     if quantises:
         constants = in_eight_bits(model, constants)

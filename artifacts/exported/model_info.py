@@ -6,7 +6,7 @@ import json
 
 from fedbus.artifacts.manifest import LAYERS_KEY, ArtifactManifest
 from fedbus.artifacts.model_input import GREY_RANGE_KEY, RESIZING_KEY, describe_resizing, input_of
-from fedbus.artifacts.model_specs import ImageSpec, quantity_in
+from fedbus.artifacts.model_specs import ImageSpec, target_scale_in
 from fedbus.data.tables.schema import Scaling
 
 MODEL_INFO = "model_info.json"
@@ -32,8 +32,8 @@ def model_info(manifest: ArtifactManifest, scaling: Scaling | None) -> bytes:
 def describe_info(manifest: ArtifactManifest, scaling: Scaling | None) -> str:
     """Return a section of the README.md that says how to read the file."""
     lines = ["`classes` has the names in the order of the logits. Do not sort them."]
-    if quantity_in(manifest.model):
-        # A regression model estimates a quantity, so the line about classes does not apply.
+    if target_scale_in(manifest.model):
+        # A regression model estimates a number, so the line about classes does not apply.
         lines = ["The weights give (quantity - mean) / deviation, with the numbers in `quantity`."]
     if isinstance(manifest.model, ImageSpec):
         lines.append("The model takes (pixel / 255 - `mean`) / `std`, with the channels first.")

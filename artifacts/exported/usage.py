@@ -5,10 +5,10 @@ from __future__ import annotations
 from fedbus.artifacts.exported import table_program
 from fedbus.artifacts.exported.image_program import image_usage
 from fedbus.artifacts.exported.inference import MODEL_SPEC_KEY
-from fedbus.artifacts.graph_names import INPUTS, LOGITS, PIXELS, QUANTITY
+from fedbus.artifacts.graph_names import ESTIMATE, INPUTS, LOGITS, PIXELS
 from fedbus.artifacts.manifest import POOLING_KEY, TOKENIZER, ArtifactManifest
 from fedbus.artifacts.model_input import input_of
-from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TextClassifierSpec, TextSpec, quantity_in
+from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TextClassifierSpec, TextSpec, target_scale_in
 from fedbus.bus.process.usage_reports import HUGGING_FACE, ONNXRUNTIME, code_without_reports
 from fedbus.data.tables.schema import (
     Scaling,
@@ -78,9 +78,9 @@ examples = numpy.zeros((1, {shape}), "float32")
 
 def _output_code(model: ModelFacts, file: str) -> str:
     """Return the end of a program. It prints the prediction for each of the `examples`, which are an array."""
-    if quantity_in(model):
+    if target_scale_in(model):
         return f"""session = onnxruntime.InferenceSession("{file}", providers=["CPUExecutionProvider"])
-print(session.run(["{QUANTITY}"], {{"{INPUTS}": examples}})[0])"""
+print(session.run(["{ESTIMATE}"], {{"{INPUTS}": examples}})[0])"""
     # A text model returns logits for every position. The program predicts only the token after the last one.
     last = "[:, -1]" if isinstance(model, TextSpec) else ""
     return f"""session = onnxruntime.InferenceSession("{file}", providers=["CPUExecutionProvider"])
@@ -104,7 +104,7 @@ def _columns_table(model: ModelFacts, scaling: Scaling, onnx: str) -> str:
     ]
     for name, mean, deviation in zip(names, scaling.mean, scaling.deviation, strict=True):
         lines.append(f"| {markdown_text(name)} | {mean:.9g} | {deviation:.9g} |")
-    if not quantity_in(model):
+    if not target_scale_in(model):
         lines += ["", f"The classes, in the order of the logits: {markdown_text(some_of(model.classes, 100))}."]
     return "\n".join(lines)
 

@@ -1,4 +1,4 @@
-"""Combine the artifacts' graphs and weights into one ONNX model, from raw inputs to logits or to a quantity.
+"""Combine the artifacts' graphs and weights into one ONNX model, from raw inputs to logits or to a regression target.
 
 For training, a model is spread over several files, and takes its parameters as inputs. These functions undo that for an
 export. `files` has the paths of the artifact files by role. `weights` has the trained and the frozen tensors by name,
@@ -18,11 +18,11 @@ from onnx import TensorProto, compose, helper, numpy_helper
 from fedbus.artifacts import graph_names as names
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.exported.constants import refer_to_weight
-from fedbus.artifacts.graph_names import LOGITS, QUANTITY
+from fedbus.artifacts.graph_names import ESTIMATE, LOGITS
 from fedbus.artifacts.graphs import rename_values, replace_all
 from fedbus.artifacts.manifest import ArtifactManifest
-from fedbus.artifacts.model_specs import ModelFacts, TextClassifierSpec, quantity_in
-from fedbus.artifacts.quantities import standardised_levels
+from fedbus.artifacts.model_specs import ModelFacts, TextClassifierSpec, target_scale_in
+from fedbus.artifacts.regression_targets import standardised_levels
 from fedbus.artifacts.weights import Weights
 from fedbus.data.tables.schema import Scaling
 from fedbus.data.wording import some_of
@@ -142,15 +142,15 @@ def _with_weights(path: Path, weights: Weights) -> Any:
     return model
 
 
-def return_quantity(model: Any, spec: ModelFacts) -> None:
+def return_estimate(model: Any, spec: ModelFacts) -> None:
     """Change a regression model in place, so that it returns its estimate, float32 [n]. Leave a classifier unchanged.
 
-    The outputs for the first and the last level determine the estimate; see `QuantitySpec`.
+    The outputs for the first and the last level determine the estimate; see `TargetScale`.
     """
-    quantity = quantity_in(spec)
-    if quantity is None:
+    target_scale = target_scale_in(spec)
+    if target_scale is None:
         return
-    levels = standardised_levels(spec.classes, quantity).astype(np.float64)
+    levels = standardised_levels(spec.classes, target_scale).astype(np.float64)
     low = levels[0]
     high = levels[-1]
     graph = model.graph
@@ -166,23 +166,23 @@ def return_quantity(model: Any, spec: ModelFacts) -> None:
         output = add("Gather", outputs, level, axis=1)
         return add("Sqrt", add("Neg", add("Cast", output, to=TensorProto.DOUBLE)))
 
-    # The same computation as `standardised_estimates` in `fedbus.artifacts.quantities`.
+    # The same computation as `standardised_estimates` in `fedbus.artifacts.regression_targets`.
     from_low = distance_from("quantity.first")
     from_high = distance_from("quantity.last")
     is_below = add("Greater", from_high, add("Max", from_low, "quantity.range"))
     offset = add("Where", is_below, add("Neg", from_low), from_low)
     standardised = add("Add", offset, "quantity.low")
     scaled = add("Mul", standardised, "quantity.deviation")
-    add("Cast", add("Add", scaled, "quantity.mean"), to=TensorProto.FLOAT, result=QUANTITY)
+    add("Cast", add("Add", scaled, "quantity.mean"), to=TensorProto.FLOAT, result=ESTIMATE)
     constants = {
         "first": np.array(0, np.int64),
         "last": np.array(len(levels) - 1, np.int64),
         "range": high - low,
         "low": low,
-        "deviation": np.float64(quantity.deviation),
-        "mean": np.float64(quantity.mean),
+        "deviation": np.float64(target_scale.deviation),
+        "mean": np.float64(target_scale.mean),
     }
     graph.initializer.extend(
         numpy_helper.from_array(np.asarray(value), f"quantity.{name}") for name, value in constants.items()
     )
-    replace_all(graph.output, [helper.make_tensor_value_info(QUANTITY, TensorProto.FLOAT, ["n"])])
+    replace_all(graph.output, [helper.make_tensor_value_info(ESTIMATE, TensorProto.FLOAT, ["n"])])

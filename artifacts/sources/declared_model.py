@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, QuantitySpec, TextClassifierSpec, TextSpec, VectorSpec
-from fedbus.artifacts.quantities import standardised_levels
+from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TargetScale, TextClassifierSpec, TextSpec, VectorSpec
+from fedbus.artifacts.regression_targets import standardised_levels
 from fedbus.artifacts.sources.declared_values import (
     class_names,
     decimal_numbers,
@@ -248,10 +248,10 @@ class Model:
         input: ``Images``, ``Vectors`` or ``Text``.
         classes: the class names, or the number of classes. They may be left out if the build takes them from a dataset.
         loss: computes a scalar from outputs and targets. Targets are class probabilities in the shape of the outputs,
-            or class numbers if the loss accepts nothing else. For a quantity, both are values [n, 1] in standard
-            deviations from the mean. None means the mean cross-entropy, and for a quantity the mean squared error.
-        quantity: mean and standard deviation of the quantity that the model estimates. The build sets it if the labels
-            of the dataset are quantities.
+            or class numbers if the loss accepts nothing else. For a regression, both are values [n, 1] in standard
+            deviations from the mean. None means the mean cross-entropy, and for a regression the mean squared error.
+        quantity: mean and standard deviation of the target that the model estimates. The build sets it if the labels
+            of the dataset are regression targets.
     """
 
     module: Module
@@ -260,7 +260,7 @@ class Model:
     loss: Callable[[Tensor, Tensor], Tensor] | None = None
     name: str = NO_NAME
     licence: str = UNKNOWN_LICENCE
-    quantity: QuantitySpec | None = None
+    quantity: TargetScale | None = None
 
     def __post_init__(self) -> None:
         """Raise ExportError for an argument of a wrong type."""
@@ -302,9 +302,9 @@ class Model:
                 )
             raise ExportError(f"a model has at least two classes, not {len(names)}", hint=hint)
         # Only the description of vectors has this field.
-        quantity = {} if self.quantity is None else {"quantity": self.quantity}
+        of_regression = {} if self.quantity is None else {"quantity": self.quantity}
         return self.input.spec(
-            **quantity,
+            **of_regression,
             architecture=type(self.module).__name__,
             classes=check_name_lengths(make_unique(names)),
             parameters_total=parameters,
@@ -312,18 +312,18 @@ class Model:
         )
 
 
-def with_labels(model: Model, classes: Sequence[str], quantity: QuantitySpec | None) -> Model:
-    """Return the model with the classes of a dataset, or with the levels of its quantity.
+def with_labels(model: Model, classes: Sequence[str], target_scale: TargetScale | None) -> Model:
+    """Return the model with the classes of a dataset, or with the levels of its target.
 
     Raises:
-        ExportError: the labels are quantities, and the model does not take vectors.
+        ExportError: the labels are regression targets, and the model does not take vectors.
     """
-    if quantity is None:
+    if target_scale is None:
         return replace(model, classes=classes)
     if not isinstance(model.input, Vectors):
         raise ExportError("only a model of vectors can estimate a quantity", hint="declare its input as fedbus.Vectors")
-    loss = _squared_error if model.loss is None else _loss_of_values(model.loss, classes, quantity)
-    return replace(model, classes=classes, quantity=quantity, loss=loss)
+    loss = _squared_error if model.loss is None else _loss_of_values(model.loss, classes, target_scale)
+    return replace(model, classes=classes, quantity=target_scale, loss=loss)
 
 
 def _check_arguments(module: object, described: object, loss: object) -> None:
@@ -354,7 +354,7 @@ def _check_arguments(module: object, described: object, loss: object) -> None:
 
 
 def _loss_of_values(
-    loss: Callable[[Tensor, Tensor], Tensor], classes: Sequence[str], quantity: QuantitySpec
+    loss: Callable[[Tensor, Tensor], Tensor], classes: Sequence[str], target_scale: TargetScale
 ) -> Callable[[Tensor, Tensor], Tensor]:
     """Wrap the user's regression `loss` in a function that takes outputs and targets [n, levels].
 
@@ -362,7 +362,7 @@ def _loss_of_values(
     """
     from torch import from_numpy
 
-    levels = from_numpy(standardised_levels(classes, quantity))
+    levels = from_numpy(standardised_levels(classes, target_scale))
     low = float(levels[0])
     high = float(levels[-1])
 
@@ -376,5 +376,5 @@ def _loss_of_values(
 
 
 def _squared_error(outputs: Tensor, targets: Tensor) -> Tensor:
-    """Return the mean squared error. The output for a level is its negative squared error (``QuantitySpec``)."""
+    """Return the mean squared error. The output for a level is its negative squared error (``TargetScale``)."""
     return -(outputs * targets).sum(-1).mean()

@@ -12,7 +12,7 @@ from types import ModuleType
 import torch
 
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.model_specs import QuantitySpec
+from fedbus.artifacts.model_specs import TargetScale
 from fedbus.artifacts.sources.declared_model import NO_NAME, Images, Model, Text, Vectors, declared_input, with_labels
 from fedbus.artifacts.sources.plain_module import make_plain
 from fedbus.artifacts.sources.program_errors import program_error
@@ -28,14 +28,14 @@ def load_function(
     source: str,
     *,
     classes: Sequence[str] | None = None,
-    quantity: QuantitySpec | None = None,
+    target_scale: TargetScale | None = None,
     examples: ExampleFormat | None = None,
     seed: int = 0,
 ) -> Model:
     """Return the model that ``FILE.py:function`` creates. ``classes`` replace those of the model.
 
     The name may also be that of a ``torch.nn.Module`` subclass or of a variable. A bare module does not describe its
-    input, so it is assumed to take ``examples``, the format of the dataset. ``quantity`` is set for regression. The
+    input, so it is assumed to take ``examples``, the format of the dataset. ``target_scale`` is set for regression. The
     ``classes`` are then its levels.
 
     This executes the file with the permissions of the current user. Random weights depend on ``seed``, unless the file
@@ -65,7 +65,7 @@ def load_function(
             with chdir(path.parent):
                 model = _create(path, name, examples)
     named = replace(model, name=path.stem if model.name == NO_NAME else model.name)
-    return named if classes is None else with_labels(named, classes, quantity)
+    return named if classes is None else with_labels(named, classes, target_scale)
 
 
 def _create(path: Path, name: str, examples: ExampleFormat | None) -> Model:

@@ -10,7 +10,7 @@ import torch
 from torch import nn
 
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.label_scale import quantity_of
+from fedbus.artifacts.label_scale import target_scale_of
 from fedbus.artifacts.manifest import LAYERS_KEY, STEP, SUGGESTED_KEY
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.declared_model import Images, Model, Text, Vectors, with_labels
@@ -158,10 +158,11 @@ def suggest_model(dataset: DatasetManifest, *, seed: int = 0, for_code: bool = F
     then gets a plain perceptron, without fedbus's extra features.
 
     Raises:
-        ExportError: the dataset has windows for a language model, or it has quantities for other data than vectors.
+        ExportError: the dataset has windows for a language model, or it has regression targets for other data than
+            vectors.
     """
-    quantity = quantity_of(dataset)
-    outputs = 1 if quantity else len(dataset.classes)
+    target_scale = target_scale_of(dataset)
+    outputs = 1 if target_scale else len(dataset.classes)
     with torch.random.fork_rng(devices=[]):
         torch.manual_seed(seed)
         if dataset.image is not None:
@@ -187,7 +188,7 @@ def suggest_model(dataset: DatasetManifest, *, seed: int = 0, for_code: bool = F
                 reason="one hidden layer suffices for most tables",
             )
     named = replace(model, name=dataset.name[:100])
-    labelled = with_labels(named, dataset.classes, quantity)
+    labelled = with_labels(named, dataset.classes, target_scale)
     assert isinstance(labelled, Suggestion)
     return labelled
 

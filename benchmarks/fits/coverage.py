@@ -42,7 +42,7 @@ LABELS = {
 }
 """The intercept of each class."""
 FACTORS = {"no": 0.0, "yes": 1.0, "opposite": -0.5, "outcome": 1.0}
-"""What multiplies the effects for each class, and for the quantity."""
+"""What multiplies the effects for each class, and for the outcome."""
 SIZES = ((2_000, 3.0), (10_000, 1.0), (10_000, 3.0), (10_000, 8.0))
 
 

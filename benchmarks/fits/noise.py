@@ -81,7 +81,7 @@ def fitted(fit: NoisyFit, sites: Sequence[Rows], random_bytes: RandomBytes) -> T
 
 
 def score_of(model: TableModel, parts: Sequence[Rows]) -> float:
-    """Return the AUC, or R² for a quantity."""
+    """Return the AUC, or R² for a continuous outcome."""
     rows = Rows(model.formula, np.hstack([part.columns for part in parts]))
     predictors = model.predictors(rows)
     label = model.formula.label
@@ -106,7 +106,9 @@ def compare(folder: Path, label: str, seeds: int) -> dict[str, float]:
     for seed in range(seeds):
         random_bytes = np.random.default_rng(seed).bytes
         for epsilon in EPSILONS:
-            dataset, left = noisy_schema(files, label, () if exact.quantity else exact.classes, epsilon, random_bytes)
+            dataset, left = noisy_schema(
+                files, label, () if exact.continuous_label else exact.classes, epsilon, random_bytes
+            )
             trainings, held_outs = zip(*(divided_rows(file, dataset) for file in files.values()), strict=True)
             for name, sharing in (("own", 1), ("shared", len(files))):
                 model = fitted(NoisyFit(fit_named("additive"), left, len(files), sharing), trainings, random_bytes)

@@ -107,7 +107,7 @@ class Study:
         """Score scikit-learn's logistic regression with its default penalty, on the features of these examples."""
         regression = importlib.import_module("sklearn.linear_model").LogisticRegression(max_iter=1_000)
         with warnings.catch_warnings():
-            # It takes many classes among few answers for a quantity.
+            # It takes many classes among few answers for a regression target.
             warnings.filterwarnings("ignore", "The number of unique classes")
             regression.fit(self.features[answers], self.users.labels[answers])
         probabilities = np.zeros((len(self._tested), len(self.classes)))

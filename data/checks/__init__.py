@@ -5,7 +5,7 @@ and its limits. The thresholds are judgements, chosen so that the faults in `tes
 while the sound data there get no finding. A finding only warns, and never changes the data.
 
 Most rules choose pairs of examples, such as neighbours in time, and ask how alike they are. This needs no model, and
-works for classes and quantities alike.
+works for classes and regression targets alike.
 
 - An *order* is an array of indices into a `Survey`, and *pairs* are such indices [n, 2].
 - Pairs *explain* a share of the label: 1 if their labels always agree, and 0 if they agree only by chance. A column

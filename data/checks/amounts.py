@@ -1,4 +1,4 @@
-"""Recognise classes that are really amounts, such as ages or grades, which a model should estimate as a quantity."""
+"""Recognise classes that are really amounts, such as ages or grades, which a model should estimate as numbers."""
 
 from __future__ import annotations
 

@@ -115,7 +115,7 @@ def _orders_in_time(survey: Survey, time: Column, series: Column | None) -> Iter
 def _pairs_in_time(survey: Survey, time: Column, order: Indices) -> Indices:
     """Return the pairs of neighbours in this order, among the examples that have a time."""
     pairs = _pairs_across_split(survey, order[np.isfinite(time.values[order])])
-    if not survey.is_quantity:
+    if not survey.is_continuous:
         # Examples that were collected on one day may share a class without forming a series.
         pairs = pairs[np.diff(time.values[pairs]).ravel() != 0]
     return pairs

@@ -17,7 +17,7 @@ from fedbus.data.checks.survey import (
     Survey,
 )
 from fedbus.data.findings import CODES, Finding
-from fedbus.data.tables.schema import NumberColumn, QuantityLabel
+from fedbus.data.tables.schema import ContinuousLabel, NumberColumn
 from fedbus.data.tables.table import as_text
 from fedbus.data.wording import listed, number_of
 
@@ -65,7 +65,7 @@ class _Code(NamedTuple):
 
 
 def find_codes(survey: Survey) -> Iterator[Finding]:
-    """Yield at most one finding, on the codes in all numeric inputs and in a quantity.
+    """Yield at most one finding, on the codes in all numeric inputs and in a regression target.
 
     Evidence: a frequent value lies far outside the other values of its column. A value that is clearly a code in one
     column needs less evidence in the others.
@@ -73,8 +73,8 @@ def find_codes(survey: Survey) -> Iterator[Finding]:
     cap that lies far from all other values.
     """
     columns = _numeric_inputs(survey)
-    if survey.is_quantity and survey.origin:
-        # A quantity can contain codes too, so it is wrapped like an input.
+    if survey.is_continuous and survey.origin:
+        # A regression target can contain codes too, so it is wrapped like an input.
         columns.append(Column(survey, survey.label, survey.origin.contents[survey.label], survey.labels, left_out=""))
     clear_codes, codes = _frequent_codes(columns)
     if not codes:
@@ -97,7 +97,7 @@ def find_codes_by_column(survey: Survey) -> Iterator[Finding]:
     assert survey.schema is not None
     described = {column.name: column for column in (*survey.schema.columns, survey.schema.label)}
     columns = _numeric_inputs(survey)
-    # The examples have a quantity only in rounded form, so its cells are read like those of an input.
+    # The examples have a regression target only in rounded form, so its cells are read like those of an input.
     label = survey.column(survey.schema.label.name)
     if label and label.content.kind == "number":
         columns.append(label)
@@ -105,7 +105,7 @@ def find_codes_by_column(survey: Survey) -> Iterator[Finding]:
     for column in columns:
         name = column.name.rpartition("[")[0] if column.is_in_array else column.name
         entry = described[name]
-        if not isinstance(entry, NumberColumn | QuantityLabel):
+        if not isinstance(entry, NumberColumn | ContinuousLabel):
             # The schema lists the values of categories and classes, so a code among them is intended.
             continue
         declared = entry.gap_codes if isinstance(entry, NumberColumn) else ()
@@ -144,11 +144,11 @@ def _in_all_rows(column: Column) -> Numbers:
     return np.concatenate([contents[column.name].numbers for contents in tables.values()], dtype=float)
 
 
-def _code_in_schema(entry: NumberColumn | QuantityLabel, column: Column, codes: Sequence[float]) -> Finding:
+def _code_in_schema(entry: NumberColumn | ContinuousLabel, column: Column, codes: Sequence[float]) -> Finding:
     rows = int(np.count_nonzero(np.isin(_in_all_rows(column), codes)))
     texts = [*map(_text, codes)]
     evidence = f"{column.name} is {' or '.join(texts)} in {number_of(rows, 'rows')}, far from its other values"
-    is_label = isinstance(entry, QuantityLabel)
+    is_label = isinstance(entry, ContinuousLabel)
     if is_label:
         way = "empty these cells"
     else:

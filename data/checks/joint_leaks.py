@@ -57,7 +57,7 @@ class Leak(NamedTuple):
 
 def joint_leak(survey: Survey, inputs: Sequence[Column]) -> Leak | None:
     """Return a group of these inputs that leaks the label, or None. The first rule that finds one decides."""
-    if survey.is_quantity:
+    if survey.is_continuous:
         return _terms_of_sum(survey, inputs)
     return _flags_of_class(survey, inputs) or _factors_of_classes(survey, inputs)
 

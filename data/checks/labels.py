@@ -1,4 +1,4 @@
-"""Find labels that are not what a model takes them for, which is one class or one exact quantity for each example."""
+"""Find labels that are not what a model takes them for, which is one class or one exact number for each example."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _COMBINED_ONE_IN = 5
 def find_wrong_labels(survey: Survey) -> Iterator[Finding]:
     """Yield the finding of the first rule that applies, if any does."""
     rules = [_single_class, survival_finding, _amounts_as_classes]
-    if not survey.is_quantity:
+    if not survey.is_continuous:
         rules += [_scores_as_classes, _several_labels, _one_column_for_each_class]
     for rule in rules:
         if found := rule(survey):
@@ -65,7 +65,7 @@ def _amounts_as_classes(survey: Survey) -> Finding | None:
 
 
 def _scores_as_classes(survey: Survey) -> Finding | None:
-    """Find texts or images that are labelled with scores. Only tables can have a quantity as their label.
+    """Find texts or images that are labelled with scores. Only tables can have a regression target as their label.
 
     Evidence: the classes are many numbers, which have fractions or look like amounts.
     Limits: it misses short scales, and is wrong about codes with a point, such as the diagnosis 250.1.

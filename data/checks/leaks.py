@@ -22,8 +22,8 @@ from fedbus.data.wording import listed
 _DECIDING = 0.975
 """An input that explains this share of the label decides it. Honest inputs of the easy Iris dataset reach 0.93."""
 _STRONG_FOR_CLASSES = 0.8
-_STRONG_FOR_QUANTITY = 0.93
-"""Shares that suffice with further evidence. Honest inputs often follow a quantity closely, so its limit is higher."""
+_STRONG_FOR_REGRESSION = 0.93
+"""Shares that suffice with further evidence. Honest inputs often follow a target closely, so regression needs more."""
 _LEAD = 3
 """A strong numeric input is a leak if the second strongest input leaves this many times as much unexplained.
 
@@ -66,8 +66,8 @@ def find_leaks(survey: Survey, ignored: Sequence[str]) -> Iterator[Finding]:
 def _single_leaks(survey: Survey, inputs: Sequence[Column]) -> list[Column]:
     """Return the inputs that each give the label away by themselves."""
     ranked = sorted(inputs, key=lambda column: -column.explained)
-    if survey.is_quantity:
-        leaks = _deciding_inputs(ranked, _STRONG_FOR_QUANTITY)
+    if survey.is_continuous:
+        leaks = _deciding_inputs(ranked, _STRONG_FOR_REGRESSION)
         return leaks + [column for column in _second_outcomes(survey.label, ranked) if column not in leaks]
     leaks = _deciding_inputs(ranked, _STRONG_FOR_CLASSES)
     if not leaks and _first_stands_out(ranked):
@@ -119,7 +119,7 @@ def _details_of_outcome(ranked: Sequence[Column], leaks: Sequence[Column]) -> li
 
 
 def _second_outcomes(label: str, inputs: Sequence[Column]) -> list[Column]:
-    """Return further outcomes beside a quantity, such as Y2 beside Y1.
+    """Return further outcomes beside a regression target, such as Y2 beside Y1.
 
     Evidence: a few inputs share about half of the words in their names with the label, and follow it closely.
     Limits: it misses outcomes with unrelated names. It is wrong about an earlier value, such as last_price for price.

@@ -105,7 +105,7 @@ def _are_persons(survey: Survey, groups: Indices) -> bool:
     if len(counts) < MIN_GROUPS or counts.max() > MAX_GROUP_SHARE * len(groups):
         return False
     # The groups may merely be the classes.
-    if not survey.is_quantity and len(counts) < _GROUPS_PER_CLASS * len(survey.classes):
+    if not survey.is_continuous and len(counts) < _GROUPS_PER_CLASS * len(survey.classes):
         return False
     # They may also be the folders within train/ and test/, if the model has no classes of those names.
     things = {thing_of(survey.entries[index]) for index in survey.sample if survey.entries[index].label is None}

@@ -32,7 +32,7 @@ MIN_PAIRS = 15
 _MIN_EXPECTED_DIFFERENCES = 5
 """Fewest pairs that chance must give different classes. Pairs that nearly all have one class would agree anyway."""
 _USUAL_QUANTILES = (0.01, 0.99)
-"""A quantity is clipped to these quantiles. Two outliers in one pair would otherwise seem to explain much."""
+"""A regression target is clipped to these quantiles. Two outliers in one pair would otherwise seem to explain much."""
 _MAX_CATEGORY_VALUES = 10
 """Numbers with up to this many distinct values, such as ratings, count as categories. Others are measurements."""
 
@@ -201,8 +201,8 @@ class Survey:
         new_split: arguments that a check must add when it advises another way to split, because that works only with
             a fraction for `--held-out`. It is empty if the user has passed such a fraction already.
         has_amounts: whether labels that were taken for classes seem to be amounts, such as ages. They are then checked
-            as a quantity.
-        labels: the quantity of each example, or the index of its class in `classes`.
+            as a regression target.
+        labels: the target of each example, or the index of its class in `classes`.
         label: name of the label for messages.
         shuffled: the indices of all examples, in a random order that is the same each time.
         sample: the beginning of `shuffled`.
@@ -221,12 +221,12 @@ class Survey:
 
         class_ids, self.classes = numbered([entry.label or "" for entry in self.entries])
         label_type = self.schema.label.type if self.schema else None
-        # With `--predict`, the user has chosen between classes and a quantity.
+        # With `--predict`, the user has chosen between classes and a regression target.
         classes_are_guessed = label_type == "classes" and not options.predict
         self.has_amounts = classes_are_guessed and are_amounts(self.classes, np.bincount(class_ids))
-        self.is_quantity = label_type == "quantity" or self.has_amounts
-        # Labels are stored as texts. For a quantity, `classes` therefore has its distinct numbers, as texts.
-        self.labels: NDArray[Any] = np.array(self.classes, float)[class_ids] if self.is_quantity else class_ids
+        self.is_continuous = label_type == "quantity" or self.has_amounts
+        # Labels are stored as texts. For a regression, `classes` therefore has its distinct numbers, as texts.
+        self.labels: NDArray[Any] = np.array(self.classes, float)[class_ids] if self.is_continuous else class_ids
         self.label = self.origin.label if self.origin and self.origin.label else "the label"
 
         self.shuffled = np.random.default_rng(1).permutation(len(self.entries))
@@ -259,12 +259,12 @@ class Survey:
     def explained(self, pairs: Indices) -> float:
         """Return 1 if both examples of each pair have the same label, and about 0 if they differ as by chance.
 
-        For a quantity, this estimates R². For classes, it is Scott's pi.
+        For a regression, this estimates R². For classes, it is Scott's pi.
         """
         if len(pairs) < MIN_PAIRS:
             return 0.0
         labels = self.labels[pairs]
-        if self.is_quantity:
+        if self.is_continuous:
             labels = labels.clip(*self._usual_range)
             differing = np.square(labels[:, 0] - labels[:, 1]).mean()
             # Two independent labels have this mean squared difference.
@@ -279,7 +279,7 @@ class Survey:
 
     @cached_property
     def _usual_range(self) -> tuple[float, float]:
-        """The range of a quantity without its outliers."""
+        """The range of a regression target without its outliers."""
         low, high = np.quantile(self.labels[self.sample], _USUAL_QUANTILES)
         return (low, high) if low < high else (-np.inf, np.inf)
 

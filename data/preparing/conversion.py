@@ -15,7 +15,7 @@ from fedbus.data.preparing.table_rows import vectors_like, vectors_of
 from fedbus.data.preparing.text_examples import LabelledTexts, classified_parts, without_labels
 from fedbus.data.preparing.text_windows import split_windows
 from fedbus.data.splits import Splitter
-from fedbus.data.tables.schema import QuantityLabel
+from fedbus.data.tables.schema import ContinuousLabel
 from fedbus.data.tables.table import Table
 from fedbus.data.tokens import open_tokenizer
 from fedbus.data.wording import Note, number_of, some_of
@@ -129,7 +129,7 @@ def _in_classes(examples: Examples, classes: Sequence[str], note: Note | None) -
 def _split(examples: Examples, splitter: Splitter) -> list[Examples]:
     """Return the shuffled examples of the users, followed by the held-out ones if the splitter has a share."""
     entries = examples.entries
-    # The splitter takes classes into account, and a quantity is no class.
-    is_quantity = examples.table is not None and isinstance(examples.table.label, QuantityLabel)
-    labels = [None if is_quantity else entry.label for entry in entries]
+    # The splitter takes classes into account, and a regression target is no class.
+    is_continuous = examples.table is not None and isinstance(examples.table.label, ContinuousLabel)
+    labels = [None if is_continuous else entry.label for entry in entries]
     return examples.divided(splitter.indices([entry.user for entry in entries], labels, examples.origin))

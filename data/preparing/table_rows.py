@@ -27,12 +27,12 @@ from fedbus.data.tables.columns import NOT_CHOSEN, NOT_WANTED, Selection, select
 from fedbus.data.tables.content import Content, Contents, read_as
 from fedbus.data.tables.encode import encode, positions_of
 from fedbus.data.tables.label import check_recurring, find_label
-from fedbus.data.tables.levels import is_quantity, level_name, levels_of, nearest_levels
+from fedbus.data.tables.levels import is_continuous, level_name, levels_of, nearest_levels
 from fedbus.data.tables.notation import Notation, find_notation, units_in
 from fedbus.data.tables.one_hot_labels import with_joined_label
 from fedbus.data.tables.origin import Origin
 from fedbus.data.tables.recoding import MissingCodes, parse_codes, without_codes
-from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, QuantityLabel, TableSchema, YesNoColumn
+from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, ContinuousLabel, TableSchema, YesNoColumn
 from fedbus.data.tables.table import Table
 from fedbus.data.tables.useless_columns import may_be_id
 from fedbus.data.wording import OTHER_DATA, Note, number_of, quoted, some_of, summarised
@@ -41,7 +41,7 @@ _WARNING_SHARE = 0.1
 """Share of skipped rows above which a note becomes a warning, because the others may not be typical."""
 _STRAY_ROWS = 2
 _STRAY_SHARE = 0.02
-"""So many held-out quantities, or this share of them, may lie outside the users' range by chance. More show a trend."""
+"""So many held-out targets, or this share of them, may lie outside the users' range by chance. More show a trend."""
 _COUNT_NAMES = ("freq", "frequency", "count", "n")
 """Usual names, in lower case, of columns that count the rows that a summary of a table has merged."""
 
@@ -59,7 +59,7 @@ def vectors_of(
     """Infer the schema of a table, and convert its rows into vectors: for users, and for a held-out share if any.
 
     `classes` and `values` are the classes and the input length of the model to train, if there is one. `other` is a
-    separate table of held-out rows. It is not converted here, and can only add levels to a quantity.
+    separate table of held-out rows. It is not converted here, and can only add levels to a regression target.
 
     Raises QuestionError if the label or the notation is unclear, and TableError if the table has no usable column.
     """
@@ -84,13 +84,13 @@ def vectors_of(
     # Emptying cells has replaced the parsed columns, so they are fetched again.
     contents = rows.contents
     is_guess = options.predict is None and label not in table.classes
-    has_quantity = options.predict == "quantity"
+    is_regression = options.predict == "quantity"
     if is_guess:
-        has_quantity = is_quantity(contents[label]) and _are_numbers(classes)
-    unit = contents[label].unit if has_quantity else ""
+        is_regression = is_continuous(contents[label]) and _are_numbers(classes)
+    unit = contents[label].unit if is_regression else ""
     _note_units(contents.of(candidates), details.append)
-    if has_quantity:
-        rows.read_quantities(label, unit)
+    if is_regression:
+        rows.read_targets(label, unit)
     else:
         rows.read_classes(label, classes or ())
         if is_guess and not classes:
@@ -103,18 +103,18 @@ def vectors_of(
     fill = options.gaps == "fill"
     rows.read_values(columns, user, fill=fill, known=True)
 
-    # 4. Divide the rows. The split is stratified by class, and a quantity has none.
-    strata = [None] * len(rows.labels) if has_quantity else rows.labels.tolist()
+    # 4. Divide the rows. The split is stratified by class, and a regression target has none.
+    strata = [None] * len(rows.labels) if is_regression else rows.labels.tolist()
     users = users_of(rows.table, user)
     parts = replace(splitter, note=details.append).indices(users, strata, rows.origin)
 
     # 5. Record all decisions in the schema.
-    predicted: ClassLabel | QuantityLabel
-    if has_quantity:
+    predicted: ClassLabel | ContinuousLabel
+    if is_regression:
         levels = tuple(map(float, classes)) if classes else levels_of(_for_levels(rows, parts, other, label, unit))
         low = float(rows.labels.min())
         high = float(rows.labels.max())
-        predicted = QuantityLabel(name=label, low=low, high=high, levels=levels, unit=unit)
+        predicted = ContinuousLabel(name=label, low=low, high=high, levels=levels, unit=unit)
     else:
         class_names = classes or table.classes.get(label) or sorted_names(rows.labels.tolist())
         predicted = ClassLabel(name=label, classes=check_name_lengths(tuple(class_names)))
@@ -144,7 +144,7 @@ def _with_missing_codes(column: Column, codes: MissingCodes) -> Column:
 
 
 def _for_levels(rows: _Rows, parts: Sequence[list[int]], other: Table | None, label: str, unit: str) -> NDArray[Any]:
-    """Return the quantities from which the levels are chosen: those of the users, and sometimes held-out ones.
+    """Return the targets from which the levels are chosen: those of the users, and sometimes held-out ones.
 
     If the latest rows or another table are held out, a trend may take many of them beyond the users' range. They would
     all be rounded to the outermost level and look easy to predict, so they get levels too.
@@ -182,8 +182,8 @@ def vectors_like(
     rows = _Rows(table, [name for name in names if name in table.columns], options, note, usual)
     rows.clear({column.name: column.gap_codes for column in schema.columns if column.type == "number"})
     rows.clear(parse_codes(options.gap_code, table, label.name))
-    if isinstance(label, QuantityLabel):
-        rows.read_quantities(label.name, label.unit)
+    if isinstance(label, ContinuousLabel):
+        rows.read_targets(label.name, label.unit)
     else:
         rows.read_classes(label.name, label.classes)
         classes = set(label.classes)
@@ -208,12 +208,12 @@ def vectors_like(
 class _Rows:
     """The rows of a table on their way to vectors. Each step skips the rows that it cannot use.
 
-    Call `clear`, then `read_quantities` or `read_classes`, then `read_values`, and last `examples`. The constructor's
+    Call `clear`, then `read_targets` or `read_classes`, then `read_values`, and last `examples`. The constructor's
     `columns` only serve to detect the notation.
 
     Attributes:
         contents: the parsed cells of `table` by column. Both are replaced when cells are emptied or rows are skipped.
-        labels: class of each row as a string, or its quantity as float64 [n], once they are read.
+        labels: class of each row as a string, or its target as float64 [n], once they are read.
         values: values of each row, float32 [n, values] with NaN for missing values, once they are read.
         origin: the rows of the table that these values come from, for the later checks of the data.
     """
@@ -252,7 +252,7 @@ class _Rows:
             self.contents = Contents(self.table, self.contents.notation)
         return kept
 
-    def read_quantities(self, label: str, unit: str) -> None:
+    def read_targets(self, label: str, unit: str) -> None:
         """Read the labels as numbers with this unit."""
         if self.table.columns[label].ndim > 1:
             # This refuses an array with several numbers in each row.
@@ -339,7 +339,7 @@ class _Rows:
             if not isinstance(column, CategoryColumn) and column.gap is not None:
                 values = self.values[:, span]
                 values[np.isnan(values)] = column.gap
-        if isinstance(schema.label, QuantityLabel):
+        if isinstance(schema.label, ContinuousLabel):
             labels = nearest_levels(self.labels, schema.label.levels)
             classes = tuple(map(level_name, schema.label.levels))
         else:
@@ -396,7 +396,7 @@ def _input_columns(rows: _Rows, names: Sequence[str], label: str, values: int | 
 def _note_columns(schema: TableSchema, note: Note) -> None:
     """Note which column is the label, and which columns are left out."""
     label = schema.label
-    if isinstance(label, QuantityLabel):
+    if isinstance(label, ContinuousLabel):
         note(
             f"the label is {label.name}, a quantity from {label.low:g} to {label.high:g} with {len(label.levels)} "
             "levels; --predict classes makes each number a class"
@@ -436,7 +436,7 @@ def _check_names(table: Table, options: SourceOptions, label: str | None, user: 
 
 
 def _are_numbers(classes: Sequence[str] | None) -> bool:
-    """Return whether a model's classes may be levels of a quantity. That is also true if there are no classes."""
+    """Return whether a model's classes may be levels of a regression target. That is also true without classes."""
     try:
         return all(np.isfinite(float(name)) for name in classes or ())
     except ValueError:

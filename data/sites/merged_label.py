@@ -1,7 +1,7 @@
 """Merge the sites' summaries of the label column into the label of their common schema.
 
-A label has classes, is a quantity, or is a survival time with a column of events. A disagreement that would spoil
-training raises an error, and so does a label whose kind the summaries leave open. Lesser ones become remarks.
+A label has classes, is a continuous outcome, or is a survival time with a column of events. A disagreement that would
+spoil training raises an error, and so does a label whose kind the summaries leave open. Lesser ones become remarks.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ from fedbus.data.sites.sums import (
 from fedbus.data.sites.units import in_usual_unit
 from fedbus.data.tables.levels import MAX_LEVELS, levels_of
 from fedbus.data.tables.marks import NO_CELLS, YES_CELLS
-from fedbus.data.tables.schema import SPREAD, ClassLabel, QuantityLabel
+from fedbus.data.tables.schema import SPREAD, ClassLabel, ContinuousLabel
 from fedbus.data.wording import Note, listed, number_of, quoted
 
 REPAIR = (
@@ -48,7 +48,7 @@ REPAIR = (
 )
 """What sites and coordinator do about a conflict."""
 _LEVEL_REACH = 20
-"""Deviations between the mean of a quantity and its outermost levels. Sites send no extremes, so it is generous."""
+"""Deviations between the mean of an outcome and its outermost levels. Sites send no extremes, so it is generous."""
 _FEW_GRADES = 4
 _FEWEST_IN_CLASS = 10
 """Sites with a low --min-count name rare numbers too. More than four numbers may be a count if one has fewer rows."""
@@ -62,14 +62,14 @@ class _Group(NamedTuple):
     classes: set[str]
 
 
-def merge_label(name: str, columns: BySite, remarks: Remarks) -> ClassLabel | QuantityLabel:
+def merge_label(name: str, columns: BySite, remarks: Remarks) -> ClassLabel | ContinuousLabel:
     """Return the label that the summaries suggest. Raise PreparationError if they suggest none, or leave it open."""
     numbers = [column for column in _shown(columns).values() if column.type == "number"]
     _, deviation = moments(sums for column in numbers for sums in column.sums[:1])
-    # A site lists the frequent values of a column only if they may be classes. So a label is a quantity if its numbers
-    # vary, and some site has sent no such list.
+    # A site lists the frequent values of a column only if they may be classes. So a label is a continuous outcome if
+    # its numbers vary, and some site has sent no such list.
     if deviation > 0 and any(column.frequent is None for column in numbers):
-        return merge_quantity(name, columns, remarks)
+        return merge_continuous(name, columns, remarks)
     _refuse_possible_count(name, columns)
     return merge_classes(name, columns, remarks)
 
@@ -128,8 +128,8 @@ def _how_to_declare(columns: BySite, named: Sequence[str]) -> str:
     if len(pair) == 2:
         example = sorted(pair, key=lambda word: word.lower() in YES_CELLS)
     classes = shell_line(["--classes", ",".join(example)])
-    quantity = ", or add --predict quantity for a number" if kind == "number" else ""
-    return f"sites hide rare classes, so name all of them, the reference first, as in {classes}{quantity}"
+    as_number = ", or add --predict quantity for a number" if kind == "number" else ""
+    return f"sites hide rare classes, so name all of them, the reference first, as in {classes}{as_number}"
 
 
 def label_with_classes(name: str, classes: Sequence[str], columns: BySite, remarks: Remarks) -> ClassLabel:
@@ -173,7 +173,7 @@ def _check_further_classes(name: str, classes: Sequence[str], columns: BySite, c
         )
 
 
-def merge_quantity(name: str, columns: BySite, remarks: Remarks, role: str = "label") -> QuantityLabel:
+def merge_continuous(name: str, columns: BySite, remarks: Remarks, role: str = "label") -> ContinuousLabel:
     """Describe a numeric label by its pooled mean and deviation. Raise PreparationError if it has no numbers.
 
     Sites send no extremes, so `low` and `high` are estimates.
@@ -201,7 +201,7 @@ def merge_quantity(name: str, columns: BySite, remarks: Remarks, role: str = "la
         )
     # The levels are dense near the mean, and still reach rare, distant values.
     steps = np.sinh(np.linspace(-1, 1, MAX_LEVELS) * math.asinh(_LEVEL_REACH))
-    return QuantityLabel(
+    return ContinuousLabel(
         name=name,
         low=mean - SPREAD * deviation,
         high=mean + SPREAD * deviation,
@@ -210,12 +210,12 @@ def merge_quantity(name: str, columns: BySite, remarks: Remarks, role: str = "la
     )
 
 
-def merge_times(name: str, columns: BySite, event: str, remarks: Remarks) -> QuantityLabel:
+def merge_times(name: str, columns: BySite, event: str, remarks: Remarks) -> ContinuousLabel:
     """Return the label of survival times. Raise PreparationError unless the sites have numbers that can be times.
 
     `event` names the column that says whether each time ended in the event or was censored.
     """
-    label = merge_quantity(name, columns, remarks, role="time")
+    label = merge_continuous(name, columns, remarks, role="time")
     if label.low + label.high < 0:
         raise PreparationError(
             f"the time {name} has negative numbers",

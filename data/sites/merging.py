@@ -22,8 +22,8 @@ from fedbus.data.sites.merged_label import (
     check_events,
     label_with_classes,
     merge_classes,
+    merge_continuous,
     merge_label,
-    merge_quantity,
     merge_times,
 )
 from fedbus.data.sites.noisy_merging import with_estimates
@@ -32,7 +32,7 @@ from fedbus.data.sites.remarks import Remarks
 from fedbus.data.sites.summary import Summary
 from fedbus.data.sites.sums import BySite, SiteColumn, by_value
 from fedbus.data.tables.label import usual_label
-from fedbus.data.tables.schema import ClassLabel, LeftOutColumn, QuantityLabel, SchemaFile
+from fedbus.data.tables.schema import ClassLabel, ContinuousLabel, LeftOutColumn, SchemaFile
 from fedbus.data.tables.spellings import folded
 from fedbus.data.tokens import BYTES
 from fedbus.data.wording import Note, listed
@@ -50,7 +50,7 @@ class LabelChoice(NamedTuple):
         name: the column to predict. By default, it is one with a usual name such as "target".
         event: the column that says whether the event has happened. The label is then a survival time.
         classes: the label's classes, the reference first.
-        predict: whether the label's numbers are classes or a quantity.
+        predict: whether the label's numbers are classes or a continuous outcome.
     """
 
     name: str | None = None
@@ -116,7 +116,7 @@ def _sites_of_kind(summaries: Mapping[str, Summary], kind: str, conflict: Note) 
 
 def _separate_label(
     columns: Mapping[str, BySite], label: str, choice: LabelChoice, remarks: Remarks
-) -> tuple[ClassLabel | QuantityLabel, dict[str, BySite]]:
+) -> tuple[ClassLabel | ContinuousLabel, dict[str, BySite]]:
     """Return the schema's label, and the columns that remain as possible inputs."""
     others = dict(columns)
     label_by_site = others.pop(label)
@@ -124,7 +124,7 @@ def _separate_label(
         return label_with_classes(label, choice.classes, label_by_site, remarks), others
     if choice.event is None:
         if choice.predict == "quantity":
-            return merge_quantity(label, label_by_site, remarks), others
+            return merge_continuous(label, label_by_site, remarks), others
         merge_as = merge_classes if choice.predict == "classes" else merge_label
         return merge_as(label, label_by_site, remarks), others
     event = _find_event(others, choice.event, label)
@@ -136,7 +136,7 @@ def _table_schema(
     sites: Mapping[str, Summary],
     inputs: Sequence[Input],
     left_out: tuple[LeftOutColumn, ...],
-    label: ClassLabel | QuantityLabel,
+    label: ClassLabel | ContinuousLabel,
 ) -> SchemaFile:
     """Return the schema of a table, with the notation of numbers and dates that most sites use."""
     return SchemaFile(

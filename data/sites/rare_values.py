@@ -26,7 +26,7 @@ from numpy.typing import NDArray
 
 from fedbus.data.sites.summary import FEW_VALUES
 from fedbus.data.tables.encode import positions_of
-from fedbus.data.tables.schema import SPREAD, CategoryColumn, NumberColumn, QuantityLabel, Scaling, TableSchema
+from fedbus.data.tables.schema import SPREAD, CategoryColumn, ContinuousLabel, NumberColumn, Scaling, TableSchema
 
 Values = NDArray[np.floating[Any]]
 _WIDEST_CORE = 10
@@ -68,7 +68,7 @@ def merge_rare_inputs(
     return changed
 
 
-def merge_rare_quantities(levels: NDArray[np.int64], label: QuantityLabel, min_count: int) -> NDArray[np.int64]:
+def merge_rare_targets(levels: NDArray[np.int64], label: ContinuousLabel, min_count: int) -> NDArray[np.int64]:
     """Merge the rare targets of a regression like the numbers of an input.
 
     `levels` has an index into `label.levels` for each training example, and so does the result.
@@ -76,10 +76,10 @@ def merge_rare_quantities(levels: NDArray[np.int64], label: QuantityLabel, min_c
     # Standardise the targets.
     deviation = abs(label.high - label.low) / (2 * SPREAD) or 1.0
     scaled = (np.array(label.levels) - (label.low + label.high) / 2) / deviation
-    quantities = scaled[levels]
-    merged = _merged_numbers(quantities, np.sort(quantities), min_count, _LABEL_REACH)
+    targets = scaled[levels]
+    merged = _merged_numbers(targets, np.sort(targets), min_count, _LABEL_REACH)
     # Each merged value is the target of some row, so take the index that this row has.
-    occurring, first_rows = np.unique(quantities, return_index=True)
+    occurring, first_rows = np.unique(targets, return_index=True)
     return np.asarray(levels[first_rows[np.searchsorted(occurring, merged)]])
 
 

@@ -28,9 +28,9 @@ from fedbus.data.tables.notation import Notation, numbers_in, without_unit
 from fedbus.data.tables.schema import (
     CategoryColumn,
     ClassLabel,
+    ContinuousLabel,
     DateColumn,
     NumberColumn,
-    QuantityLabel,
     YesNoColumn,
 )
 from fedbus.data.tables.spellings import folded, plain_label, spelling, without_stop
@@ -126,7 +126,7 @@ def _read(column: Declared, source: Source, notation: Notation) -> ReadColumn:
         case DateColumn():
             first_day = float(np.datetime64(column.first, "D").astype(np.int64))
             values = days_since_1970(source, notation, column.last) - first_day
-        case NumberColumn() | QuantityLabel():
+        case NumberColumn() | ContinuousLabel():
             values = numbers_of("number", source, notation, column.unit)
     is_invalid = _in_any_position(np.isnan(values) & _are_filled(source))
     if isinstance(column, NumberColumn) and column.gap_codes:

@@ -27,7 +27,7 @@ from fedbus.data.tables.content import Content, Contents
 from fedbus.data.tables.days import have_short_year, is_date
 from fedbus.data.tables.few_bits import as_typed
 from fedbus.data.tables.label import usual_label
-from fedbus.data.tables.levels import is_quantity
+from fedbus.data.tables.levels import is_continuous
 from fedbus.data.tables.marks import NONE
 from fedbus.data.tables.notation import Decimal, has_unit, numbers_in
 from fedbus.data.tables.spellings import plain_label
@@ -258,7 +258,7 @@ def _may_be_categories(name: str, content: Content) -> bool:
         # Words recur if each fills at least two cells on average.
         return content.distinct <= content.filled / 2
     # Many distinct numbers can still be class ids, if the column is named like a label and they are no measurements.
-    return has_label_name and not is_quantity(content)
+    return has_label_name and not is_continuous(content)
 
 
 def _count_words(

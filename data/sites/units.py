@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 
 from fedbus.data.sites.summary import ColumnSummary, Sums
 from fedbus.data.sites.sums import BySite, moments
-from fedbus.data.tables.schema import SPREAD, NumberColumn, QuantityLabel
+from fedbus.data.tables.schema import SPREAD, ContinuousLabel, NumberColumn
 from fedbus.data.wording import Note, listed
 
 _UNIT_FACTOR = 2
@@ -117,7 +117,7 @@ def _has_single_numbers(column: ColumnSummary) -> bool:
     return len(column.sums) == 1 and column.sums[0].summed > 0
 
 
-def has_other_scale(numbers: NDArray[np.floating], column: NumberColumn | QuantityLabel) -> bool:
+def has_other_scale(numbers: NDArray[np.floating], column: NumberColumn | ContinuousLabel) -> bool:
     """Return whether a site's numbers seem to be those of the schema times a factor. None of them may be NaN.
 
     A unit changes mean and deviation alike. Other patients, such as children, seldom do that.

@@ -10,11 +10,11 @@ from numpy.typing import NDArray
 
 from fedbus.data.tables.marks import DASHES, MISSING_MARKS, NONE
 from fedbus.data.tables.notation import unit_of
-from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, NumberColumn, QuantityLabel, YesNoColumn
+from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, ContinuousLabel, NumberColumn, YesNoColumn
 from fedbus.data.tables.table import Cells, Table, distinct_cells
 from fedbus.data.tables.value_labels import ValueLabel, ValueLabels, label_key
 
-Declared = Column | ClassLabel | QuantityLabel
+Declared = Column | ClassLabel | ContinuousLabel
 _Forms = dict[ValueLabel, str | float]
 
 
@@ -74,7 +74,7 @@ def _forms(labels: ValueLabels, column: Declared) -> _Forms:
             return {label: label.full_name if label.answer is None else label.answer for label in labels.labels}
         case NumberColumn():
             return _numbers(labels, column.unit) | _listed(labels, column.gap_codes)
-        case QuantityLabel():
+        case ContinuousLabel():
             return _numbers(labels, column.unit)
     return {}
 

@@ -139,13 +139,13 @@ class ClassLabel(Frozen):
     accept: Accept = ()
 
 
-class QuantityLabel(Frozen):
-    """The column `name` has a quantity, such as a price, which a model estimates.
+class ContinuousLabel(Frozen):
+    """The column `name` has a regression target, such as a price, which a model estimates.
 
-    `levels` are the quantities that the dataset distinguishes, in ascending order. The label of a row is the nearest
-    one. `low` and `high` are the smallest and largest quantity. `unit` is the unit in the cells, if they have one.
+    `levels` are the targets that the dataset distinguishes, in ascending order. The label of a row is the nearest
+    one. `low` and `high` are the smallest and largest target. `unit` is the unit in the cells, if they have one.
 
-    With `event`, the quantity is a survival time. That column says whether the event has happened at this time.
+    With `event`, the target is a survival time. That column says whether the event has happened at this time.
     """
 
     type: Literal["quantity"] = "quantity"
@@ -173,7 +173,7 @@ class TableSchema(Frozen):
 
     version: Literal[1] = 1
     columns: tuple[Column, ...]
-    label: Annotated[ClassLabel | QuantityLabel, Field(discriminator="type")]
+    label: Annotated[ClassLabel | ContinuousLabel, Field(discriminator="type")]
     user: str | None = None
     left_out: tuple[LeftOutColumn, ...] = ()
     decimal: Literal[".", ","] = "."
@@ -182,7 +182,7 @@ class TableSchema(Frozen):
     @property
     def event(self) -> str:
         """The column with the events if the label is a survival time, or else an empty text."""
-        return self.label.event if isinstance(self.label, QuantityLabel) else ""
+        return self.label.event if isinstance(self.label, ContinuousLabel) else ""
 
     @property
     def family(self) -> FamilyName:

@@ -1,7 +1,7 @@
 """Restore the raw rows of a table from a dataset that was prepared for neural networks.
 
 A fit reads ``Rows`` with NaN for each missing value. A prepared dataset instead has standardised values, imputed values
-in place of missing ones, and the index of the nearest level for a quantity.
+in place of missing ones, and the index of the nearest level for a continuous outcome.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.data.errors import PreparationError
 from fedbus.data.tables.encode import positions_of
 from fedbus.data.tables.imputed_values import IMPUTED_TOLERANCE, imputed_values
-from fedbus.data.tables.schema import CategoryColumn, QuantityLabel, TableSchema
+from fedbus.data.tables.schema import CategoryColumn, ContinuousLabel, TableSchema
 from fedbus.statistics.fits.formula import Rows, formula_of
 
 
 class PreparedRows:
-    """Restores the rows of a prepared table. Its quantities stay rounded to their levels."""
+    """Restores the rows of a prepared table. Its continuous outcomes stay rounded to their levels."""
 
     def __init__(self, dataset: RunDataset) -> None:
         assert dataset.table is not None
@@ -37,7 +37,7 @@ class PreparedRows:
         """Return whether no label is rounded, and no value may be an imputed value that ``rows`` takes for a number."""
         doubtful = {position: fill for position, fill in self._fills.items() if position not in self._imputed}
         may_be_filled = any(_is_at(examples[:, position], fill).any() for position, fill in doubtful.items())
-        return not may_be_filled and not isinstance(self._label, QuantityLabel)
+        return not may_be_filled and not isinstance(self._label, ContinuousLabel)
 
     def rows(self, examples: NDArray[Any], labels: NDArray[np.int64]) -> Rows:
         """Return the rows of encoded examples [n, values] with these indices of classes or levels."""
@@ -46,7 +46,7 @@ class PreparedRows:
             values[_is_at(examples[:, position], imputed), position] = np.nan
         if self._scaling is not None:
             values = values * self._scaling.deviation + self._scaling.mean
-        outcomes = np.array(self._label.levels)[labels] if isinstance(self._label, QuantityLabel) else labels
+        outcomes = np.array(self._label.levels)[labels] if isinstance(self._label, ContinuousLabel) else labels
         return Rows.of_encoded(self._formula, values, label=outcomes)
 
 

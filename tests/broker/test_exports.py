@@ -181,7 +181,7 @@ async def test_parquet_keeps_types_and_rows(bus: Bus, events: list[Payload], uni
     polars = pytest.importorskip("polars")
     view = await export_twice(bus, events, "parquet", tmp_path)
     rounds = polars.read_parquet(tmp_path / unique_run / "rounds.parquet")
-    # The other fields are only for protected runs, those that estimate a quantity, and those with a backdoor.
+    # The other fields are only for protected runs, those that estimate a number, and those with a backdoor.
     later = ["own_accuracy_before", "precision", "recall", "f1", "auc", "megabytes_up", "megabytes_down"]
     first = ["round", "accuracy", "loss", "mismatched_images", "trained_images", "updates_accepted", "updates_missing"]
     first += ["updates_rejected", "seconds", "evaluation_seconds", "model_sha256", "failed"]

@@ -20,7 +20,7 @@ from transformers import DistilBertConfig, DistilBertForSequenceClassification
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.lora_weights import merge_lora
-from fedbus.artifacts.model_specs import QuantitySpec
+from fedbus.artifacts.model_specs import TargetScale
 from fedbus.artifacts.sources.declared_model import Images, Model, Text, Vectors, with_labels
 from fedbus.artifacts.sources.image_classifier import load_base
 from fedbus.artifacts.sources.text_models import load_text_classifier
@@ -196,14 +196,14 @@ async def test_saved_lora_matrices_merge_into_the_base_model(server: Server, chr
 
 @pytest.mark.large
 @pytest.mark.full
-async def test_a_quantity_is_learned_exactly_also_between_and_beyond_its_levels(
+async def test_a_regression_target_is_learned_exactly_also_between_and_beyond_its_levels(
     server: Server, chromium: Browser
 ) -> None:
     torch.manual_seed(4)
     module = nn.Sequential(nn.Linear(3, 8), nn.Tanh(), nn.Linear(8, 1))
     initial, inputs = copy.deepcopy(module.state_dict()), torch.randn(10, 3)
-    levels, quantity = ["60", "90", "100", "105", "140"], QuantitySpec(mean=100, deviation=20)
-    server.build("price", with_labels(Model(module, Vectors(3)), levels, quantity))
+    levels, target_scale = ["60", "90", "100", "105", "140"], TargetScale(mean=100, deviation=20)
+    server.build("price", with_labels(Model(module, Vectors(3)), levels, target_scale))
     prices = 100 + 50 * inputs[:, :1]
     assert prices.min() < 60 or prices.max() > 140
     losses = train(module, lambda at: mse_loss(module(inputs[at]), (prices[at] - 100) / 20), 10)

@@ -79,7 +79,9 @@ async def test_table_rows_are_shown_in_a_table_that_can_be_expanded(chromium: Br
         await page.close()
 
 
-async def test_estimates_of_a_quantity_are_not_called_misclassified(chromium: Browser, harness_page: Path) -> None:
+async def test_estimates_of_a_regression_target_are_not_called_misclassified(
+    chromium: Browser, harness_page: Path
+) -> None:
     view = view_of({"type": "rows", "rows": {"count": 2, "size": 1, "data": [3, 4]}}, ["10", "12"], "all")
     view["shown"]["contents"]["kind"] = "regression"
     async with serve(harness_page, {}, isolated=False) as site:

@@ -124,7 +124,7 @@ async def with_tables(site: SmallSite, shell: Shell) -> None:
     await shell.run("site", "schema", "--label", "days", "--event", "died")
     survival = await site.train("survival", *LIKE_SCHEMA, "--model", "linear", "--masked")
     assert (survival / "report.html").exists()
-    # For a quantity, the coordinator's report needs scipy.
+    # For a regression, the coordinator's report needs scipy.
     await shell.run("site", "schema", "--label", "dose")
     for model in ("linear", "additive"):
         await site.train(model, *LIKE_SCHEMA, "--model", model)

@@ -411,8 +411,8 @@ def interrupted() -> Case:
     return case
 
 
-def quantities() -> dict[str, Any]:
-    """Evaluate a model that estimates a quantity."""
+def regression() -> dict[str, Any]:
+    """Evaluate a model that estimates a number."""
     case = Case(RunView(RUN))
     case.add(run_started(config(rounds=2, users=1).model_copy(update={"kind": "regression"})))
     for number, (r2, loss, error) in enumerate([(0.0, 1.5, 40.0), (0.5, 0.5, 22.5)]):
@@ -549,7 +549,7 @@ def with_class_sums() -> Case:
 def view_cases() -> list[dict[str, Any]]:
     """Return all cases."""
     cases = [whole_run(), twice(), rejections(), between(), ahead(), failed(), out_of_range(), recorded()]
-    cases += [worsening(), halves(), own_figures(), quantities(), interrupted().json("an interrupted run")]
+    cases += [worsening(), halves(), own_figures(), regression(), interrupted().json("an interrupted run")]
     cases += [stopped(best_by) for best_by in ("loss", "f1", "recall:a:b")]
     cases += [costly("int8", "scaffold"), costly("float16", ditto=0.1), costly("topk:0.07", personal=("head",))]
     cases += [broken(model_first=False), broken(model_first=True), outlier()]

@@ -22,9 +22,9 @@ from fedbus.bus.schemas.values import Frozen, Ref, optional
 class EvaluationDetails(Frozen):
     """The details object of ``model.evaluated``: the results by class of the base model and of the updated model.
 
-    If the model estimates a quantity, ``classes`` are ranges of the quantity (``ranges_of``).
+    If the model estimates a number, ``classes`` are ranges of the target (``ranges_of``).
 
-    ``report_half`` is missing for a quantity, without halves, above ``MAX_DENSE_CLASSES``, and from earlier versions.
+    ``report_half`` is missing for a regression, without halves, above ``MAX_DENSE_CLASSES``, and from earlier versions.
     """
 
     classes: tuple[str, ...]
@@ -51,7 +51,7 @@ def details_of(
 
 
 def result_classes(classes: tuple[str, ...], scores: ModelScores) -> tuple[str, ...]:
-    """Return the names of the classes in ``scores``: the model's classes, or ranges of the quantity it estimates."""
+    """Return the names of the classes in ``scores``: the model's classes, or ranges of the target it estimates."""
     return classes if scores.fit is None else ranges_of(classes)
 
 
@@ -126,7 +126,7 @@ def _restored(by_class: ClassScores, score: Score, halves: Halves | None) -> Mod
         raise ValueError("the details must have one AUC for each class")
     if score.value is None or score.loss is None:
         raise ValueError("a score with details must have an accuracy and a loss")
-    # Only a quantity has a mean absolute error. ``score.value`` is then R² instead of the accuracy.
+    # Only a regression target has a mean absolute error. ``score.value`` is then R² instead of the accuracy.
     error = score.mean_absolute_error
     fit = None if error is None else GoodnessOfFit(score.value, error)
     restored = scores_of_counts(confusion, score.loss, fit, auc=by_class.auc).with_predictions(by_class.predicted)

@@ -1,4 +1,4 @@
-"""Group the levels of a quantity into a few named ranges, so that a regression can be reported like classes.
+"""Group the levels of a regression target into a few named ranges, so that a regression can be reported like classes.
 
 The levels are the dataset's classes: up to a thousand numbers that are written as text, in ascending order.
 """
@@ -19,7 +19,7 @@ _DIGITS = (3, 5, 9)
 
 @cache
 def ranges_of(levels: tuple[str, ...]) -> tuple[str, ...]:
-    """Group the levels of a quantity into a few ranges, and return their names in ascending order, such as "25 to 48".
+    """Group the levels of a target into a few ranges, and return their names in ascending order, such as "25 to 48".
 
     A range with one level is named after that level. The ranges are the classes in an evaluation's confusion matrix.
     """

@@ -46,8 +46,8 @@ from fedbus.agents.core.schemas.results import MAX_METRICS, Halves, LeftOut, Sco
 _LONGEST_NAME = 64
 """The most characters in the name of a mean."""
 LABEL, SQUARED_LABEL = "label", "squared_label"
-"""Names of the means of a standardised quantity and of its square, from which R² follows."""
-_MEANS_OF_QUANTITY = {"loss", LABEL, SQUARED_LABEL, MEAN_ERROR.key}
+"""Names of the means of a standardised regression target and of its square, from which R² follows."""
+_MEANS_OF_REGRESSION = {"loss", LABEL, SQUARED_LABEL, MEAN_ERROR.key}
 _DEFAULT_CRITERION = Criterion()
 _LEAST_SHARE_IN_AUC = 2 / 3
 """With less of the examples in a histogram, its AUC would be that of a few sites instead of the run."""
@@ -176,7 +176,7 @@ class _Total:
         loss = max(0.0, means["loss"])
         for (true, predicted), count in self._cells.items():
             confusion[true][predicted] = count
-        # For a quantity, the classes are ranges of its values. It gets R² and a mean error in place of the AUC.
+        # For a regression, the classes are ranges of its values. It gets R² and a mean error in place of the AUC.
         if fit := _goodness_of_fit(means):
             return scores_of_counts(confusion, loss, fit)
         return scores_of_counts(confusion, loss, auc=self._aucs(classes))
@@ -209,7 +209,7 @@ class _Total:
 def _score_of_means(means: dict[str, float]) -> Score:
     """Return a score whose standard measures are the means with their names and ranges. Others become ``metrics``."""
     if fit := _goodness_of_fit(means):
-        others = {name: mean for name, mean in means.items() if name not in _MEANS_OF_QUANTITY}
+        others = {name: mean for name, mean in means.items() if name not in _MEANS_OF_REGRESSION}
         return fit.score(max(0.0, means["loss"])).model_copy(update={"metrics": others})
     measures: dict[str, Any] = {}
     for name in CRITERIA:
@@ -220,8 +220,8 @@ def _score_of_means(means: dict[str, float]) -> Score:
 
 
 def _goodness_of_fit(means: dict[str, float]) -> GoodnessOfFit | None:
-    """Return R² and the mean error, if these are the means of a quantity."""
-    if not means.keys() >= _MEANS_OF_QUANTITY:
+    """Return R² and the mean error, if these are the means of a regression target."""
+    if not means.keys() >= _MEANS_OF_REGRESSION:
         return None
     loss = max(0.0, means["loss"])
     variance = means[SQUARED_LABEL] - means[LABEL] ** 2

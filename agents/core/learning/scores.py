@@ -1,7 +1,7 @@
 """Compute the scores of a model on labelled examples.
 
 A classifier's scores are accuracy, cross-entropy, the confusion matrix and the measures of ``class_measures.py``. A
-model that estimates a quantity has R² and the mean absolute error instead.
+model that estimates a number has R² and the mean absolute error instead.
 
 ``ModelScores`` is the complete result, and contains the ``ClassScores``. A ``Score`` is its summary for events, with
 one number for each measure.
@@ -75,7 +75,7 @@ class ClassScores(Frozen):
     Attributes:
         per_class: the accuracy of each class, which is its recall, 0 to 1, or None for a class without examples.
         confusion: numbers of examples, ``confusion[true][predicted]``.
-        auc: the AUC of each class. It is empty for a quantity, and in evaluations of earlier versions.
+        auc: the AUC of each class. It is empty for a regression, and in evaluations of earlier versions.
         predicted: the class that the model gives each example, if the run's dataset ``keeps_predictions``.
     """
 
@@ -105,7 +105,7 @@ class ClassScores(Frozen):
 
 
 class GoodnessOfFit(NamedTuple):
-    """How well estimates of a quantity fit the labels: R² and the mean absolute error."""
+    """How well estimates of a regression target fit the labels: R² and the mean absolute error."""
 
     r2: float
     mean_absolute_error: float
@@ -130,7 +130,7 @@ class ModelScores:
     """The scores of a model on labelled examples: the results by class, and the mean loss.
 
     Attributes:
-        fit: R² and the mean error, only if the model estimates a quantity. The classes are then ranges of its values.
+        fit: R² and the mean error, only if the model estimates a number. The classes are then ranges of its values.
         backdoor: in a run with a backdoor attack, the share of patched images that get the attacker's class.
         halves: the scores on each half of the examples, if there are enough examples.
         measures_of_halves: the results by class on the selection half and on the report half. No event stores them.
@@ -163,7 +163,7 @@ class ModelScores:
 
     @property
     def score(self) -> Score:
-        """The accuracy, the loss and the means over the classes. For a quantity, R² replaces the accuracy."""
+        """The accuracy, the loss and the means over the classes. For a regression, R² replaces the accuracy."""
         if self.fit is not None:
             return self.fit.score(self.loss)
         counts = self.by_class.counts
@@ -256,7 +256,7 @@ def scores_of_counts(
     *,
     auc: Sequence[float | None] = (),
 ) -> ModelScores:
-    """Return the scores for a confusion matrix ``[true][predicted]`` and a mean loss, and for a quantity its fit."""
+    """Return the scores for a confusion matrix ``[true][predicted]`` and a mean loss, and for a regression its fit."""
     recalls = []
     for label, row in enumerate(confusion):
         examples = sum(row)

@@ -38,8 +38,8 @@ def labelling_problems(labelled: ImagesLabelled) -> Iterator[str]:
         yield f"it counts more than {LARGEST_COUNT:,} tokens"
 
 
-def evaluation_problems(evaluated: ModelEvaluated, *, is_quantity: bool) -> Iterator[str]:
-    """Check the figures in an evaluation. ``is_quantity`` is whether the run's label is a number."""
+def evaluation_problems(evaluated: ModelEvaluated, *, is_regression: bool) -> Iterator[str]:
+    """Check the figures in an evaluation. ``is_regression`` is whether the run's label is a number."""
     if evaluated.images > LARGEST_COUNT:
         yield f"it counts more than {LARGEST_COUNT:,} examples"
     if unseen := evaluated.unseen:
@@ -51,7 +51,7 @@ def evaluation_problems(evaluated: ModelEvaluated, *, is_quantity: bool) -> Iter
     # Sites that run their own code choose their measures themselves.
     if not evaluated.users:
         for name, score in _scores_by_field(evaluated).items():
-            for problem in _score_problems(score, is_quantity=is_quantity):
+            for problem in _score_problems(score, is_regression=is_regression):
                 yield f"{name} {problem}"
 
 
@@ -64,20 +64,20 @@ def _scores_by_field(evaluated: ModelEvaluated) -> dict[str, Score]:
     return scores
 
 
-def _score_problems(score: Score, *, is_quantity: bool) -> Iterator[str]:
+def _score_problems(score: Score, *, is_regression: bool) -> Iterator[str]:
     if score.accuracy is None or score.loss is None:
         yield "needs an accuracy and a loss"
     elif score.loss > LARGEST_FLOAT:
         yield "has a loss above the largest float32"
-    if is_quantity and score.mean_absolute_error is None:
+    if is_regression and score.mean_absolute_error is None:
         yield "needs a mean_absolute_error, because the run estimates a quantity"
-    has_figures_of_quantity = score.mean_absolute_error is not None or score.negative_r2 is not None
-    if has_figures_of_quantity and not is_quantity:
+    has_regression_figures = score.mean_absolute_error is not None or score.negative_r2 is not None
+    if has_regression_figures and not is_regression:
         yield "has a mean_absolute_error or a negative_r2, but the run predicts classes"
 
 
 def details_problems(evaluated: ModelEvaluated, details: EvaluationDetails, classes: Sequence[str]) -> Iterator[str]:
-    """Check the details of an evaluation. ``classes`` are those of the run, or the ranges of its quantity."""
+    """Check the details of an evaluation. ``classes`` are those of the run, or the ranges of its target."""
     if details.classes != tuple(classes):
         yield f"details.classes must be the run's {len(classes)} classes in their order, beginning with {classes[0]!r}"
     models = (("base", details.base, evaluated.base), ("updated", details.updated, evaluated.updated))
@@ -112,7 +112,7 @@ def _wrong_counts(by_class: ClassScores, score: Score, examples: int) -> str | N
         return f"confusion counts {number_of(counted, 'examples', commas=False)}, but images is {examples}"
     if len(by_class.predicted) not in (0, examples):
         return f"predicted needs {examples} values"
-    # For a quantity, the field ``accuracy`` holds R², which does not follow from the matrix.
+    # For a regression, the field ``accuracy`` holds R², which does not follow from the matrix.
     if score.accuracy is None or score.mean_absolute_error is not None:
         return None
     correct = sum(by_class.counts.correct)

@@ -163,7 +163,7 @@ def check_criterion(config: RunConfig, classes: Sequence[str], labels: NDArray[n
         SettingsConflictError: the model has no such measure or class, or there are too few examples for it.
     """
     criterion = config.criterion
-    if problem := criterion.problem_with(classes, is_quantity=traits_of(config.kind).quantity):
+    if problem := criterion.problem_with(classes, is_regression=traits_of(config.kind).regression):
         raise SettingsConflictError(f"`best_by={criterion}`: {problem}")
     if labels is None:
         return

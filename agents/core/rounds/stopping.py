@@ -174,5 +174,5 @@ class StopRule:
 
     @property
     def _name(self) -> str:
-        """The name of the deciding measure, in which R² replaces the accuracy for a quantity."""
+        """The name of the deciding measure, in which R² replaces the accuracy for a regression."""
         return self._criterion.metric(traits_of(self.config.kind).metric).name

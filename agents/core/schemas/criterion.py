@@ -40,7 +40,7 @@ def usual_name(name: str) -> str:
 class Criterion(NamedTuple):
     """A measure, and the class to which it applies. Without a class, ``CLASS_MEASURES`` are means over the classes.
 
-    For a model that estimates a quantity, ``accuracy`` stands for R².
+    For a model that estimates a number, ``accuracy`` stands for R².
 
     Attributes:
         direction: one of ``DIRECTIONS`` if ``measure`` is the name of a mean that own code returns.
@@ -93,7 +93,7 @@ class Criterion(NamedTuple):
     def metric(self, main: Measure = ACCURACY) -> Measure:
         """Return the criterion as a ``Measure`` for displays, with a name and a key that include its class.
 
-        The default criterion returns ``main``, the run's main measure, such as R² for a quantity.
+        The default criterion returns ``main``, the run's main measure, such as R² for a regression.
         """
         return main if self == Criterion() else replace(self.base_measure, name=self.name, key=str(self))
 
@@ -132,9 +132,9 @@ class Criterion(NamedTuple):
             return float("-inf")
         return value if self.is_more_better else -value
 
-    def problem_with(self, classes: Sequence[str], *, is_quantity: bool) -> str:
+    def problem_with(self, classes: Sequence[str], *, is_regression: bool) -> str:
         """Return why a model with these classes has no value for it, and what to do. Return "" if it has one."""
-        if is_quantity and self.needs_classes:
+        if is_regression and self.needs_classes:
             return f"a model that estimates a quantity has no {self.measure}: use accuracy, which is its R², or loss"
         if self.class_name and self.class_name not in classes:
             return f"there is no class {self.class_name!r}: use one of {some_of(classes, _SHOWN_CLASSES, commas=True)}"

@@ -220,7 +220,7 @@ NOISY_ANSWER = FitAnswer(min_count=0, asks=True)
 
 
 class Effect(Frozen):
-    """An estimate in the units of its column: a change of the log-odds, the quantity or the log-hazard."""
+    """An estimate in the units of its column: a change of the log-odds, the target or the log-hazard."""
 
     kind: Literal["intercept", "slope", "level", "knot"] = Field(
         description="slope: for one unit more; level: of a category or a gap; knot: of a point on a curve"

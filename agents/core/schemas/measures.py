@@ -39,7 +39,7 @@ class Measure:
     Attributes:
         name: its name in texts.
         unit: ``percent`` for a fraction of 1, ``label`` for the unit of the label, or else ``plain``.
-        needs: what a run must have for this measure: classes, a quantity or a backdoor attack. None: nothing.
+        needs: what a run must have for this measure: classes, a regression target or a backdoor attack. None: nothing.
         is_criterion: whether it can select the best round and compare runs.
         formula: computes it for a classifier.
         is_per_class: whether each class has one. That of the model is their unweighted mean.
@@ -133,7 +133,7 @@ Value = float | None
 class ModelFigures(Frozen):
     """The measures of a model on held-out examples. They are null until it was evaluated.
 
-    For a model that estimates a quantity, ``accuracy`` holds R².
+    For a model that estimates a number, ``accuracy`` holds R².
     """
 
     accuracy: Annotated[Value, Measure("accuracy", needs=None, formula=_accuracy)] = None
@@ -232,4 +232,4 @@ MEAN_ERROR = MEASURES["mean_absolute_error"]
 AGREEMENT = replace(ACCURACY, name="agreement")
 """What texts call the accuracy if a labeller has chosen the labels. It only names and formats values."""
 R2 = Measure("R²", "plain", needs="quantity", key="r2")
-"""Takes the place of the accuracy for a quantity."""
+"""Takes the place of the accuracy for a regression."""

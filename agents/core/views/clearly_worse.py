@@ -25,10 +25,10 @@ STANDARD_ERRORS = 1.645
 def deciding_criterion(evaluated: ModelEvaluated) -> Criterion:
     """Return the criterion by which the run compares its models.
 
-    A model of a quantity is compared by its loss, because the interval does not apply to R².
+    A model of a regression target is compared by its loss, because the interval does not apply to R².
     """
-    is_quantity = evaluated.base.mean_absolute_error is not None
-    return Criterion("loss") if is_quantity else Criterion.parse(evaluated.best_by)
+    is_regression = evaluated.base.mean_absolute_error is not None
+    return Criterion("loss") if is_regression else Criterion.parse(evaluated.best_by)
 
 
 def lowest_merit(best: float, criterion: Criterion, examples: int) -> float:

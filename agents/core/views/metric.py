@@ -36,7 +36,7 @@ class MetricColumns(NamedTuple):
     @property
     def headings(self) -> tuple[str, ...]:
         """The heading of each column."""
-        if traits_of(self.kind).quantity:
+        if traits_of(self.kind).regression:
             return R2.name, MEAN_ERROR.name
         examples = noun_for_examples(self.kind)
         if self.has_user_figures:
@@ -45,7 +45,7 @@ class MetricColumns(NamedTuple):
 
     def cells(self, own: float | None, held_out: str, mean_absolute_error: float | None) -> tuple[str, ...]:
         """Return the cells of a model. ``held_out`` is the formatted value of the metric. Unknown values are empty."""
-        if traits_of(self.kind).quantity:
+        if traits_of(self.kind).regression:
             return held_out, MEAN_ERROR.text(mean_absolute_error)
         if self.has_user_figures:
             return ACCURACY.text(own), held_out

@@ -82,7 +82,7 @@ const R2: Metric = {
  * Return the default metric of a task type. The result is one of two constant objects, so `sharedText` can compare
  * metrics by identity.
  */
-export const metricOf = (kind: string): Metric => (traitsOf(kind).quantity ? R2 : ACCURACY);
+export const metricOf = (kind: string): Metric => (traitsOf(kind).regression ? R2 : ACCURACY);
 
 /** Return the metric of a criterion, with a name such as "mean F1" or "recall of fraud". */
 export function metricBy(criterion: string, kind: string): Metric {
@@ -157,9 +157,9 @@ export function furtherCriterion({ best_by, has }: RunView, score: Score | undef
 }
 
 /** Return the criterion of a fit: AUC if logistic, R² if linear, concordance for survival. */
-export function fitCriterion({ classes, quantity }: TaskTraits): string {
+export function fitCriterion({ classes, regression }: TaskTraits): string {
   if (classes) return 'auc';
-  return quantity ? DEFAULT_CRITERION : `max:${CONCORDANCE}`;
+  return regression ? DEFAULT_CRITERION : `max:${CONCORDANCE}`;
 }
 
 /** Return the criteria that the run's newest score has, or else the expected ones. The first is the main one. */
@@ -172,7 +172,7 @@ export function reportedCriteria(view: RunView): readonly [string, ...string[]] 
   const score = scoredRounds(view).at(-1)?.score ?? firstScoreOfSites(view);
   const [main, ...others] = score ? criteriaIn(score, view.best_by) : [];
   if (main !== undefined) return [main, ...others];
-  return view.has.classes || view.has.quantity ? [DEFAULT_CRITERION] : ['loss'];
+  return view.has.classes || view.has.regression ? [DEFAULT_CRITERION] : ['loss'];
 }
 
 /** Return any score of a single site. It shows which criteria to expect before the scores of all sites are combined. */

@@ -3,7 +3,7 @@
  *
  * A page can train a model by itself, or join a run at a fedbus server, the gateway. The run's current model is its
  * shared model. A run with visitors learns from answers, which are examples that the people on a website have labelled.
- * In a protected run, updates are masked, so that only their sum can be read. A quantity is a numeric label.
+ * In a protected run, updates are masked, so that only their sum can be read.
  */
 
 /** Settings for everything that loads later. */
@@ -26,7 +26,7 @@ export type Example = ImageBitmapSource | ArrayLike<number> | string | Row;
 export type Row = Readonly<Record<string, string | number | boolean | null>>;
 /** Images, vectors or texts, such as an array or a `FileList`. A model takes one of the three. */
 export type Examples = Iterable<Example> | ArrayLike<Example>;
-/** For each example a class name or index. For a model that estimates a quantity, the number itself. */
+/** For each example a class name or index. For a model that estimates a number, the number itself. */
 export type Labels = Iterable<string | number> | ArrayLike<string | number>;
 
 /** `auto` measures GPU and CPU, and takes the faster one. `wasm` is the CPU. */
@@ -36,7 +36,7 @@ export interface Prediction {
   readonly label: string;
   /** The probability of the class, from 0 to 1. */
   readonly score: number;
-  /** The estimate, if the model estimates a quantity. It then makes one prediction, whose score is 1. */
+  /** The estimate, if the model estimates a number. It then makes one prediction, whose score is 1. */
   readonly value?: number;
   /** Only for a text that is longer than the model takes at once: the number of pieces in which it was read. */
   readonly pieces?: number;
@@ -45,9 +45,9 @@ export interface Prediction {
 }
 
 export interface Evaluation {
-  /** The mean cross-entropy. For a quantity, the mean squared error in standard deviations. */
+  /** The mean cross-entropy. For a regression, the mean squared error in standard deviations. */
   readonly loss: number;
-  /** The share of correct predictions. For a quantity, R². */
+  /** The share of correct predictions. For a regression, R². */
   readonly accuracy: number;
 }
 
@@ -144,7 +144,7 @@ export interface KeptExample {
   readonly id: string;
   /** An image is a small copy. */
   readonly example: Blob | ArrayLike<number> | string | Row;
-  /** The name of the class, or the quantity. */
+  /** The name of the class, or the number. */
   readonly label: string | number;
   /** True once the gateway has accepted an update with it. */
   readonly counted: boolean;

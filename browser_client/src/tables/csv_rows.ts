@@ -92,8 +92,8 @@ function findNotation(schema: TableSchema, cellsByColumn: readonly (readonly str
 /** Return a class label unchanged, and a numeric label as a plain number, or as an empty text if it is not a number. */
 function plainLabel(label: TableSchema['label'], cell: string, { decimal }: Notation): string {
   if (label.type === 'classes') return cell;
-  const quantity = numberOf(withoutUnit(cell, label.unit), decimal);
-  return String(quantity ?? '');
+  const target = numberOf(withoutUnit(cell, label.unit), decimal);
+  return String(target ?? '');
 }
 
 /** Return the index of a column in a header, or -1. Its name may differ in case and blanks. */

@@ -169,7 +169,7 @@ export class TaskRunner {
     // 4. Pack the update. Only a classroom lesson sets `scale`, to show what a cheating client can do.
     const scale = own?.scale;
     if (scale !== undefined) result.delta.set(result.delta.map((value) => scale * value));
-    const counted = own ? withVerdicts(result.metrics, own, hasQuantity(manifest)) : result.metrics;
+    const counted = own ? withVerdicts(result.metrics, own, isRegression(manifest)) : result.metrics;
     const metrics = { ...counted, fetch_s: (engineReadyAt - started) / 1000 };
     const upload = await pack({ ...result, metrics }, /* isOwn */ own !== null);
     const sha256 = await sha256Hex(upload.bytes);
@@ -266,4 +266,4 @@ function userObjects({ shard, state }: Task): readonly Ref[] {
   return [shard, state].filter((ref) => ref !== null);
 }
 
-const hasQuantity = ({ model }: Manifest): boolean => 'quantity' in model && Boolean(model.quantity);
+const isRegression = ({ model }: Manifest): boolean => 'quantity' in model && Boolean(model.quantity);

@@ -112,13 +112,13 @@ test('the results of frozen layers for training and validation may take 2 GiB to
   await expect(train(3)).rejects.toThrow('at most 8 examples');
 });
 
-test.each([-30, 0, 7.5, 40, 500])('the targets of the quantity %d give its exact squared error', (quantity) => {
+test.each([-30, 0, 7.5, 40, 500])('the targets of the value %d give its exact squared error', (target) => {
   const levels = [0, 1, 2, 15, 40];
-  const targets = new Scores(levels.map(String), { mean: 10, deviation: 5 }).targetsOf([quantity]);
+  const targets = new Scores(levels.map(String), { mean: 10, deviation: 5 }).targetsOf([target]);
   const weighted = (of: (level: number) => number): number =>
     levels.reduce((sum, level, at) => sum + targets[at]! * of(level), 0);
-  expect(weighted((level) => level)).toBeCloseTo(quantity, 2);
-  expect(weighted((level) => (level - 3) ** 2) / (quantity - 3) ** 2).toBeCloseTo(1, 5);
+  expect(weighted((level) => level)).toBeCloseTo(target, 2);
+  expect(weighted((level) => (level - 3) ** 2) / (target - 3) ** 2).toBeCloseTo(1, 5);
 });
 
 test.each(['model.q.weight', 'q.weight', 'base_model.model.q.weight', 'query.weight'])(

@@ -21,10 +21,10 @@ from fedbus.data.tables.schema import (
     CategoryColumn,
     ClassLabel,
     Column,
+    ContinuousLabel,
     DateColumn,
     FamilyName,
     NumberColumn,
-    QuantityLabel,
     Scaling,
     TableSchema,
     YesNoColumn,
@@ -134,13 +134,13 @@ def formula_of(schema: TableSchema, scaling: Scaling | None) -> Formula:
 
 
 def _variables_of(
-    column: Column | ClassLabel | QuantityLabel, scales: dict[str, tuple[float, float]]
+    column: Column | ClassLabel | ContinuousLabel, scales: dict[str, tuple[float, float]]
 ) -> Iterator[Variable]:
     """Yield a column's variables: one, unless its cells are vectors. ``scales`` has centre and spread by name."""
     match column:
         case ClassLabel():
             yield Variable(name=column.name, levels=column.classes)
-        case QuantityLabel():
+        case ContinuousLabel():
             yield _number(column.name, _scale_of_range(column), column.unit)
         case CategoryColumn():
             levels = tuple(name.removeprefix(f"{column.name}=") for name in names_of(column))
@@ -160,7 +160,7 @@ def _number(name: str, scale: tuple[float, float], unit: str) -> Variable:
     return Variable(name=name, centre=centre, spread=spread, unit=unit)
 
 
-def _scale_of_range(column: NumberColumn | QuantityLabel) -> tuple[float, float]:
+def _scale_of_range(column: NumberColumn | ContinuousLabel) -> tuple[float, float]:
     """Return the centre and the spread of a column whose range reaches ``SPREAD`` deviations to each side."""
     spread = abs(column.high - column.low) / (2 * SPREAD)
     return (column.low + column.high) / 2, spread or 1.0
@@ -197,7 +197,7 @@ class Rows:
 
     @property
     def labels(self) -> Floats:
-        """The indices of the classes, the quantities or the times."""
+        """The indices of the classes, the outcomes or the times."""
         return self.outcome(LABEL)
 
     def outcome(self, role: str) -> Floats:

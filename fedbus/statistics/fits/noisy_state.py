@@ -73,7 +73,7 @@ class NoisyPredictor(Frozen):
     Attributes:
         constant: the first feature of each row, which the intercept multiplies.
         coefficients: those of all features for each output, one output after the other.
-        centre, reach: a quantity is measured from this centre in this unit, and residuals beyond 1 count as 1.
+        centre, reach: a continuous outcome is measured from this centre in this unit, and residuals are clipped to 1.
         hessian_scale: multiplies the Hessian, so that a typical row nearly fills its bound.
     """
 

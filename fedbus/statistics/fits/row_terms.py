@@ -22,7 +22,7 @@ class RowTerms(NamedTuple):
 
 
 def least_squares_terms(predictors: Floats, outcomes: Floats) -> RowTerms:
-    """Return the terms of quantities [n]."""
+    """Return the terms of continuous outcomes [n]."""
     residuals = outcomes - predictors
     return RowTerms(float(residuals @ residuals), predictors, residuals, np.ones(len(residuals)))
 

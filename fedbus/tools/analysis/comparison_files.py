@@ -24,7 +24,7 @@ def write_comparison(result: ModelComparison, out: Path) -> None:
     out.mkdir(parents=True, exist_ok=True)
     confusion = Confusion(base=result.a.by_class.confusion, final=result.b.by_class.confusion)
     names = Path(result.a.name).name, Path(result.b.name).name
-    # The classes of a model that estimates a quantity are ranges of it.
+    # The classes of a model that estimates a number are ranges of it.
     is_classifier = bool(result.a.measures)
     labels = ("true class", "predicted class") if is_classifier else ("true value", "estimate")
     svg = confusion_matrices(confusion, result.classes, names, labels)

@@ -15,8 +15,8 @@ from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.artifacts.exported.session import ExportedSession
-from fedbus.artifacts.model_specs import quantity_in
-from fedbus.artifacts.quantities import standardised_levels
+from fedbus.artifacts.model_specs import target_scale_in
+from fedbus.artifacts.regression_targets import standardised_levels
 from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.recording.documents import read_document
@@ -65,10 +65,10 @@ def score_file(path: Path, held_out: bytes, scaling: Scaling | None, progress: C
 
 
 def _as_in_training(session: ExportedSession, outputs: NDArray[np.float32]) -> NDArray[np.float32]:
-    """Turn the estimates of a regression back into an output for each level; see ``QuantitySpec``."""
-    quantity = quantity_in(session.facts)
-    if quantity is None:
+    """Turn the estimates of a regression back into an output for each level; see ``TargetScale``."""
+    target_scale = target_scale_in(session.facts)
+    if target_scale is None:
         return outputs
-    standardised = (outputs - quantity.mean) / quantity.deviation
-    levels = standardised_levels(session.facts.classes, quantity)
+    standardised = (outputs - target_scale.mean) / target_scale.deviation
+    levels = standardised_levels(session.facts.classes, target_scale)
     return np.asarray(-np.square(standardised[:, None] - levels), np.float32)

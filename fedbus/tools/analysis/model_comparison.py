@@ -1,6 +1,6 @@
 """Compare two models on the same labelled examples, for ``fedbus evaluate``.
 
-A model is either an export that runs by itself, or it belongs to artifacts. Ranges of its quantity serve as the classes
+A model is either an export that runs by itself, or it belongs to artifacts. Ranges of its target serve as the classes
 of a regression model, so the same counts apply to it.
 """
 
@@ -46,7 +46,7 @@ class ComparisonError(FedbusError):
 
 
 class ModelResult(Frozen):
-    """Metrics of one model. ``measures`` has precision, recall, F1 and AUC of each class, unless it is a quantity."""
+    """Metrics of one model. ``measures`` has precision, recall, F1 and AUC of each class, except in a regression."""
 
     name: str
     score: Score

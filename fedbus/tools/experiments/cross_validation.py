@@ -17,7 +17,7 @@ import numpy as np
 
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
-from fedbus.artifacts.label_scale import quantity_of
+from fedbus.artifacts.label_scale import target_scale_of
 from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER
 from fedbus.data.dataset import HELD_OUT, MANIFEST_NAME, USERS, Dataset, load_dataset, write_dataset
 from fedbus.data.errors import PartitionError
@@ -116,8 +116,8 @@ def plan_folds(
     dataset = load_dataset(sources.users)
     examples, needs_rescaling = _all_examples(dataset, sources)
     owners = [entry.user or "" for entry in examples.entries]
-    # Windows and quantities are no classes to balance across the folds.
-    has_classes = not dataset.manifest.has_windows and quantity_of(dataset.manifest) is None
+    # Windows and regression targets are no classes to balance across the folds.
+    has_classes = not dataset.manifest.has_windows and target_scale_of(dataset.manifest) is None
     # Count each owner's examples by class, and divide the owners into groups with similar counts.
     counts = counts_of(owners, [entry.label if has_classes else None for entry in examples.entries])
     groups = folds_of(counts, _count(folds, len(counts)), config.seed)

@@ -89,7 +89,7 @@ class RunScores:
 
     @property
     def metric(self) -> Measure:
-        """Accuracy, or R² if the model estimates a quantity."""
+        """Accuracy, or R² if the model estimates a number."""
         return metric_of(self.task_type)
 
     @property

@@ -70,11 +70,11 @@ def _problem(criterion: Criterion, run: AnyRun) -> str:
         if run.task_type == OWN_CODE:
             return "their code does not report it: choose another metric, such as loss"
         # Before blaming the recording, check whether the criterion is impossible. It may name an unknown class, or need
-        # classes although the model predicts a quantity.
-        is_quantity = traits_of(run.task_type).quantity
+        # classes although the model predicts a number.
+        is_regression = traits_of(run.task_type).regression
         problem = ""
-        if run.classes or is_quantity:
-            problem = criterion.problem_with([*run.classes], is_quantity=is_quantity)
+        if run.classes or is_regression:
+            problem = criterion.problem_with([*run.classes], is_regression=is_regression)
         return problem or "their recordings lack it: simulate them again, or choose another metric"
     # The run is only planned, so its code or its model must show which scores it will have.
     if run.sources.code and "evaluate" in run.sources.code.source.functions:
@@ -83,7 +83,7 @@ def _problem(criterion: Criterion, run: AnyRun) -> str:
     # With many classes, a run keeps the curve of a single class only if that is its own criterion.
     if criterion.class_name and len(classes) > MAX_CLASSES and criterion != run.config.criterion:
         return f'with more than {MAX_CLASSES} classes, a class needs the setting best_by = "{criterion}"'
-    return criterion.problem_with(classes, is_quantity=traits_of(run.config.kind).quantity)
+    return criterion.problem_with(classes, is_regression=traits_of(run.config.kind).regression)
 
 
 def _measures_users(run: AnyRun) -> bool:

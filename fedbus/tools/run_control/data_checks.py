@@ -15,8 +15,8 @@ from fedbus.data.tables.schema import (
     CategoryColumn,
     ClassLabel,
     Column,
+    ContinuousLabel,
     DateColumn,
-    QuantityLabel,
     TableSchema,
     YesNoColumn,
 )
@@ -114,7 +114,7 @@ def _schema_differences(
     yield from compare("labels", [label.type], [other_label.type])
     if isinstance(label, ClassLabel) and isinstance(other_label, ClassLabel):
         yield from compare("classes", label.classes, other_label.classes)
-    if isinstance(label, QuantityLabel) and isinstance(other_label, QuantityLabel):
+    if isinstance(label, ContinuousLabel) and isinstance(other_label, ContinuousLabel):
         yield from compare("levels of the label", list(map(str, label.levels)), list(map(str, other_label.levels)))
     # The replacements are computed from the rows, so any two tables tend to differ in them. They come last, because the
     # caller reports only the first difference, and each of the others is more telling.
@@ -166,13 +166,13 @@ def check_classes_trained(users: Dataset, folder: Path, held_out: Dataset, evalu
     accepted, unless the users know none of the held-out classes.
 
     Datasets with unlabelled users' examples are not checked, since any class can occur among them. Neither are language
-    models, whose classes are tokens, and quantities, whose levels have an order.
+    models, whose classes are tokens, and regression targets, whose levels have an order.
 
     Raises:
         DataMismatchError: the users have no example of a held-out class.
     """
     is_running_text = users.manifest.has_windows
-    if is_running_text or users.manifest.quantity:
+    if is_running_text or users.manifest.continuous_label:
         return
     trained = {entry.label for entry in users.manifest.entries}
     evaluated = Counter(entry.label for entry in held_out.manifest.entries if entry.label is not None)

@@ -25,10 +25,10 @@ from fedbus.data.tables.schema import (
     OTHER,
     CategoryColumn,
     Column,
+    ContinuousLabel,
     DateColumn,
     LeftOutColumn,
     NumberColumn,
-    QuantityLabel,
     Scaling,
     YesNoColumn,
 )
@@ -50,7 +50,7 @@ SHOWN_TEXT = 300
 PREVIEW_SIZE = 64
 """Maximum pixels per side of a square image among the examples. Other images have at most as many pixels in all."""
 BARS = 24
-"""Number of bars in the histogram of a quantity."""
+"""Number of bars in the histogram of a regression target."""
 _SHOWN_NUMBERS = 3
 """Numbers that are shown of a cell that has several."""
 _ONE_HOT_THRESHOLD = 0.5
@@ -81,8 +81,8 @@ class ColumnSummary(_Part):
     content: str
 
 
-class Quantity(_Part):
-    """The quantity that the model learns to predict: its range, and its distribution as the heights of bars."""
+class TargetDistribution(_Part):
+    """The regression target: its range, and its distribution as the heights of bars."""
 
     low: float
     high: float
@@ -146,7 +146,7 @@ class DataSummary(_Part):
     label: str = ""
     classes: tuple[ClassCount, ...] = ()
     class_count: int = 0
-    quantity: Quantity | None = None
+    quantity: TargetDistribution | None = None
     columns: tuple[ColumnSummary, ...] = ()
     left_out: tuple[LeftOutColumn, ...] = ()
     user: str = ""
@@ -183,8 +183,8 @@ def summarise(name: str, users: Dataset, held_out: Dataset | None = None, notes:
             "user": table.user or "",
             "decimal": table.decimal,
         }
-    if manifest.quantity:
-        facts["quantity"] = _quantity(manifest.quantity, counts + held_out_counts)
+    if manifest.continuous_label:
+        facts["quantity"] = _target_distribution(manifest.continuous_label, counts + held_out_counts)
     elif not manifest.has_windows:
         # Classes without examples come last, but are listed: they are probably misspelt.
         order = sorted(manifest.classes, key=lambda label: -counts[label] - held_out_counts[label])
@@ -236,11 +236,11 @@ def _counts(manifest: DatasetManifest | None) -> Counter[str]:
     return Counter(entry.label for entry in entries if entry.label is not None)
 
 
-def _quantity(label: QuantityLabel, counts: Counter[str]) -> Quantity:
+def _target_distribution(label: ContinuousLabel, counts: Counter[str]) -> TargetDistribution:
     """Return the range and the histogram of a numeric label. A manifest stores such labels as texts."""
     numbers = np.array([float(level) for level in counts])
     bars, _ = np.histogram(numbers, BARS, weights=np.array(list(counts.values())))
-    return Quantity(low=label.low, high=label.high, bars=tuple(map(int, bars)))
+    return TargetDistribution(low=label.low, high=label.high, bars=tuple(map(int, bars)))
 
 
 def _examples(dataset: Dataset) -> dict[str, Any]:

@@ -8,7 +8,7 @@ from pathlib import Path
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.errors import ExportError, ManifestError
 from fedbus.artifacts.example_form import form_of
-from fedbus.artifacts.label_scale import quantity_of
+from fedbus.artifacts.label_scale import target_scale_of
 from fedbus.artifacts.manifest import SUGGESTED_KEY, ArtifactManifest, load_manifest
 from fedbus.artifacts.model_specs import VectorSpec
 from fedbus.artifacts.suggested_build import build_command, build_suggested, describe_suggested
@@ -73,11 +73,11 @@ def ensure_artifacts(
 def fits(manifest: ArtifactManifest, dataset: DatasetManifest) -> bool:
     """Return whether a model takes the examples of a dataset, and predicts its labels.
 
-    For a quantity, model and dataset must have the same mean and standard deviation.
+    For a regression, model and dataset must have the same mean and standard deviation.
     """
     model = manifest.model
-    quantity = model.quantity if isinstance(model, VectorSpec) else None
-    return (form_of(model), model.classes, quantity) == (dataset.form, dataset.classes, quantity_of(dataset))
+    target_scale = model.quantity if isinstance(model, VectorSpec) else None
+    return (form_of(model), model.classes, target_scale) == (dataset.form, dataset.classes, target_scale_of(dataset))
 
 
 def _earlier_manifest(folder: Path) -> ArtifactManifest:

@@ -12,9 +12,9 @@ from fedbus.data.tables.schema import (
     CategoryColumn,
     ClassLabel,
     Column,
+    ContinuousLabel,
     DateColumn,
     NumberColumn,
-    QuantityLabel,
     TableSchema,
 )
 from fedbus.statistics.studies.doubts import ColumnDoubt
@@ -75,7 +75,7 @@ def _check_centuries(schema: TableSchema, comparison: SiteComparison) -> None:
             raise DataMismatchError(question)
 
 
-def _as_in_plan(column: Column | ClassLabel | QuantityLabel) -> DeclaredColumn:
+def _as_in_plan(column: Column | ClassLabel | ContinuousLabel) -> DeclaredColumn:
     # A schema can exceed the limits of a plan, which do not matter for a comparison.
     declared = DeclaredColumn.model_construct
     match column:
@@ -83,7 +83,7 @@ def _as_in_plan(column: Column | ClassLabel | QuantityLabel) -> DeclaredColumn:
             return declared(name=column.name, type="category", categories=categories)
         case NumberColumn():
             return declared(name=column.name, type="number", missing=column.gap_codes)
-        case QuantityLabel():
+        case ContinuousLabel():
             return declared(name=column.name, type="number")
     return declared(name=column.name, type=column.type)
 

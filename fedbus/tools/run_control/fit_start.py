@@ -10,7 +10,7 @@ from pathlib import Path
 
 from fedbus.agents.core.schemas.fits import FitName
 from fedbus.artifacts.fit_manifest import FitManifest
-from fedbus.artifacts.label_scale import quantity_of
+from fedbus.artifacts.label_scale import target_scale_of
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactFile
 from fedbus.artifacts.model_specs import VectorSpec
 from fedbus.bus.interface import JSON_TYPE
@@ -54,7 +54,7 @@ def write_fit(name: FitName, dataset: DatasetManifest, folder: Path) -> FitManif
         classes=dataset.classes,
         parameters_total=coefficients,
         licence="unknown",
-        quantity=quantity_of(dataset),
+        quantity=target_scale_of(dataset),
     )
     return FitManifest(
         name=fit.title(formula),

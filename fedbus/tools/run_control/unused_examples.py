@@ -53,8 +53,8 @@ def describe_unused(dataset: Dataset, owned: Partition, chosen: PartitionChoice,
     text = f"{subject} uses {len(used):,} of the {len(dataset):,} training examples of {manifest.name}"
     lost = {entry.label for entry in manifest.entries} - {manifest.entries[index].label for index in used}
     lost_labels = sorted(filter(None, lost))
-    # The labels of windows are tokens, and quantities are numbers.
-    labels_are_classes = not (manifest.has_windows or manifest.quantity)
+    # The labels of windows are tokens, and regression targets are numbers.
+    labels_are_classes = not (manifest.has_windows or manifest.continuous_label)
     if used and labels_are_classes and lost_labels:
         text += f", and none with the label {listed(lost_labels, _SHOWN_LABELS)}"
     return f"{text}; to use more, {_remedy(dataset, chosen, uses_any=bool(used))}."

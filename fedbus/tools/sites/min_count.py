@@ -19,8 +19,8 @@ from fedbus.data.class_names import as_classes
 from fedbus.data.errors import PreparationError
 from fedbus.data.examples import Examples
 from fedbus.data.sites.content_keys import Keys, text_keys, value_keys
-from fedbus.data.sites.rare_values import merge_rare_inputs, merge_rare_quantities
-from fedbus.data.tables.schema import QuantityLabel, TableSchema
+from fedbus.data.sites.rare_values import merge_rare_inputs, merge_rare_targets
+from fedbus.data.tables.schema import ContinuousLabel, TableSchema
 from fedbus.data.wording import Note, listed, number_of
 from fedbus.tools.sites.learner import SiteRun, SiteSetup
 
@@ -70,13 +70,13 @@ def guarded(parts: Sequence[Examples], setup: SiteSetup, run: SiteRun, note: Not
     if len(parts) > 1:
         held_out = _labelled(parts[1], classes, setup, note)
     schema = _schema_of(first, run)
-    quantity = _quantity_in(schema, run)
+    continuous_label = _continuous_label(schema, run)
 
-    # Rare classes stay in three cases. The site's own code may need each class. A quantity has no real classes, and is
-    # merged below. In windows of running text, the label is just the text's next token. Such windows are tokens without
-    # a ``vocabulary``, which only texts to classify have.
+    # Rare classes stay in three cases. The site's own code may need each class. A continuous outcome has no real
+    # classes, and is merged below. In windows of running text, the label is just the text's next token. Such windows
+    # are tokens without a ``vocabulary``, which only texts to classify have.
     are_windows = first.form.name == "tokens" and not first.vocabulary
-    keeps_rare_classes = setup.code or quantity or are_windows
+    keeps_rare_classes = setup.code or continuous_label or are_windows
     fewest = 1 if keeps_rare_classes else setup.min_count
     is_full = _counts(training, classes) >= fewest
     # Even where rare classes stay, too few rows in all allow no training, unless the site runs its own code.
@@ -99,9 +99,9 @@ def guarded(parts: Sequence[Examples], setup: SiteSetup, run: SiteRun, note: Not
         # This changes both arrays in place.
         if changed := merge_rare_inputs(values, schema, first.scaling, setup.min_count):
             note(f"rare values of {listed(changed, 20)} join values that {setup.min_count} rows share (--min-count)")
-        if quantity:
-            # Held-out quantities stay as they are, or the scores would be wrong.
-            kept_training.labels = merge_rare_quantities(kept_training.labels, quantity, setup.min_count)
+        if continuous_label:
+            # Held-out continuous outcomes stay as they are, or the scores would be wrong.
+            kept_training.labels = merge_rare_targets(kept_training.labels, continuous_label, setup.min_count)
     training = _filled_up(kept_training, len(training.labels))
     held_out = _filled_up(kept_held_out, len(held_out.labels))
     return Guarded(_dataset(training), _dataset(held_out), held_out.keys, has_full_class=True)
@@ -117,11 +117,11 @@ def _schema_of(examples: Examples, run: SiteRun) -> TableSchema | None:
     return examples.table
 
 
-def _quantity_in(schema: TableSchema | None, run: SiteRun) -> QuantityLabel | None:
-    """Return the label if it is a quantity, unless the run's model treats its values as classes."""
-    if schema is None or not isinstance(schema.label, QuantityLabel):
+def _continuous_label(schema: TableSchema | None, run: SiteRun) -> ContinuousLabel | None:
+    """Return the label if it is a continuous outcome, unless the run's model treats its values as classes."""
+    if schema is None or not isinstance(schema.label, ContinuousLabel):
         return None
-    if isinstance(run.manifest, ArtifactManifest) and not traits_of(run.started.config.kind).quantity:
+    if isinstance(run.manifest, ArtifactManifest) and not traits_of(run.started.config.kind).regression:
         return None
     return schema.label
 

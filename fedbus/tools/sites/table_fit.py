@@ -27,7 +27,7 @@ from fedbus.data.sites.units import has_other_scale
 from fedbus.data.tables.content import Content, Contents
 from fedbus.data.tables.encode import positions_of
 from fedbus.data.tables.notation import unit_of
-from fedbus.data.tables.schema import CategoryColumn, ClassLabel, NumberColumn, QuantityLabel
+from fedbus.data.tables.schema import CategoryColumn, ClassLabel, ContinuousLabel, NumberColumn
 from fedbus.data.tables.spellings import folded
 from fedbus.data.tables.table import Table
 from fedbus.data.tables.useless_columns import MANY_ROWS
@@ -166,7 +166,7 @@ def check_type(table: Table, column: Declared, read: ReadColumn, min_count: int)
     invalid_values = np.flatnonzero(read.is_invalid)
     if len(invalid_values) > read.fitting and len(invalid_values) >= max(min_count, _FEWEST_INVALID_VALUES):
         raise _other_type(table, column, read.texts(invalid_values), int(invalid_values[0]))
-    if isinstance(column, NumberColumn | QuantityLabel) and (column.low or column.high):
+    if isinstance(column, NumberColumn | ContinuousLabel) and (column.low or column.high):
         _check_scale(column, read.values, min_count)
 
 
@@ -174,17 +174,17 @@ def _other_type(table: Table, column: Declared, cells: Counter[str], first_row: 
     """Return the error for a column in which most filled cells are the invalid values ``cells``."""
     name = column.name
     units = {unit_of(cell) for cell in cells}
-    if isinstance(column, NumberColumn | QuantityLabel) and "" not in units:
+    if isinstance(column, NumberColumn | ContinuousLabel) and "" not in units:
         message = f"{name} is in {listed(sorted(units))} here, and the run has {column.unit or 'no unit'}"
         return SiteProblemError("other_unit", message, hint=SCHEMA_HINT, column=name)
-    kind = "number" if isinstance(column, QuantityLabel) else column.type
+    kind = "number" if isinstance(column, ContinuousLabel) else column.type
     first_cell = next(iter(cells))
     location = f"{table.source}, {table.row(first_row)}"
     message = f"{location}: {name} is {quoted(first_cell)}, and the run needs the type {kind}"
     return SiteProblemError("unreadable_column", message, hint=SCHEMA_HINT, column=name)
 
 
-def _check_scale(column: NumberColumn | QuantityLabel, values: Floats, min_count: int) -> None:
+def _check_scale(column: NumberColumn | ContinuousLabel, values: Floats, min_count: int) -> None:
     """Refuse a column whose numbers lie so far from the schema's range that they seem to have another unit."""
     name = column.name
     # `fedbus site schema` compares the scales too, but not those of a site that has joined later. Outliers are left

@@ -183,8 +183,10 @@ def with_criterion(draft: Draft, like: Path) -> Draft:
     only for runs without own code.
     """
     dataset, _ = read_schema(like)
-    # There is no AUC for a quantity, or for very many classes.
-    has_auc = dataset.table is not None and dataset.quantity is None and len(dataset.classes) <= MAX_DENSE_CLASSES
+    # There is no AUC for a regression, or for very many classes.
+    has_auc = (
+        dataset.table is not None and dataset.continuous_label is None and len(dataset.classes) <= MAX_DENSE_CLASSES
+    )
     is_suggested = not draft.is_on(fields.ARTIFACTS)
     if has_auc and is_suggested and not draft.is_on(fields.STOP_AT):
         return draft.with_defaults(fields.BEST_BY.to("auc"))

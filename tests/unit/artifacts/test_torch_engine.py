@@ -25,7 +25,7 @@ from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.errors import EngineError
 from fedbus.artifacts.manifest import STEP, ArtifactManifest, artifact_paths, load_manifest
-from fedbus.artifacts.model_specs import QuantitySpec
+from fedbus.artifacts.model_specs import TargetScale
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.declared_model import Model, Vectors
 from fedbus.artifacts.sources.text_models import load_text_classifier
@@ -53,7 +53,7 @@ def bert(folder: Path) -> Buildable:
 
 def prices(_: Path) -> Buildable:
     net = nn.Sequential(nn.Linear(4, 8), nn.ELU(), nn.Linear(8, 1))
-    return Model(net, Vectors(4), ["60", "100", "140"], quantity=QuantitySpec(mean=100, deviation=20))
+    return Model(net, Vectors(4), ["60", "100", "140"], quantity=TargetScale(mean=100, deviation=20))
 
 
 def norms(_: Path) -> Buildable:

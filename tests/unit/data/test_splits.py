@@ -111,7 +111,7 @@ def rows(folder):
     return source, {"label": "ill", "user": "patient"}
 
 
-def quantities(folder):
+def targets(folder):
     source = table(folder / "t.csv", "patient,size,dose", lambda user, _, value: f"{user},{value % 9}.5,{value}.25")
     return source, {"label": "dose", "user": "patient", "predict": "quantity"}
 
@@ -161,7 +161,7 @@ def speakers(folder):
     return source, {"user_pattern": "(patient.):", "tokens": 8}
 
 
-@pytest.mark.parametrize("write", [rows, quantities, tables, photos, named_photos, arrays, pixels, texts, speakers])
+@pytest.mark.parametrize("write", [rows, targets, tables, photos, named_photos, arrays, pixels, texts, speakers])
 def test_every_source_with_users_holds_out_whole_ones(write, tmp_path):
     source, options = write(tmp_path)
     data = fedbus.prepare(source, tmp_path / "out", **options)

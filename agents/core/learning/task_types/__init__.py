@@ -37,28 +37,28 @@ class TaskTraits:
     Attributes:
         classes: a prediction is right or wrong, so there are results by class.
         named_classes: summaries name the rare classes. That is useless for a vocabulary, where most tokens are rare.
-        quantity: the label is a number, so a prediction has an error instead of being right or wrong.
+        regression: the label is a number, so a prediction has an error instead of being right or wrong.
         images: the examples are images.
         subject: the text that replaces the class names in a list of runs.
     """
 
     classes: bool = True
     named_classes: bool = True
-    quantity: bool = False
+    regression: bool = False
     images: bool = False
     subject: str = ""
 
     @property
     def metric(self) -> Measure:
         """The main measure: accuracy or R²."""
-        return R2 if self.quantity else ACCURACY
+        return R2 if self.regression else ACCURACY
 
 
 TRAITS = {
     DEFAULT_TASK_TYPE: TaskTraits(images=True),
     NEXT_TOKEN: TaskTraits(named_classes=False, subject="continues texts"),
     OWN_CODE: TaskTraits(classes=False, named_classes=False, subject="own code"),
-    REGRESSION: TaskTraits(classes=False, named_classes=False, quantity=True, subject="estimates a quantity"),
+    REGRESSION: TaskTraits(classes=False, named_classes=False, regression=True, subject="estimates a quantity"),
     STUDY: TaskTraits(classes=False, named_classes=False, subject="a plan of analyses"),
     SURVIVAL: TaskTraits(classes=False, named_classes=False, subject="survival times"),
 }

@@ -1,4 +1,4 @@
-"""Estimate a quantity, such as a price, from vectors.
+"""Estimate a number, such as a price, from vectors.
 
 Its levels are the classes of the dataset, in ascending order, so that events, engines and the gateway's checks are
 those of classifiers. The drawback is that each label is rounded to the nearest level.
@@ -21,7 +21,7 @@ from fedbus.agents.core.schemas.measures import MEAN_ERROR
 from fedbus.agents.core.schemas.real_users import ScoreSums
 from fedbus.agents.core.schemas.results import Score
 from fedbus.artifacts.model_specs import ModelFacts, VectorSpec
-from fedbus.artifacts.quantities import standardised_estimates, standardised_levels
+from fedbus.artifacts.regression_targets import standardised_estimates, standardised_levels
 from fedbus.data.errors import UserDatasetError
 
 _LARGEST_ERROR = MAX_LOSS**0.5
@@ -29,12 +29,12 @@ _LARGEST_ERROR = MAX_LOSS**0.5
 
 
 class Regression(Vectors):
-    """The task type for a quantity.
+    """The task type for a regression.
 
     Examples are float32 [n, values]. Outputs are float32 [n, levels]: the negative squared distance of the model's
     estimate from each level.
 
-    The loss is the squared error in standard deviations of the quantity. A model that always estimates the mean has a
+    The loss is the squared error in standard deviations of the target. A model that always estimates the mean has a
     loss of about 1.
     """
 
@@ -59,7 +59,7 @@ class Regression(Vectors):
         return np.searchsorted(limits, standardised_estimates(outputs, self._levels)).astype(np.int64)
 
     def losses(self, outputs: NDArray[np.float32], labels: NDArray[np.int64]) -> NDArray[np.float64]:
-        """Return the squared error of each estimate in standard deviations of the quantity."""
+        """Return the squared error of each estimate in standard deviations of the target."""
         return self._errors(outputs, labels) ** 2
 
     def scores(self, outputs: NDArray[np.float32], labels: NDArray[np.int64]) -> ModelScores:

@@ -29,7 +29,7 @@ export function Figures({ summary }: { summary: DataSummary }): JSX.Element {
 }
 
 /**
- * The distribution of the labels: a histogram for a quantity, or else a table of classes. The summary lists only the
+ * The distribution of the labels: a histogram for a regression, or else a table of classes. The summary lists only the
  * most frequent classes, and `class_count` is the number of all.
  */
 export function Labels({ summary }: { summary: DataSummary }): JSX.Element | null {

@@ -43,9 +43,9 @@ export function useGuesses({ playback }: OpenRun, round: number, shard: Uint8Arr
 }
 
 /** Format the guesses for one example: "cat 80%, dog 15%". */
-export function guessText(guesses: readonly Guess[] | null, classes: readonly string[], isQuantity = false): string {
+export function guessText(guesses: readonly Guess[] | null, classes: readonly string[], isRegression = false): string {
   if (guesses === null) return 'predicting …';
   // In a regression model, the classes are numeric values. Show the nearest one, which has no probability.
-  if (isQuantity) return `estimate: ${classes[guesses[0]!.index]}`;
+  if (isRegression) return `estimate: ${classes[guesses[0]!.index]}`;
   return guesses.map(({ index, share }) => `${displayName(classes[index]!)} ${percent(share)}`).join(', ');
 }

@@ -142,11 +142,11 @@ async function addCsv(
   await list.add(examples, problems.join(' ').trim());
 }
 
-/** Return the class that a cell of the label column names, or null. A quantity gets that of the nearest level. */
+/** Return the class that a cell of the label column names, or null. A number gets that of the nearest level. */
 function classOf(cell: string, { label }: TableSchema, classes: readonly string[]): string | null {
   if (label.type === 'quantity') {
-    const quantity = cell === '' ? NaN : Number(cell);
-    return Number.isNaN(quantity) ? null : classes[nearest(label.levels, quantity)]!;
+    const target = cell === '' ? NaN : Number(cell);
+    return Number.isNaN(target) ? null : classes[nearest(label.levels, target)]!;
   }
   if (classes.includes(cell)) return cell;
   const word = cell.toLowerCase();

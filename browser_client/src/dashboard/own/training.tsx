@@ -196,7 +196,7 @@ function OwnGallery<Item>(props: GalleryProps<Item>): JSX.Element | null {
       {list.chosen.map(({ item, label }, index) => {
         if (cardOfExample[index] !== card) return null;
         const title = titleOf(item, index);
-        // An estimated quantity is neither right nor wrong.
+        // An estimated number is neither right nor wrong.
         const isComparable = label !== null && guesses !== null && levels === undefined;
         const shown = guesses?.[index]?.slice(0, mostGuesses) ?? null;
         return (

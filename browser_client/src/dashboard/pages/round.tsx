@@ -230,8 +230,8 @@ function FurtherFigures(props: { run: OpenRun; round: RoundView; hasScores: bool
       {measuresOwn(view) && !startsFromGuess && (
         <Figure value={round.mismatched_examples} label={`own ${things} misclassified before`} />
       )}
-      {/* The model estimates a `quantity`, a number, instead of a class. */}
-      {view.has.quantity && hasScores && (
+      {/* The model estimates a number instead of a class. */}
+      {view.has.regression && hasScores && (
         <Figure value={errorText(round.score?.mean_absolute_error)} label="mean absolute error" />
       )}
       {/* If the server has no test set, show the accuracy that visitors report. Both are empty without visitors. */}

@@ -66,8 +66,8 @@ export function Downloads({ run }: { run: OpenRun }): JSX.Element {
     </button>
   );
   const wording = wordingOf(view.has);
-  // Classifiers and regression models (`quantity`) are exported as ONNX.
-  const isOnnx = view.has.classes || view.has.quantity;
+  // Classifiers and regression models are exported as ONNX.
+  const isOnnx = view.has.classes || view.has.regression;
   const modelLabel = wording.modelFile(round, isOnnx);
   const buttons = (
     <div class="tools">

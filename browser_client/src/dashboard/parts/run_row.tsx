@@ -88,7 +88,7 @@ function Result({ result, kind, hasRound }: { result: ResultLine; kind: string; 
   const { further } = result;
   const metric = further === '' ? metricOf(kind) : metricBy(further, kind);
   const value = further === '' ? result.accuracy : result.further_value;
-  const isNamed = further !== '' || traitsOf(kind).quantity;
+  const isNamed = further !== '' || traitsOf(kind).regression;
   return (
     <>
       {isNamed && <ExternalText>{`${metric.name} `}</ExternalText>}

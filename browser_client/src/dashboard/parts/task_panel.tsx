@@ -76,7 +76,7 @@ function activityOf(task: ActiveTask | null, download: ClientView['download']): 
   const { exhibit, kind, select } = task.contents;
   const hasClasses = traitsOf(kind).classes;
   if (task.progress === null) return hasClasses ? 'Predicting the classes.' : 'Estimating the labels.';
-  // An estimated quantity is neither right nor wrong.
+  // An estimated number is neither right nor wrong.
   if (!hasClasses) return 'Training on all examples.';
   // `exhibit.type` is the noun for the examples, such as "rows".
   const { mismatched_images, images_seen } = task.progress;

@@ -164,7 +164,7 @@ function Counts({ view }: { view: RunView }): JSX.Element {
   const countsExamples = view.has.labels && view.has.user_figures;
   return (
     <>
-      {view.has.quantity && shown && (
+      {view.has.regression && shown && (
         <Figure value={errorText(resultOf(view, shown).mean_absolute_error)} label="mean absolute error" />
       )}
       {scoringSites && <Figure value={`${scoringSites.length} of ${view.users}`} label="sites in the score" />}

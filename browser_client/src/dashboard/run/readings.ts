@@ -155,7 +155,7 @@ function ofCriterion(evidence: Evidence, criterion: string): Reading[] {
   const guess = details !== null && view.has.classes ? guessOf(measuredClasses(details, 'updated')) : null;
   if (guess !== null) baselines.push({ name: alwaysText(guess.name), value: guess.values.get(criterion) ?? null });
   // For a numeric label, the default criterion is R², which is 0 for always predicting the mean.
-  if (view.has.quantity && criterion === DEFAULT_CRITERION) baselines.push({ name: 'always the mean', value: 0 });
+  if (view.has.regression && criterion === DEFAULT_CRITERION) baselines.push({ name: 'always the mean', value: 0 });
 
   const sites = meanOfSites(evidence, criterion);
   if (sites === null) return [reading(evidence, pooled, baselines)];

@@ -53,7 +53,7 @@ function* scoreColumns(view: RunView): Generator<RoundColumn> {
   if (reported.includes('accuracy')) yield accuracyColumn(view);
   if (showsOwnAccuracy(view)) yield ownAccuracyColumn(view);
   // A run with visitors may have no evaluations at all.
-  if (has.quantity && hasEvaluations(has)) {
+  if (has.regression && hasEvaluations(has)) {
     const title = 'Mean absolute error on held-out examples, in the unit of the label';
     yield textColumn({ text: 'Mean error', title }, ({ score }) => errorText(score?.mean_absolute_error));
   }

@@ -12,7 +12,7 @@ export interface PredictionDetail extends Prediction {
 
 export interface ChoiceDetail {
   readonly example: Example;
-  /** The class that the visitor has confirmed or chosen, by the model's name for it. For a quantity, their number. */
+  /** The class that the visitor has confirmed or chosen, by the model's name for it. For a regression, their number. */
   readonly label: string | number;
   /** What the model had said. */
   readonly predicted: Prediction;

@@ -38,9 +38,9 @@ function inputOf(spec: object): About['input'] {
 export async function outlineOf(model: Model): Promise<Outline> {
   const { input, classes, shape } = model.about;
   if (input !== 'vectors') return { input, classes };
-  // A regression model also lists classes, which stand for levels of its quantity, so `about` cannot tell it from a
+  // A regression model also lists classes, which stand for levels of its target, so `about` cannot tell it from a
   // classifier. Only its predictions have a `value`, so predict a vector of zeros.
   const [predictions] = await model.predict([new Float32Array(shape[0]!)]);
-  const estimatesQuantity = predictions?.[0]?.value !== undefined;
-  return { input, classes: estimatesQuantity ? [] : classes };
+  const isRegression = predictions?.[0]?.value !== undefined;
+  return { input, classes: isRegression ? [] : classes };
 }

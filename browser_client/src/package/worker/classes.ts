@@ -1,6 +1,6 @@
 /** Assigns the classes that a page names in `Model.load(…, { classes })` to the outputs of the model. */
 import type { Manifest } from '../../schemas/generated/manifest';
-import { continuesTexts, quantityOf } from './model_traits';
+import { continuesTexts, targetScaleOf } from './model_traits';
 import { InputError } from './problems';
 
 const MAX_CLASS_NAME = 200;
@@ -20,7 +20,7 @@ export function classesOf(manifest: Manifest, pageClasses: readonly string[] | n
   // An exported model records the classes that its page has used.
   const names = pageClasses ?? base?.used_classes ?? null;
   if (names === null) return { names: model.classes, outputs: [...model.classes.keys()] };
-  if (quantityOf(manifest) !== null || continuesTexts(manifest)) {
+  if (targetScaleOf(manifest) !== null || continuesTexts(manifest)) {
     throw new InputError('options', '`classes` is only for classifiers', 'Leave it out.');
   }
   if (!areClassNames(names)) {

@@ -10,7 +10,7 @@ import { nearest } from '../../training/levels';
 import { inputShape, sizeOf } from '../../training/manifest';
 import { writeImages, writeTokens, writeVectors } from '../../training/shards';
 import type { Labelled, SentExample } from './messages';
-import { continuesTexts, inputOf, quantityOf } from './model_traits';
+import { continuesTexts, inputOf, targetScaleOf } from './model_traits';
 import { InputError } from './problems';
 import { isRow, type Table } from './rows';
 import { type Text, Texts } from './texts';
@@ -85,12 +85,12 @@ export class Converter {
     }
   }
 
-  /** Return the class index of each example. A quantity is rounded to the nearest level. Throws InputError. */
+  /** Return the class index of each example. A regression target is rounded to the nearest level. Throws InputError. */
   async labels({ examples, labels }: Labelled): Promise<number[]> {
     if (labels.length !== examples.length) {
       throw new InputError('labels', `there are ${labels.length} labels for ${examples.length} examples`);
     }
-    if (quantityOf(this.manifest) !== null) return this.#nearestLevels(labels);
+    if (targetScaleOf(this.manifest) !== null) return this.#nearestLevels(labels);
     if (continuesTexts(this.manifest)) return this.#tokenIds(labels);
     return this.#classIndices(labels);
   }

@@ -137,9 +137,9 @@ class Training {
   #step(engine: Engine, { shard, truths, features }: Prepared, indices: readonly number[]): Promise<number> {
     const { scores, classes } = this.model;
     const inputs = features.ofExamples(indices);
-    if (scores.quantity !== null) {
-      const quantities = indices.map((index) => truths[index]!);
-      return engine.trainTowards!(inputs, scores.targetsOf(quantities));
+    if (scores.targetScale !== null) {
+      const values = indices.map((index) => truths[index]!);
+      return engine.trainTowards!(inputs, scores.targetsOf(values));
     }
     const targets = indices.flatMap((index) => {
       // The page may have named its own classes, so a class's index can differ from that of its output.

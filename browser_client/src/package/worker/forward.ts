@@ -23,8 +23,8 @@ export async function shardOf(model: Loaded, examples: readonly SentExample[], c
 /** Check and convert labelled examples. Throws InputError. */
 export async function dataOf(model: Loaded, request: Labelled, call: Call): Promise<Data> {
   const labels = await model.converter.labels(request);
-  // For a quantity, `labels` has only the nearest of a few levels, which would distort the scores.
-  const truths = model.scores.quantity === null ? labels : (request.labels as readonly number[]);
+  // For a regression, `labels` has only the nearest of a few levels, which would distort the scores.
+  const truths = model.scores.targetScale === null ? labels : (request.labels as readonly number[]);
   return { shard: await shardOf(model, request.examples, call), truths };
 }
 

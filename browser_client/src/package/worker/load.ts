@@ -14,7 +14,7 @@ import { type Classes, classesOf } from './classes';
 import { Converter } from './examples';
 import type { Call, SharedSource, Source } from './messages';
 import { ModelFiles, TRAINABLE, waitBriefly } from './model_files';
-import { inputOf, quantityOf } from './model_traits';
+import { inputOf, targetScaleOf } from './model_traits';
 import { InputError } from './problems';
 import { Table } from './rows';
 import { Scores } from './scores';
@@ -141,7 +141,7 @@ export async function load(
     classes,
     // The tokenizer is the only file that a converter reads.
     converter: new Converter(manifest, classes.names, async () => tokenizer!, table),
-    scores: new Scores(classes.names, quantityOf(manifest), classes.outputs),
+    scores: new Scores(classes.names, targetScaleOf(manifest), classes.outputs),
     weightFiles: new WeightFiles(manifest, classes, base ?? {}),
     results: new MemoryFeatures(),
     parameters: new Float32Array(trainable.slice().buffer),

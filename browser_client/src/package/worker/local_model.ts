@@ -16,7 +16,7 @@ import { dataOf, forward } from './forward';
 import { load, type Loaded, type LoadRequest } from './load';
 import type { Call, Converted, Keepable, Labelled, RunSource, SentExample } from './messages';
 import { ModelFiles } from './model_files';
-import { inputOf, quantityOf } from './model_traits';
+import { inputOf, targetScaleOf } from './model_traits';
 import { integerOption } from './options';
 import { predict } from './predict';
 import { hinting, InputError, WEIGHTS_HINT } from './problems';
@@ -130,7 +130,7 @@ export class LocalModel {
     const labels = await converter.labels(request).catch(hinting("Give one of the run's classes for each example."));
     const input = inputOf(manifest);
     const shard = await converter.shard(request.examples, call.proceed);
-    const names = quantityOf(manifest) ? request.labels : labels.map((index) => manifest.model.classes[index]!);
+    const names = targetScaleOf(manifest) ? request.labels : labels.map((index) => manifest.model.classes[index]!);
     return { noun: input === 'vectors' ? 'examples' : input, labels, names, shard };
   }
 

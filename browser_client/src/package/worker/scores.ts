@@ -1,38 +1,38 @@
 /**
  * Reads a model's outputs as predictions and scores, as agents/core/learning/task_types does.
  *
- * A regression has the form of a classifier. Its classes are levels: ascending values of the quantity, written as class
- * names. The output for a level is -((estimate - level) / deviation)², with the quantity's standard deviation.
+ * A regression has the form of a classifier. Its classes are levels: ascending values of the target, written as class
+ * names. The output for a level is -((estimate - level) / deviation)², with the target's standard deviation.
  */
-import type { QuantitySpec } from '../../schemas/generated/manifest';
+import type { TargetScale } from '../../schemas/generated/manifest';
 import { nearest } from '../../training/levels';
 import { bestGuesses, logSoftmax } from '../../training/logits';
 import type { Evaluation, Prediction } from '../api';
 
 export class Scores {
-  /** With a `quantity`, the classes are its levels. `outputs` has the position of each class's logit. */
+  /** With a `targetScale`, the classes are its levels. `outputs` has the position of each class's logit. */
   constructor(
     private readonly classes: readonly string[],
-    readonly quantity: QuantitySpec | null,
+    readonly targetScale: TargetScale | null,
     private readonly outputs: readonly number[] = [...classes.keys()],
   ) {}
 
   /**
-   * Return the `top` most probable classes of an example, ignoring outputs that no class uses. For a quantity, return
+   * Return the `top` most probable classes of an example, ignoring outputs that no class uses. For a regression, return
    * only the nearest level, with the exact estimate as its `value`.
    */
   predictions(logits: Float32Array, top: number): Prediction[] {
-    const { classes, quantity } = this;
-    const guesses = bestGuesses(this.#ofClasses(logits), quantity === null ? top : 1);
-    const estimate = quantity && { score: 1, value: this.#estimate(logits, quantity) };
+    const { classes, targetScale } = this;
+    const guesses = bestGuesses(this.#ofClasses(logits), targetScale === null ? top : 1);
+    const estimate = targetScale && { score: 1, value: this.#estimate(logits, targetScale) };
     return guesses.map(({ index, share }) => ({ label: classes[index]!, score: share, ...estimate }));
   }
 
-  /** Return the loss of an example, and whether its prediction is right. For a quantity, `label` is the true value. */
+  /** Return the loss of an example, and whether its prediction is right. In a regression, `label` is the true value. */
   compare(logits: Float32Array, label: number): Evaluation {
-    const { quantity } = this;
-    if (quantity !== null) {
-      const error = (this.#estimate(logits, quantity) - label) / quantity.deviation;
+    const { targetScale } = this;
+    if (targetScale !== null) {
+      const error = (this.#estimate(logits, targetScale) - label) / targetScale.deviation;
       // The accuracy is a placeholder, which `combine` replaces by R².
       return { loss: error ** 2, accuracy: 0 };
     }
@@ -41,12 +41,12 @@ export class Scores {
     return { loss: -logarithms[label]!, accuracy: best === label ? 1 : 0 };
   }
 
-  /** Combine the results of `compare` for the examples with these labels. The accuracy for a quantity is R². */
+  /** Combine the results of `compare` for the examples with these labels. The accuracy for a regression is R². */
   combine(results: readonly Evaluation[], labels: readonly number[]): Evaluation {
     const loss = mean(results.map((result) => result.loss));
-    if (this.quantity === null) return { loss, accuracy: mean(results.map(({ accuracy }) => accuracy)) };
+    if (this.targetScale === null) return { loss, accuracy: mean(results.map(({ accuracy }) => accuracy)) };
     const centre = mean(labels);
-    const variance = mean(labels.map((label) => ((label - centre) / this.quantity!.deviation) ** 2));
+    const variance = mean(labels.map((label) => ((label - centre) / this.targetScale!.deviation) ** 2));
     return { loss, accuracy: variance > 0 ? 1 - loss / variance : 0 };
   }
 
@@ -57,7 +57,7 @@ export class Scores {
    * function of the level, so Lagrange interpolation through three levels is exact. With its weights, the weighted sum
    * of the outputs is the negative squared error from the true value itself.
    */
-  targetsOf(quantities: readonly number[]): Float32Array {
+  targetsOf(values: readonly number[]): Float32Array {
     const count = this.classes.length;
     const level = (index: number): number => Number(this.classes[index]);
     const centre = (level(0) + level(count - 1)) / 2;
@@ -65,12 +65,12 @@ export class Scores {
     const innerLevels = this.classes.slice(1, -1).map(Number);
     const middle = count > 2 ? [1 + nearest(innerLevels, centre)] : [];
     const nodes = [0, ...middle, count - 1];
-    const targets = new Float32Array(quantities.length * count);
-    for (const [row, quantity] of quantities.entries()) {
+    const targets = new Float32Array(values.length * count);
+    for (const [row, value] of values.entries()) {
       for (const node of nodes) {
         const factors = nodes
           .filter((other) => other !== node)
-          .map((other) => (quantity - level(other)) / (level(node) - level(other)));
+          .map((other) => (value - level(other)) / (level(node) - level(other)));
         targets[row * count + node] = factors.reduce((product, factor) => product * factor);
       }
     }
@@ -82,7 +82,7 @@ export class Scores {
   }
 
   /** Recover the estimate from its distances to the lowest and the highest level. */
-  #estimate(outputs: Float32Array, { deviation }: QuantitySpec): number {
+  #estimate(outputs: Float32Array, { deviation }: TargetScale): number {
     const low = Number(this.classes[0]);
     const high = Number(this.classes.at(-1));
     const fromLow = deviation * Math.sqrt(-outputs[0]!);

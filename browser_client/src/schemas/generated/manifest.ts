@@ -12,15 +12,15 @@ export const Resizing = record({
 });
 export type Resizing = Checked<typeof Resizing>;
 
-/** The unit of a model that estimates a quantity, such as a price. */
-export const QuantitySpec = record({ mean: real, deviation: real });
-export type QuantitySpec = Checked<typeof QuantitySpec>;
+/** The unit of a model that estimates a number, such as a price. */
+export const TargetScale = record({ mean: real, deviation: real });
+export type TargetScale = Checked<typeof TargetScale>;
 
 /** A model of vectors. */
 export const VectorSpec = record({
   values: integer(1),
   classes: list(text(null, 200), 2),
-  quantity: optional(QuantitySpec),
+  quantity: optional(TargetScale),
 });
 export type VectorSpec = Checked<typeof VectorSpec>;
 

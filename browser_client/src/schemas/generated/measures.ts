@@ -13,16 +13,17 @@ export const MEASURES = {
   f1: { name: 'F1', unit: 'percent', needs: 'classes', is_more_better: true, is_criterion: true },
   auc: { name: 'AUC', unit: 'plain', needs: 'classes', is_more_better: true, is_criterion: true },
 };
-/** Replaces the accuracy for a quantity. */
+/** Replaces the accuracy for a regression. */
 export const R2 = { name: 'R²', unit: 'plain', needs: 'quantity', is_more_better: true, is_criterion: true };
 /** What a task type has, unless it is in `TRAITS`. */
-export const CLASSIFIER_TRAITS = { classes: true, named_classes: true, quantity: false, images: false, subject: '' };
+export const CLASSIFIER_TRAITS = { classes: true, named_classes: true, regression: false, images: false, subject: '' };
 /** What the other task types have. */
 export const TRAITS = {
-  'image-classification': { classes: true, named_classes: true, quantity: false, images: true, subject: '' },
-  text: { classes: true, named_classes: false, quantity: false, images: false, subject: 'continues texts' },
-  code: { classes: false, named_classes: false, quantity: false, images: false, subject: 'own code' },
-  regression: { classes: false, named_classes: false, quantity: true, images: false, subject: 'estimates a quantity' },
-  study: { classes: false, named_classes: false, quantity: false, images: false, subject: 'a plan of analyses' },
-  survival: { classes: false, named_classes: false, quantity: false, images: false, subject: 'survival times' },
+  'image-classification': { classes: true, named_classes: true, regression: false, images: true, subject: '' },
+  text: { classes: true, named_classes: false, regression: false, images: false, subject: 'continues texts' },
+  code: { classes: false, named_classes: false, regression: false, images: false, subject: 'own code' },
+  regression: { classes: false, named_classes: false, regression: true, images: false,
+    subject: 'estimates a quantity' },
+  study: { classes: false, named_classes: false, regression: false, images: false, subject: 'a plan of analyses' },
+  survival: { classes: false, named_classes: false, regression: false, images: false, subject: 'survival times' },
 };

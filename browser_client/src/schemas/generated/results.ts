@@ -95,7 +95,7 @@ export const Details = record({
 });
 export type Details = Checked<typeof Details>;
 
-/** An estimate in the units of its column: a change of the log-odds, the quantity or the log-hazard. */
+/** An estimate in the units of its column: a change of the log-odds, the target or the log-hazard. */
 export const Effect = record({
   kind: literal('intercept', 'slope', 'level', 'knot'),
   outcome: text(),

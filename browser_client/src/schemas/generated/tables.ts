@@ -56,8 +56,8 @@ export type YesNoColumn = Checked<typeof YesNoColumn>;
 export const ClassLabel = record({ type: literal('classes'), name: text(), classes: list(text(null, 200)) });
 export type ClassLabel = Checked<typeof ClassLabel>;
 
-/** The column `name` has a quantity, such as a price, which a model estimates. */
-export const QuantityLabel = record({
+/** The column `name` has a regression target, such as a price, which a model estimates. */
+export const ContinuousLabel = record({
   type: literal('quantity'),
   name: text(),
   low: real,
@@ -66,12 +66,12 @@ export const QuantityLabel = record({
   levels: list(real),
   unit: withDefault(text(), ''),
 });
-export type QuantityLabel = Checked<typeof QuantityLabel>;
+export type ContinuousLabel = Checked<typeof ContinuousLabel>;
 
 /** The schema of a table. */
 export const TableSchema = record({
   columns: list(byType({ category: CategoryColumn, date: DateColumn, number: NumberColumn, 'yes-no': YesNoColumn })),
-  label: byType({ classes: ClassLabel, quantity: QuantityLabel }),
+  label: byType({ classes: ClassLabel, quantity: ContinuousLabel }),
   decimal: withDefault(literal('.', ','), '.'),
   day_first: withDefault(flag, false),
 });

@@ -43,9 +43,9 @@ export type PreparationReport = Checked<typeof PreparationReport>;
 export const ClassCount = record({ name: text(), users: integer(0), held_out: integer(0) });
 export type ClassCount = Checked<typeof ClassCount>;
 
-/** The quantity that the model learns to predict: its range, and its distribution as the heights of bars. */
-export const Quantity = record({ low: real, high: real, bars: list(integer(0)) });
-export type Quantity = Checked<typeof Quantity>;
+/** The regression target: its range, and its distribution as the heights of bars. */
+export const TargetDistribution = record({ low: real, high: real, bars: list(integer(0)) });
+export type TargetDistribution = Checked<typeof TargetDistribution>;
 
 /** A column of a table: its type, and its range or categories in words. */
 export const ColumnSummary = record({ name: text(), type: text(), content: text() });
@@ -98,7 +98,7 @@ export const DataSummary = record({
   label: withDefault(text(), ''),
   classes: withDefault(list(ClassCount), []),
   class_count: withDefault(integer(0), 0),
-  quantity: optional(Quantity),
+  quantity: optional(TargetDistribution),
   columns: withDefault(list(ColumnSummary), []),
   left_out: withDefault(list(LeftOutColumn), []),
   user: withDefault(text(), ''),

@@ -1,4 +1,4 @@
-"""Model a standardised quantity by least squares. The deviance is the sum of the squared residuals."""
+"""Model a standardised continuous outcome by least squares. The deviance is the sum of the squared residuals."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats
-from fedbus.artifacts.graph_names import QUANTITY
+from fedbus.artifacts.graph_names import ESTIMATE
 from fedbus.artifacts.task_type_names import REGRESSION
 from fedbus.data.tables.schema import TableSchema
 from fedbus.data.wording import quoted
@@ -56,11 +56,11 @@ LEAST_SQUARES = _LeastSquares(
     against_curves=None,
     against_noise=None,  # noisy/ has its own version of this family.
     task_type=REGRESSION,
-    criterion="accuracy",  # For a quantity, this is R².
+    criterion="accuracy",  # For a continuous outcome, this is R².
     name="least squares",
     scale="the label",
     ratio="",
     predicts_probability=False,
-    output=ExportedOutput(QUANTITY, "the label in its own unit, float32 [n]", 'print(f"row {number}: {output:.6g}")'),
+    output=ExportedOutput(ESTIMATE, "the label in its own unit, float32 [n]", 'print(f"row {number}: {output:.6g}")'),
     is_least_squares=True,
 )

@@ -223,7 +223,7 @@ def _class_errors(outputs: Floats, labels: Floats) -> _Errors:
     )
 
 
-def _quantity_errors(residuals: Floats) -> _Errors:
+def _continuous_errors(residuals: Floats) -> _Errors:
     """Return the errors for a numeric label under Huber's loss: a residual is clipped to ±1, and is flat beyond."""
     is_inside = np.abs(residuals) < 1
     ones = np.ones(residuals.shape[1])
@@ -240,7 +240,7 @@ class _Block:
         if rows.formula.label.levels:
             self._errors = _class_errors(outputs, rows.labels)
         else:
-            self._errors = _quantity_errors((rows.labels - predictor.centre) / predictor.reach - outputs)
+            self._errors = _continuous_errors((rows.labels - predictor.centre) / predictor.reach - outputs)
         # A row's gradient is the outer product of its residual and its features, so their norms multiply. Its Hessian
         # contains the features twice.
         lengths = np.linalg.norm(self._features, axis=0)

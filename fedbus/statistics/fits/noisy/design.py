@@ -35,8 +35,8 @@ _SQUARED_LENGTH = 1.3
 """The mean squared length of a row's features. Shorter rows waste their bound, and longer ones lose weight."""
 _RAREST_CLASS = 0.02
 """The start gives each class at least this share, because a smaller count is mostly noise."""
-_QUANTITY_EFFECT = 0.5
-"""The effect on a quantity, in its standard deviations, that is about as likely as an effect of 1 on log-odds."""
+_CONTINUOUS_EFFECT = 0.5
+"""The effect on a continuous outcome, in standard deviations, that is about as likely as an effect of 1 on log-odds."""
 _INTERCEPT_PRIOR = 10.0
 """The prior standard deviation of the intercept, which is wide enough to leave it nearly free."""
 _HESSIAN_ROOM = 0.7
@@ -63,7 +63,7 @@ class Design(ABC):
 
     Attributes:
         basis: the usual columns of the design matrix, in which the result is reported.
-        reach: the number of standard deviations at which the residual of a quantity is cut off.
+        reach: the number of standard deviations at which the residual of a continuous outcome is cut off.
         interval_prior: how many times as wide the prior of the intervals is as that of the estimates.
         method: the part of a paper's methods that depends on the model.
     """
@@ -143,7 +143,7 @@ class Design(ABC):
     def _first_slopes(self) -> Floats:
         """Return the *slopes* [outputs, outputs] at the first model: the derivatives of the prediction by the outputs.
 
-        They weight a row in the Hessian. The slope is p (1 - p) for two classes, and 1 for a quantity.
+        They weight a row in the Hessian. The slope is p (1 - p) for two classes, and 1 for a continuous outcome.
         """
         if not self.formula.label.levels:
             return np.ones((1, 1))
@@ -172,8 +172,8 @@ class Design(ABC):
         """Return the prior deviation of each coefficient."""
         deviations = np.full((self.formula.outputs, len(self._moments)), self._usual_effect())
         deviations[:, 0] = _INTERCEPT_PRIOR
-        # The model measures a quantity in units of ``reach`` standard deviations.
-        unit = 1.0 if self.formula.label.levels else _QUANTITY_EFFECT / self.reach
+        # The model measures a continuous outcome in units of ``reach`` standard deviations.
+        unit = 1.0 if self.formula.label.levels else _CONTINUOUS_EFFECT / self.reach
         return deviations.ravel() * (unit / self._scale)
 
     def to_basis(self, predictor: NoisyPredictor) -> Floats:
@@ -185,7 +185,7 @@ class Design(ABC):
         of_one_output = _along_diagonal([encoding.columns.T for encoding in self._encodings])
         # The offsets are the same in all rows, so they go into the intercept.
         of_one_output[0, 1:] = np.concatenate([encoding.offsets for encoding in self._encodings])
-        # For a quantity, undo the division by the reach.
+        # For a continuous outcome, undo the division by the reach.
         between_outputs = np.array([[predictor.reach]])
         if classes := len(self.formula.label.levels):
             corners = corners_of(classes)

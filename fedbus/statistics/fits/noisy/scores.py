@@ -2,7 +2,7 @@
 
 The site calls ``bounded_scores`` for a vector of sums, which one row changes by an L2 norm of at most 1. It adds
 Gaussian noise to that vector, and ``scores_in`` derives the scores that it sends. A classifier gets its accuracy and
-AUC. A model of a quantity gets what R² follows from.
+AUC. A model of a continuous outcome gets what R² follows from.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ from fedbus.statistics.fits.noisy_state import NoisyPredictor
 _HITS_WEIGHT = 0.35
 _PAIRS_WEIGHT = math.sqrt(1 - _HITS_WEIGHT**2)
 """The weights of the sums for the accuracy and for the AUC. Their squares add up to 1, which keeps the norm's bound."""
-_QUANTITY_WEIGHTS = np.sqrt([0.06, 0.06, 0.35, 0.08, 0.45])
-"""The weights of the sums in ``_quantity_sums``. Their squares add up to 1. R² rests on the two heaviest."""
+_CONTINUOUS_WEIGHTS = np.sqrt([0.06, 0.06, 0.35, 0.08, 0.45])
+"""The weights of the sums in ``_continuous_sums``. Their squares add up to 1. R² rests on the two heaviest."""
 _FEWEST_CASES = 6
 """Fewest rows of a class that gets an AUC, in deviations of the noise. That AUC then has a noise of about 0.13."""
 _NOISIEST_R2 = 0.13
@@ -37,7 +37,7 @@ def bounded_scores(predictor: NoisyPredictor, rows: Rows) -> Floats:
     """Return the sums that score a model (``predictor``) on labelled rows, still without noise."""
     parts = [outputs_of(predictor, features_of(predictor, part)) for part in in_blocks(rows)]
     outputs = np.hstack(parts)
-    return _class_sums(outputs, rows) if rows.formula.label.levels else _quantity_sums(outputs[0], predictor, rows)
+    return _class_sums(outputs, rows) if rows.formula.label.levels else _continuous_sums(outputs[0], predictor, rows)
 
 
 def _ranked_classes(formula: Formula) -> range:
@@ -73,7 +73,7 @@ def _pairs(probabilities: Floats, is_case: NDArray[np.bool]) -> Floats:
     return np.array([len(cases) * len(others) - right, right]) / max(1, len(probabilities))
 
 
-def _quantity_sums(estimates: Floats, predictor: NoisyPredictor, rows: Rows) -> Floats:
+def _continuous_sums(estimates: Floats, predictor: NoisyPredictor, rows: Rows) -> Floats:
     """Return the weighted count, and sums of the labels, their squares, the absolute errors and their squares.
 
     Labels are measured from ``predictor.centre`` in units of ``predictor.reach``, as the ``estimates`` already are.
@@ -83,7 +83,7 @@ def _quantity_sums(estimates: Floats, predictor: NoisyPredictor, rows: Rows) -> 
     errors = np.abs(labels - estimates).clip(max=1)
     labels = labels.clip(-1, 1)
     parts = np.array([np.ones(len(rows)), labels, labels**2, errors, errors**2])
-    return np.asarray(parts.sum(axis=1) * _QUANTITY_WEIGHTS)
+    return np.asarray(parts.sum(axis=1) * _CONTINUOUS_WEIGHTS)
 
 
 def scores_in(sums: Floats, noise: float, predictor: NoisyPredictor, formula: Formula) -> ScoreSums | None:
@@ -94,15 +94,15 @@ def scores_in(sums: Floats, noise: float, predictor: NoisyPredictor, formula: Fo
     rows = _rows_in(sums, formula)
     if rows < max(_FEWEST_ROWS * noise, 1):
         return None
-    means = _class_means(sums, noise) if formula.label.levels else _quantity_means(sums, noise, predictor, formula)
+    means = _class_means(sums, noise) if formula.label.levels else _continuous_means(sums, noise, predictor, formula)
     return ScoreSums(examples=round(rows), means=means) if means else None
 
 
 def _rows_in(sums: Floats, formula: Formula) -> float:
-    """Return the noisy number of rows: the wrong and the right predictions together, or a quantity's count."""
+    """Return the noisy number of rows: the wrong and the right predictions together, or the count of a regression."""
     if formula.label.levels:
         return float(sums[:2].sum()) / _HITS_WEIGHT
-    return float(sums[0] / _QUANTITY_WEIGHTS[0])
+    return float(sums[0] / _CONTINUOUS_WEIGHTS[0])
 
 
 def _class_means(sums: Floats, noise: float) -> dict[str, float]:
@@ -125,9 +125,9 @@ def _share_right(wrong_and_right: Floats) -> float:
     return float(np.clip(wrong_and_right[1] / wrong_and_right.sum(), 0, 1))
 
 
-def _quantity_means(sums: Floats, noise: float, predictor: NoisyPredictor, formula: Formula) -> dict[str, float]:
+def _continuous_means(sums: Floats, noise: float, predictor: NoisyPredictor, formula: Formula) -> dict[str, float]:
     """Return the means from which R² follows and the deviation of its noise, or nothing if the noise hides R²."""
-    divisors = _QUANTITY_WEIGHTS * _rows_in(sums, formula)
+    divisors = _CONTINUOUS_WEIGHTS * _rows_in(sums, formula)
     _, label, squared_label, error, squared_error = (sums / divisors).tolist()
     _, _, noise_of_variance, _, noise_of_loss = (noise / divisors).tolist()
     variance = squared_label - label**2

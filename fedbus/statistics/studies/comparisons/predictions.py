@@ -35,7 +35,7 @@ def predictor_of(regression: Regression) -> PlanVariable:
 
 
 def expected_outcomes(rows: RegressionRows, guard: StepGuard) -> Floats:
-    """Return each row's predicted quantity, risk or count. The guard checks the coefficients like those of a step."""
+    """Return each row's predicted mean, risk or count. The guard checks the coefficients like those of a step."""
     assert isinstance(rows.family, RowFamily)
     if not len(rows):
         return np.zeros(0)

@@ -36,7 +36,7 @@ class PlanFamily:
     """A family with the words for its ``ratio``, its ``method`` and its ``clustered`` errors.
 
     Attributes:
-        is_least_squares: whether the outcome is a quantity, and not events.
+        is_least_squares: whether the outcome is continuous, and not events.
         is_binary: whether the rows without an event matter as much as those with one.
         has_counts: whether the variance should equal the mean, and the offset is the logarithm of an exposure.
     """

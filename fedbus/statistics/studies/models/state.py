@@ -23,7 +23,7 @@ class Pooled(Frozen):
         sites: those with rows, if each has an intercept.
         saturated: the log-likelihood at a deviance of 0. Counts that are not whole have no likelihood.
         levels: for each factor, the levels that have rows.
-        outcome: the scale of a quantity less its offset, or of the times of the events.
+        outcome: the scale of a continuous outcome less its offset, or of the times of the events.
     """
 
     rows: int

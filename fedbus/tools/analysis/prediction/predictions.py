@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.schemas.fits import FITS
 from fedbus.artifacts.exported.session import ExportedSession
-from fedbus.artifacts.graph_names import LOGITS, QUANTITY
+from fedbus.artifacts.graph_names import ESTIMATE, LOGITS
 from fedbus.artifacts.model_specs import ImageSpec, TextClassifierSpec, VectorSpec
 from fedbus.data.wording import Note
 from fedbus.tools.analysis.prediction.examples import Example, NewExamples, PredictionError
@@ -64,7 +64,7 @@ def read_new(source: Path, graph: Path, session: ExportedSession, note: Note, *,
 
 def columns_of(session: ExportedSession) -> tuple[str, ...]:
     """Return the names of a prediction's cells."""
-    return {LOGITS: ("class", "probability"), QUANTITY: ("estimate",)}.get(session.output, (session.output,))
+    return {LOGITS: ("class", "probability"), ESTIMATE: ("estimate",)}.get(session.output, (session.output,))
 
 
 def predict(session: ExportedSession, examples: Iterator[Example]) -> Iterator[Prediction]:

@@ -135,7 +135,7 @@ class EvaluatorReplay:
     def _evaluate(self, digest: str, recorded: ModelScores) -> ModelScores:
         """Evaluate a model again. Keep the recorded loss if the new one is within ``LOSS_TOLERANCE``.
 
-        For a model of a quantity, also keep R² and the mean absolute error, which follow from the same errors.
+        For a model of a regression target, also keep R² and the mean absolute error, which follow from the same errors.
 
         Without ``held_out``, return the recorded scores.
 

@@ -209,9 +209,9 @@ class RunReport(Frozen):
     Accuracies are fractions of 1, losses are mean cross-entropies in nats, and times are in seconds. ``wall_seconds``
     is the time from the run's start to its latest event.
 
-    For a quantity, accuracies are R², losses are squared errors in its standard deviations, and results by class are
-    left out. If an earlier version evaluated the run, there is no AUC, and a round has the other means over the classes
-    only if its details were read.
+    For a regression, accuracies are R², losses are squared errors in the target's standard deviations, and results by
+    class are left out. If an earlier version evaluated the run, there is no AUC, and a round has the other means over
+    the classes only if its details were read.
     """
 
     run: str

@@ -19,7 +19,7 @@ import typer
 
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.label_scale import quantity_of
+from fedbus.artifacts.label_scale import target_scale_of
 from fedbus.artifacts.manifest import (
     load_manifest,
 )
@@ -154,20 +154,20 @@ def _load_model(model: str, labels: Path | None, window: int | None, options: Bu
     Args:
         model: `FILE.py:FUNCTION`, a name on the Hugging Face hub, or a folder.
         labels: a file with class names, a dataset, or the schema of sites. The last two also give the shape of the
-            examples, and say whether the label is a quantity.
+            examples, and say whether the label is a regression target.
         window: the number of tokens in an example, for models of text.
         stage: reports the present step to the progress display.
     """
     from fedbus.artifacts.sources.model_file import load_function
 
     classes = None
-    quantity = None
+    target_scale = None
     examples = None
     descriptions: Mapping[str, str] = {}
     if labels is not None and (labels.is_dir() or is_schema(labels)):
         dataset = described_by(labels)
         classes = dataset.classes
-        quantity = quantity_of(dataset)
+        target_scale = target_scale_of(dataset)
         examples = dataset.form
         if not window:
             # Only texts to classify have a vocabulary. Their length is the default.
@@ -177,7 +177,7 @@ def _load_model(model: str, labels: Path | None, window: int | None, options: Bu
         classes = described.names
         descriptions = described.descriptions
     if is_function(model):
-        return load_function(model, classes=classes, quantity=quantity, examples=examples, seed=options.seed)
+        return load_function(model, classes=classes, target_scale=target_scale, examples=examples, seed=options.seed)
     try:
         from fedbus.artifacts.sources.image_classifier import load_base
         from fedbus.artifacts.sources.language_models import is_language_model, load_language_model
@@ -186,14 +186,14 @@ def _load_model(model: str, labels: Path | None, window: int | None, options: Bu
         from fedbus.artifacts.sources.text_models import is_text_classifier, load_text_classifier
     except ModuleNotFoundError as error:
         raise missing_package_error(error) from error
-    if model == FEW_PHOTOS_MODEL and quantity is None:
+    if model == FEW_PHOTOS_MODEL and target_scale is None:
         # This small MobileNet has a loader of its own, so that it does not need the package timm.
         return load_mobilenet(classes, stage=stage)
     # A Trainer's folder stands for its best checkpoint, and an adapter is first merged into its base model.
     model = prepare_model_folder(
         model, cache_folder(), report=lambda line: errors.print(line, markup=False, soft_wrap=True)
     )
-    if quantity is None and is_text_classifier(model):
+    if target_scale is None and is_text_classifier(model):
         # The modes `head` and `head-weight` train nothing of the encoder.
         frozen = parse_mode(options.mode).kind.startswith("head")
         return load_text_classifier(
@@ -203,7 +203,7 @@ def _load_model(model: str, labels: Path | None, window: int | None, options: Bu
         if classes:
             errors.print(f"{model} predicts the next token and has no classes, so the class names have no effect")
         return load_language_model(model, tokens=window or DEFAULT_WINDOW)
-    if quantity is not None:
+    if target_scale is not None:
         raise ExportError(
             f"{model} is a classifier, and the labels are quantities",
             hint="pass a function that returns a fedbus.Model, or leave out --model for a suggested one",

@@ -18,7 +18,7 @@ from fedbus.artifacts.manifest import (
     BuildInfo,
 )
 from fedbus.artifacts.model_input import pixels_warning
-from fedbus.artifacts.model_specs import ModelFacts, quantity_in
+from fedbus.artifacts.model_specs import ModelFacts, target_scale_in
 from fedbus.data.class_names import as_given
 from fedbus.data.wording import first_of, number_of
 from fedbus.tools.cli.shared.console import console
@@ -120,7 +120,7 @@ def _describe_batch_norms(manifest: ArtifactManifest) -> str:
 
 def _labels_row(model: ModelFacts) -> dict[str, str]:
     """Return a row with the classes. Those of a regression model are its ascending levels."""
-    if quantity_in(model):
+    if target_scale_in(model):
         return {"estimates": f"a quantity, for labels from {model.classes[0]} to {model.classes[-1]}"}
     return {"classes": f"{len(model.classes)}: {first_of(model.classes, 5)}"}
 

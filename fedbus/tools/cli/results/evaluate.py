@@ -48,7 +48,7 @@ def evaluate(
     ] = None,
     json: Annotated[bool, typer.Option("--json", help="Print JSON instead of a table.")] = False,
 ) -> None:
-    """Compare two models on labelled examples: accuracy, loss, precision, recall, F1 and AUC, or R² for quantities."""
+    """Compare two models on labelled examples: accuracy, loss, precision, recall, F1 and AUC, or R² for regression."""
     if len(model) != 2:
         raise typer.BadParameter(f"give --model twice, not {len(model)} times")
     # Import it here, because the engine takes seconds to import, and fedbus --help imports this module.
@@ -108,7 +108,7 @@ def rare_tables(result: ModelComparison) -> list[Table]:
 def comparison_table(result: ModelComparison) -> Table:
     """Return a table with the scores of both models, and the accuracy (recall) of up to ``MAX_CLASS_ROWS`` classes.
 
-    For models that estimate a quantity, return a table with R², mean absolute error and loss.
+    For models that estimate a number, return a table with R², mean absolute error and loss.
     """
     table = _empty_table()
     a = result.a.score

@@ -35,7 +35,7 @@ def print_summary(manifest: DatasetManifest, out: Path, *, with_labels: bool = T
     size = f"{out}: {len(manifest.entries)} {manifest.form}"
     if not with_labels:
         print_line(size)
-    elif manifest.quantity:
+    elif manifest.continuous_label:
         print_line(f"{size}, each with a quantity")
     elif manifest.classes:
         # A short list of classes reveals misspelt ones.
@@ -49,8 +49,8 @@ def print_summary(manifest: DatasetManifest, out: Path, *, with_labels: bool = T
         if manifest.skipped:
             print_line(f"  If the skipped files have masks or other labels, see {OTHER_DATA}.")
     # List what is missing only if that can be a mistake. A dataset without any label is meant for a labeller. The
-    # classes of a quantity are only its rounded values, which need not all occur.
-    if with_labels and labelled and not manifest.quantity:
+    # classes of a regression target are only its rounded values, which need not all occur.
+    if with_labels and labelled and not manifest.continuous_label:
         print_names("  without a label:", unlabelled)
         seen = {entry.label for entry in manifest.entries}
         print_names("  no example of:", [name for name in manifest.classes if name not in seen])

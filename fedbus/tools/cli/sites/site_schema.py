@@ -204,7 +204,7 @@ def _label_in_words(dataset: DatasetManifest) -> str:
     """Say what a model of this schema predicts, and for two classes or an event, which value."""
     if dataset.table and dataset.table.event:
         return f"the label is the time until the event {dataset.table.event}, which has happened where that is 1 or yes"
-    if dataset.quantity:
+    if dataset.continuous_label:
         return "the label is a quantity"
     words = f"the classes are {listed(dataset.classes, _SHOWN_NAMES)}"
     if dataset.table is None:

@@ -90,7 +90,7 @@ def _held_out_rows(view: RunView, width: int, *, plain: bool) -> Iterator[Render
     if further := further_of(view, last):
         yield from _chart_of(further, scores, width, plain=plain)
     # One very negative R² would flatten the curve.
-    heights = [max(0, value) for value in values] if view.has.quantity else values
+    heights = [max(0, value) for value in values] if view.has.regression else values
     label = "held-out" if metric.is_percentage else metric.name
     examples = view.scored[max(view.scored)].examples
     curve = sparkline(heights, width, plain=plain, span=least_span(metric, heights[-1], examples))

@@ -48,7 +48,7 @@ def capped(rows: Rows, is_offered: Mask, min_count: int) -> tuple[Rows, frozense
 
 
 def with_usual_label(rows: Rows, is_offered: Mask, min_count: int) -> tuple[Rows, frozenset[int]]:
-    """Return what ``capped`` does, for a quantity that differs from its usual value in only a few rows."""
+    """Return what ``capped`` does, for a continuous outcome that differs from its usual value in only a few rows."""
     labels = rows.labels[is_offered]
     if rows.formula.label.levels or not is_nearly_constant(len(labels), unusual_count(labels), min_count):
         return rows, frozenset()

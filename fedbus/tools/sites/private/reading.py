@@ -19,7 +19,7 @@ from fedbus.data.sites.source import SiteSource
 from fedbus.data.tables.days import have_short_year
 from fedbus.data.tables.notation import find_notation
 from fedbus.data.tables.questions import WORDINGS
-from fedbus.data.tables.schema import CategoryColumn, ClassLabel, DateColumn, QuantityLabel, TableSchema
+from fedbus.data.tables.schema import CategoryColumn, ClassLabel, ContinuousLabel, DateColumn, TableSchema
 from fedbus.data.tables.spellings import folded
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import number_of, quoted
@@ -138,7 +138,7 @@ def _invalid_in_words(column: Declared, read: ReadColumn) -> str:
         fate = 'count as "other"'
     else:
         is_invalid = read.is_invalid
-        fate = "are left out" if isinstance(column, ClassLabel | QuantityLabel) else "count as gaps"
+        fate = "are left out" if isinstance(column, ClassLabel | ContinuousLabel) else "count as gaps"
     if not is_invalid.any():
         return ""
     return f"{column.name}: values that the study does not expect {fate} ({number_of(int(is_invalid.sum()), 'rows')})"

@@ -9,7 +9,7 @@ import numpy as np
 
 from fedbus.data.sites.single_cells import Floats, values_of
 from fedbus.data.tables.notation import is_ambiguous
-from fedbus.data.tables.schema import NumberColumn, QuantityLabel
+from fedbus.data.tables.schema import ContinuousLabel, NumberColumn
 from fedbus.data.tables.table import Cells
 from fedbus.tools.sites.questions.column import AskedColumn, OpenQuestion
 
@@ -22,7 +22,7 @@ _GRADE_OR_REMARK = re.compile(r"\d+-|\([\d.,]+\)")
 
 def questions(column: AskedColumn) -> Iterator[OpenQuestion]:
     """Yield the questions about a column of numbers."""
-    if not isinstance(column.declared, NumberColumn | QuantityLabel):
+    if not isinstance(column.declared, NumberColumn | ContinuousLabel):
         return
     separator = "," if column.notation.decimal == "." else "."
     # Most cells have none of these signs, and a column can have a million different ones.

@@ -8,17 +8,17 @@ import torch
 from fedbus.artifacts.building.model_checks import check_outputs
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.example_form import form_of
-from fedbus.artifacts.model_specs import QuantitySpec, VectorSpec
+from fedbus.artifacts.model_specs import TargetScale, VectorSpec
 from fedbus.artifacts.sources.declared_model import Images, Model, Vectors, with_labels
 from fedbus.artifacts.sources.suggested_models import _rate_for_vectors, suggest_model
 from fedbus.data.dataset import DatasetManifest, ExampleEntry
 from fedbus.data.image_format import ImageFormat
-from fedbus.data.tables.schema import CategoryColumn, NumberColumn, QuantityLabel, TableSchema
+from fedbus.data.tables.schema import CategoryColumn, ContinuousLabel, NumberColumn, TableSchema
 
 LEVELS = (10.0, 20.0, 40.0)
 PRICES = TableSchema(
     columns=(NumberColumn(name="size", low=0, high=1),),
-    label=QuantityLabel(name="price", low=10, high=40, levels=LEVELS),
+    label=ContinuousLabel(name="price", low=10, high=40, levels=LEVELS),
 )
 
 
@@ -80,10 +80,10 @@ def test_no_language_model_is_suggested() -> None:
         suggest_model(dataset(tokens=8))
 
 
-def test_a_model_of_a_quantity_returns_one_value() -> None:
-    quantity = QuantitySpec(mean=30, deviation=200**0.5)
-    assert suggest_model(prices("10", "40", "40")).quantity == quantity
-    own = with_labels(Model(torch.nn.Linear(1, 3), Vectors(1)), ("10", "20", "40"), quantity)
+def test_a_model_of_a_regression_target_returns_one_value() -> None:
+    target_scale = TargetScale(mean=30, deviation=200**0.5)
+    assert suggest_model(prices("10", "40", "40")).quantity == target_scale
+    own = with_labels(Model(torch.nn.Linear(1, 3), Vectors(1)), ("10", "20", "40"), target_scale)
     assert own.kind == "regression"
     spec = own.describe(1)
     assert isinstance(spec, VectorSpec)
@@ -91,13 +91,13 @@ def test_a_model_of_a_quantity_returns_one_value() -> None:
         check_outputs(own.module, torch.zeros(2, 1), spec)
     check_outputs(torch.nn.Sequential(torch.nn.Linear(1, 1), torch.nn.Flatten(0)), torch.zeros(2, 1), spec)
     with pytest.raises(ExportError, match="only a model of vectors"):
-        with_labels(Model(own.module, Images(8)), ("10", "20"), quantity)
+        with_labels(Model(own.module, Images(8)), ("10", "20"), target_scale)
 
 
-def test_an_own_loss_of_a_quantity_gets_standardised_values() -> None:
-    quantity = QuantitySpec(mean=20, deviation=10)
+def test_an_own_loss_of_a_regression_target_gets_standardised_values() -> None:
+    target_scale = TargetScale(mean=20, deviation=10)
     model = Model(torch.nn.Linear(1, 1), Vectors(1), loss=torch.nn.HuberLoss(delta=0.5))
-    loss = with_labels(model, ("10", "20", "40"), quantity).loss
+    loss = with_labels(model, ("10", "20", "40"), target_scale).loss
     assert loss is not None
     values, levels = torch.tensor([[-3.0], [0.2], [2.1]]), torch.tensor([-1.0, 0.0, 2.0])
     targets = torch.eye(3)[[0, 2, 1]]

@@ -20,8 +20,8 @@ from fedbus.data.dataset import DatasetManifest
 from fedbus.data.tables.schema import (
     CategoryColumn,
     ClassLabel,
+    ContinuousLabel,
     NumberColumn,
-    QuantityLabel,
     Scaling,
     TableSchema,
     YesNoColumn,
@@ -125,7 +125,7 @@ def test_own_code_gets_layers_that_it_can_compute_itself():
         (LABEL, {"stop_at": 0.8}, None),
         (LABEL, {"sources": {"artifacts": "own"}}, None),
         (ClassLabel(name="ill", classes=tuple(map(str, range(101)))), {}, None),
-        (QuantityLabel(name="days", low=1, high=2, levels=(1, 2)), {}, None),
+        (ContinuousLabel(name="days", low=1, high=2, levels=(1, 2)), {}, None),
     ],
 )
 def test_the_auc_chooses_the_best_round_only_where_it_exists_and_nothing_else_is_meant(

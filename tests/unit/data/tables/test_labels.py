@@ -1,4 +1,4 @@
-"""The label of a table: which column it is, how its classes are written, and when it is a quantity."""
+"""The label of a table: which column it is, how its classes are written, and when it is a regression target."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from fedbus.data.errors import PreparationError, QuestionError, TableError
-from fedbus.data.tables.schema import ClassLabel, QuantityLabel
+from fedbus.data.tables.schema import ClassLabel, ContinuousLabel
 from tests.unit.data.tables.prepared import prepared
 
 DRAW = random.Random(1)
@@ -138,11 +138,11 @@ def test_classes_of_a_model_are_kept_in_their_order(tmp_path: Path) -> None:
     assert len(caught.value.message) < 200
 
 
-def test_numbers_with_nearly_as_many_values_as_rows_are_a_quantity(tmp_path: Path) -> None:
+def test_numbers_with_nearly_as_many_values_as_rows_are_a_regression_target(tmp_path: Path) -> None:
     found = prepared(HOUSES, tmp_path, label="price")
     assert found.users.table is not None
     label = found.users.table.label
-    assert isinstance(label, QuantityLabel)
+    assert isinstance(label, ContinuousLabel)
     assert len(label.levels) == len(found.users.classes or ()) == 1_000
     assert list(label.levels) == sorted(label.levels)
     assert found.users.classes == tuple(f"{level:.9g}" for level in label.levels)
@@ -152,14 +152,14 @@ def test_numbers_with_nearly_as_many_values_as_rows_are_a_quantity(tmp_path: Pat
     assert any("the label is price, a quantity from" in note and "--predict classes" in note for note in found.notes)
 
 
-def test_the_caller_may_decide_between_classes_and_a_quantity(tmp_path: Path) -> None:
+def test_the_caller_may_decide_between_classes_and_a_regression_target(tmp_path: Path) -> None:
     table = "a,stars\n" + "".join(f"{at % 7}.5,{at % 5}\n" for at in range(50))
     found = prepared(table, tmp_path, label="stars").users.table
     assert found is not None
     assert found.label == ClassLabel(name="stars", classes=("0", "1", "2", "3", "4"))
     found = prepared(table, tmp_path, label="stars", predict="quantity").users.table
     assert found is not None
-    assert found.label == QuantityLabel(name="stars", low=0, high=4, levels=(0, 1, 2, 3, 4))
+    assert found.label == ContinuousLabel(name="stars", low=0, high=4, levels=(0, 1, 2, 3, 4))
     houses = "\n".join(HOUSES.splitlines()[:100])
     classes = prepared(houses, tmp_path, label="price", predict="classes").users.table
     assert classes is not None

@@ -5,12 +5,12 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from fedbus.data.tables.schema import ClassLabel, NumberColumn, QuantityLabel, TableSchema
+from fedbus.data.tables.schema import ClassLabel, ContinuousLabel, NumberColumn, TableSchema
 from fedbus.statistics.fits.families import family_of
 from fedbus.statistics.fits.formula import Formula, Rows, formula_of
 
 AGE = NumberColumn(name="age", low=30, high=80)
-DAYS = QuantityLabel(name="days", low=0, high=9, levels=(0, 9))
+DAYS = ContinuousLabel(name="days", low=0, high=9, levels=(0, 9))
 UNTIL_DEATH = DAYS.model_copy(update={"event": "died"})
 
 

@@ -14,10 +14,10 @@ from fedbus.data.examples import Examples, write_examples
 from fedbus.data.tables.schema import (
     CategoryColumn,
     ClassLabel,
+    ContinuousLabel,
     DateColumn,
     LeftOutColumn,
     NumberColumn,
-    QuantityLabel,
     TableSchema,
     YesNoColumn,
 )
@@ -31,7 +31,7 @@ AGE, JOB = NumberColumn(name="age", low=18, high=90), CategoryColumn(name="job",
 SINCE, SMOKER = DateColumn(name="since", first="2020-01-31"), YesNoColumn(name="smoker")
 COLUMNS = (AGE, JOB, SINCE, SMOKER)
 SCHEMA = TableSchema(columns=COLUMNS, label=ClassLabel(name="ill", classes=("no", "yes")))
-PRICE = QuantityLabel(name="price", low=1, high=2, levels=(1.0, 2.0))
+PRICE = ContinuousLabel(name="price", low=1, high=2, levels=(1.0, 2.0))
 
 
 @pytest.mark.parametrize(

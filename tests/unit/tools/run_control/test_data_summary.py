@@ -22,7 +22,7 @@ def summary_of(source: Path, out: Path, **options: Any) -> DataSummary:
     return summarise(source.name, *map(load_dataset, prepared.folders), prepared.notes)
 
 
-def test_a_quantity_has_a_range_and_a_distribution(tmp_path: Path) -> None:
+def test_a_regression_target_has_a_range_and_a_distribution(tmp_path: Path) -> None:
     draw = random.Random(0)
     rows = [(area, draw.choice(("Lyon", "Oslo")), 2_000 * area) for area in (draw.uniform(30, 300) for _ in range(200))]
     (tmp_path / "house.csv").write_text("area,city,price\n" + "\n".join(f"{a:.1f},{c},{p:.0f}" for a, c, p in rows))

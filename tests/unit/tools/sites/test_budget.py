@@ -19,7 +19,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.data.sites.single_cells import cells_of, numbers_of
 from fedbus.data.tables.data_frames import table_of_frame
 from fedbus.data.tables.notation import Notation
-from fedbus.data.tables.schema import QuantityLabel, SchemaFile
+from fedbus.data.tables.schema import ContinuousLabel, SchemaFile
 from fedbus.statistics.fits.noisy_plan import ROUNDS, SHARES
 from fedbus.tools.sites.budget import RowBudget
 from fedbus.tools.sites.common_schema import merged_schema
@@ -98,7 +98,7 @@ def test_a_study_whose_file_has_changed_gets_no_scores():
         ({"row_epsilon": None}, "needs_noise"),
         ({"fit": None}, "needs_noise"),
         ({"code_digest": "0" * 64}, "other_code"),
-        ({"label": QuantityLabel(name="dose", low=0, high=9, event="ill", levels=(0, 9))}, "needs_noise"),
+        ({"label": ContinuousLabel(name="dose", low=0, high=9, event="ill", levels=(0, 9))}, "needs_noise"),
         ({"row_epsilon": 3.1}, "no_budget"),
         (SHARED, "own_noise"),
     ],

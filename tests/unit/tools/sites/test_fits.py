@@ -69,7 +69,7 @@ def predicted(rows: pd.DataFrame, capsys, monkeypatch) -> list[str]:
 
 
 def predictor_in(line: str) -> float:
-    """Return the log-odds of the last class, the log-hazard or the quantity."""
+    """Return the log-odds of the last class, the log-hazard or the outcome."""
     text = line.split(": ", 1)[1]
     if text.startswith("{"):
         first, *_, last = ast.literal_eval(text).values()

@@ -383,7 +383,7 @@ def test_texts_are_classified() -> None:
 
 
 @pytest.mark.large
-def test_a_quantity_is_estimated_and_keeps_its_rare_large_values() -> None:
+def test_a_regression_target_is_estimated_and_keeps_its_rare_large_values() -> None:
     rows = patients().assign(cost=lambda rows: np.exp(rows.age / 10))
     agree(lyon := site("lyon", rows), label="cost")
     learner, base, task = learner_of(lyon)

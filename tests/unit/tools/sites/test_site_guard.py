@@ -219,7 +219,7 @@ def test_a_site_without_a_full_class_says_so() -> None:
     assert doubts_of(tiny, code_run()) == ("no_full_class",)
 
 
-def test_levels_of_a_quantity_cannot_single_out_a_row() -> None:
+def test_levels_of_a_regression_target_cannot_single_out_a_row() -> None:
     edit(CHOL, label={**AGE, "type": "quantity", "levels": [0, 2 * OLDEST - 0.01]})
     assert read_examples(whole(RARE, min_count=1), code_run())[0].labels.sum() == 1
     assert read_examples(whole(RARE), code_run())[0].labels.sum() == 0

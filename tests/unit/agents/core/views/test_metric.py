@@ -1,4 +1,4 @@
-"""Everything that describes a run of a quantity names R² and the mean error, and no accuracy."""
+"""Everything that describes a run of a regression target names R² and the mean error, and no accuracy."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def shown(content: object) -> str:
     return text.getvalue()
 
 
-def test_texts_about_a_run_of_a_quantity_have_its_metrics() -> None:
+def test_texts_about_a_run_of_a_regression_target_have_its_metrics() -> None:
     view, runs = RunView(RUN), dict[str, ListedRun]()
     lines = []
     for event in EVENTS:
@@ -70,7 +70,7 @@ def test_texts_about_a_run_of_a_quantity_have_its_metrics() -> None:
         assert "misclassified" not in text
 
 
-def test_tables_and_exports_of_a_run_of_a_quantity_have_its_metrics() -> None:
+def test_tables_and_exports_of_a_run_of_a_regression_target_have_its_metrics() -> None:
     view = RunView.of(EVENTS)
     table = table_of(view, "rounds")
     assert list(table.columns)[:3] == ["round", "r2", "loss"]

@@ -1,4 +1,4 @@
-"""Models that estimate a quantity: their outputs, errors, scores and ranges."""
+"""Models that estimate a number: their outputs, errors, scores and ranges."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from fedbus.agents.core.learning.evaluation import details_of, evaluation_of, sc
 from fedbus.agents.core.learning.ranges import range_indices, ranges_of
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.views.run import RunView
-from fedbus.artifacts.model_specs import QuantitySpec, VectorSpec
-from fedbus.artifacts.quantities import standardised_levels
+from fedbus.artifacts.model_specs import TargetScale, VectorSpec
+from fedbus.artifacts.regression_targets import standardised_levels
 from fedbus.data.errors import UserDatasetError
 from fedbus.tools.analysis.report.build import build_report
 from tests.support.builders import ANY_REF, RUN, config, run_started
@@ -27,19 +27,19 @@ PRICES = VectorSpec(
     classes=LEVELS,
     parameters_total=1,
     licence="MIT",
-    quantity=QuantitySpec(mean=250, deviation=50),
+    quantity=TargetScale(mean=250, deviation=50),
 )
 KIND = open_task_type("regression", PRICES)
 
 
 def outputs_for(estimates: list[float]) -> NDArray[np.float32]:
-    """Return a model's outputs for estimates in the quantity's unit."""
-    levels = standardised_levels(LEVELS, QuantitySpec(mean=250, deviation=50))
+    """Return a model's outputs for estimates in the target's unit."""
+    levels = standardised_levels(LEVELS, TargetScale(mean=250, deviation=50))
     standardised = (np.array(estimates, np.float32) - 250) / 50
     return -((standardised[:, None] - levels) ** 2)
 
 
-def test_the_scores_of_a_quantity_are_those_of_the_estimates_in_its_unit() -> None:
+def test_the_scores_of_a_regression_target_are_those_of_the_estimates_in_its_unit() -> None:
     true, estimates = np.array([100.0, 200, 300, 400]), [90, 206, 300, 440]
     outputs, labels = outputs_for(estimates), np.array([LEVELS.index(f"{value:g}") for value in true])
     errors = np.array(estimates) - true
@@ -96,7 +96,7 @@ def test_ranges_have_short_names_that_differ(levels: tuple[str, ...], names: tup
     assert max(range_indices(levels)) == len(ranges_of(levels)) - 1
 
 
-def test_a_classifier_is_no_model_of_a_quantity() -> None:
+def test_a_classifier_is_no_model_of_a_regression_target() -> None:
     with pytest.raises(UserDatasetError, match="quantity"):
         open_task_type("regression", TABLE)
     with pytest.raises(ValueError, match="ascending"):

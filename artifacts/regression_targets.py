@@ -1,4 +1,4 @@
-"""Convert between a quantity and the outputs of a model that estimates it; see `QuantitySpec`.
+"""Convert between a regression target and the outputs of a model that estimates it; see `TargetScale`.
 
 The levels, in ascending order, are the names of the model's classes. The largest output belongs to the nearest level,
 so code for classifiers works unchanged.
@@ -11,13 +11,13 @@ from collections.abc import Sequence
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.artifacts.model_specs import QuantitySpec
+from fedbus.artifacts.model_specs import TargetScale
 
 
-def standardised_levels(classes: Sequence[str], quantity: QuantitySpec) -> NDArray[np.float32]:
+def standardised_levels(classes: Sequence[str], target_scale: TargetScale) -> NDArray[np.float32]:
     """Return the standardised levels, as the artifacts' graphs contain them."""
     levels = np.array([float(name) for name in classes])
-    return ((levels - quantity.mean) / quantity.deviation).astype(np.float32)
+    return ((levels - target_scale.mean) / target_scale.deviation).astype(np.float32)
 
 
 def standardised_estimates(outputs: NDArray[np.float32], levels: NDArray[np.float32]) -> NDArray[np.float64]:
