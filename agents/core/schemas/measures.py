@@ -49,7 +49,7 @@ class Measure:
 
     name: str
     unit: Literal["percent", "plain", "label"] = "percent"
-    needs: Literal["classes", "quantity", "backdoor"] | None = "classes"
+    needs: Literal["classes", "regression", "backdoor"] | None = "classes"
     is_more_better: bool = True
     is_criterion: bool = True
     formula: Callable[[Counts], float] | None = None
@@ -139,7 +139,7 @@ class ModelFigures(Frozen):
     accuracy: Annotated[Value, Measure("accuracy", needs=None, formula=_accuracy)] = None
     loss: Annotated[Value, Measure("loss", "plain", needs=None, is_more_better=False)] = None
     mean_absolute_error: Annotated[
-        Value, Measure("mean error", "label", needs="quantity", is_more_better=False, is_criterion=False)
+        Value, Measure("mean error", "label", needs="regression", is_more_better=False, is_criterion=False)
     ] = optional(None, "only if the label is a quantity: mean absolute error in its unit", ge=0)
     backdoor: Annotated[Value, Measure("backdoor", needs="backdoor", is_more_better=False, is_criterion=False)] = (
         optional(
@@ -231,5 +231,5 @@ LOSS = MEASURES["loss"]
 MEAN_ERROR = MEASURES["mean_absolute_error"]
 AGREEMENT = replace(ACCURACY, name="agreement")
 """What texts call the accuracy if a labeller has chosen the labels. It only names and formats values."""
-R2 = Measure("R²", "plain", needs="quantity", key="r2")
+R2 = Measure("R²", "plain", needs="regression", key="r2")
 """Takes the place of the accuracy for a regression."""

@@ -5,7 +5,7 @@
 export const MEASURES = {
   accuracy: { name: 'accuracy', unit: 'percent', needs: null, is_more_better: true, is_criterion: true },
   loss: { name: 'loss', unit: 'plain', needs: null, is_more_better: false, is_criterion: true },
-  mean_absolute_error: { name: 'mean error', unit: 'label', needs: 'quantity', is_more_better: false,
+  mean_absolute_error: { name: 'mean error', unit: 'label', needs: 'regression', is_more_better: false,
     is_criterion: false },
   backdoor: { name: 'backdoor', unit: 'percent', needs: 'backdoor', is_more_better: false, is_criterion: false },
   precision: { name: 'precision', unit: 'percent', needs: 'classes', is_more_better: true, is_criterion: true },
@@ -14,7 +14,7 @@ export const MEASURES = {
   auc: { name: 'AUC', unit: 'plain', needs: 'classes', is_more_better: true, is_criterion: true },
 };
 /** Replaces the accuracy for a regression. */
-export const R2 = { name: 'R²', unit: 'plain', needs: 'quantity', is_more_better: true, is_criterion: true };
+export const R2 = { name: 'R²', unit: 'plain', needs: 'regression', is_more_better: true, is_criterion: true };
 /** What a task type has, unless it is in `TRAITS`. */
 export const CLASSIFIER_TRAITS = { classes: true, named_classes: true, regression: false, images: false, subject: '' };
 /** What the other task types have. */
