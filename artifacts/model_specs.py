@@ -89,7 +89,7 @@ class VectorSpec(ManifestPart):
     @model_validator(mode="after")
     def _levels_ascend(self) -> Self:
         if self.quantity is not None and not all(low < high for low, high in pairwise(map(float, self.classes))):
-            raise ValueError("the levels of a quantity must be numbers in ascending order")
+            raise ValueError("the levels of a regression target must be numbers in ascending order")
         return self
 
     @property

@@ -90,7 +90,7 @@ class BuildOptions:
     ] = 0.0
     backbone_dtype: Annotated[
         Literal["float32", ReducedAs],
-        BuildFlag("Precision of the frozen layers. float16 halves the download, int8 quarters it."),
+        BuildFlag("Precision of the frozen backbone. float16 halves the download, int8 quarters it."),
     ] = "float32"
     licence: Annotated[str | None, BuildFlag("Licence of the base model. Default: that of its model card.")] = None
     seed: Annotated[int, BuildFlag("Random seed for the initial weights of LoRA and of a new head.", least=0)] = 0
@@ -121,7 +121,7 @@ def check_options(options: BuildOptions) -> None:
             "proximal term not negative",
         )
     if options.reduced and STEP not in options.engines:
-        raise ExportError(f"only files for the engine {STEP!r} can store the frozen layers as {options.backbone_dtype}")
+        raise ExportError(f"only files for the engine {STEP!r} can store the backbone as {options.backbone_dtype}")
 
 
 def options_for(model: ModelFacts, options: BuildOptions) -> BuildOptions:
@@ -132,7 +132,7 @@ def options_for(model: ModelFacts, options: BuildOptions) -> BuildOptions:
     if target_scale_in(model) is None:
         return options
     if options.label_smoothing:
-        raise ExportError("label smoothing is for classes, and the labels are quantities", hint="leave it out")
+        raise ExportError("label smoothing is for classes, and the labels are regression targets", hint="leave it out")
     # A regression target is encoded as levels. The three significant digits of float16 cannot distinguish 1,000 of
     # them.
     return replace(options, engines=tuple(engine for engine in options.engines if engine != STEP_HALF))

@@ -8,7 +8,7 @@ from fedbus.bus.schemas.values import Frozen
 
 
 class LabellerScore(Frozen):
-    """How a labeller does on held-out photos whose true classes are known."""
+    """How a labeller does on test photos whose true classes are known."""
 
     labeller: str = Field(max_length=1_000, description="its model, or its provider if that has no model")
     images: int = Field(ge=1, description="number of the photos")

@@ -216,7 +216,7 @@ async def privacy(page: Page) -> None:
     """Show a finished protected run."""
     await go(page, "runs/clinics")
     await page.set_viewport_size({"width": WIDTH, "height": 872})
-    await expect(page.locator(".heading .chip")).to_have_text(["completed", "masked"])
+    await expect(page.locator(".heading .chip")).to_have_text(["completed", "secure aggregation"])
 
 
 async def new_run(page: Page) -> None:

@@ -312,10 +312,10 @@ def compare(
             rounds), ``loss`` or ``users`` (mean accuracy of the users on examples that ``held_back`` keeps from
             training). Also ``precision``, ``recall``, ``f1`` and ``auc``, as in ``recall:fraud`` or ``late-f1``, and
             costs such as ``megabytes-until-0.8``. Default: ``final``, or ``users`` if there are personal models and
-            held-back examples.
+            local test sets.
         central: Add the baseline: the same model, trained on the examples of all users in one place.
         detect: Difference for which to estimate the number of seeds, if there is no clear result. Default: 0.005 for
-            accuracies, or the weight of one held-out example if that is more; 1 for costs; 0.01 otherwise.
+            accuracies, or the weight of one test example if that is more; 1 for costs; 0.01 otherwise.
         out: Folder for the recordings. Runs that it has are not simulated again.
         data: The users' data, as for ``Fedbus.start``.
         model: The model to train, as for ``Fedbus.start``.

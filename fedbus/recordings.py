@@ -150,8 +150,8 @@ class Recording:
             without: Users whose updates are left out.
 
         Raises:
-            ObjectMissingError: The recording lacks updates or held-out examples. ``--include all`` records them.
-            NoSingleUpdatesError: The run is protected, so only its strategy can be changed.
+            ObjectMissingError: The recording lacks updates or test examples. ``--include all`` records them.
+            NoSingleUpdatesError: The run has secure aggregation, so only its strategy can be changed.
             FedbusError: The strategy, a setting or a user is unknown.
         """
         name = name_of(strategy) if isinstance(strategy, type) else strategy

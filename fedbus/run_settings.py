@@ -54,7 +54,7 @@ class WrongArgumentError(FedbusError):
 
 
 class ProtectionWarning(UserWarning):
-    """A protected run has a weakness, such as noise that is too strong or an ε that is too large for a promise."""
+    """A run's privacy has a weakness, such as noise that is too strong or an ε that is too large for a promise."""
 
 
 Settings = Mapping[str, Any] | str | os.PathLike[str] | RunConfig

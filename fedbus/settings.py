@@ -66,7 +66,7 @@ class RunSettings(TypedDict, total=False):
     strategy_settings: Mapping[str, object]
     """Settings of the strategy. The others keep their defaults."""
     max_update_norm: float | None
-    """Largest allowed L2 norm of an update. In a protected run, clients clip to it, and its default is 0.3."""
+    """Largest allowed L2 norm of an update. With secure aggregation, clients clip to it, and its default is 0.3."""
     norm_action: Literal["reject", "refuse", "clip"]
     """Treatment of updates above the largest allowed norm: reject, or clip (scale down to that norm). Default:
     reject."""
@@ -78,17 +78,17 @@ class RunSettings(TypedDict, total=False):
     asynchronous: AsynchronousSettings | None
     """Settings of an asynchronous run. Without them, each round waits for its own tasks."""
     held_back: float
-    """Fraction of each user's examples to measure their accuracy on, instead of training on them. Default: 0.0."""
+    """Fraction of each user's examples that becomes its local test set, and is not trained on. Default: 0.0."""
     attack: AttackSettings | str | None
     """Let some users attack the run, to test defences: label-flip, backdoor, sign-flip, noise, little-is-enough,
     min-max, fang. Settings follow the name, as in sign-flip,users=0.3: users (their fraction), strength, target,
     seed."""
     equal_weights: bool
-    """Give every update the same weight, instead of its number of examples. Protected runs always do."""
+    """Give every update the same weight, instead of its number of examples. Secure aggregation always does."""
     protection: ProtectionSettings | bool | None
-    """Settings of a protected run. Without them, the server sees every update."""
+    """Secure aggregation and differential privacy. Without them, the server sees every update."""
     best_by: str
-    """Criterion for the best round and for stopping early: accuracy (R² for a quantity), loss, or the mean over the
+    """Criterion for the best round and for stopping early: accuracy (R² in a regression), loss, or the mean over the
     classes of precision, recall, f1 or auc. Add a class to count only that one, as in recall:fraud. For any mean that
     own code returns, write max:NAME or min:NAME. Default: accuracy."""
     stop_after: int | None
@@ -100,26 +100,26 @@ class RunSettings(TypedDict, total=False):
     params: Mapping[str, object]
     """Values for own code, which gets them as task.params."""
     skip_alone: bool
-    """Sites do not measure what they would reach alone. That halves their work."""
+    """Sites train no local-only baseline. That halves their work."""
     visitors: VisitorSettings | int | None
     """Settings of a run that learns from visitors."""
     fit: Literal["linear", "additive", "plan"] | None
-    """What the run solves from sums: linear, additive or a plan. Without it, the run averages trained weights."""
+    """What the run solves from sums: linear, additive or an analysis plan. Otherwise it averages trained weights."""
     row_epsilon: float | None
-    """Sites add noise to a linear or additive model, and spend this ε of their privacy budget for each row. Default:
+    """Differential privacy for a linear or additive model: sites spend this ε of their budget for each row. Default:
     all that is left, if a site has a budget."""
     share_noise: int | None
-    """In a masked run, up to so many sites add that noise together. Default: as many as all sites with a budget have
-    agreed to."""
+    """With secure aggregation, up to so many sites add its noise together. Default: as many as all sites with a budget
+    have agreed to."""
     share_min_count: int | None
-    """In a masked plan, linear or additive model, this minimum of rows applies to the total. It replaces the own
-    minimum of each site that has agreed to that."""
+    """With secure aggregation, this minimum of rows applies to the total of an analysis plan or fit. It replaces the
+    own minimum of each site that has agreed to that."""
     sources: SourcesSettings
     """Files with the data and the model. Default: artifacts=None data=None model=None held_out=None
     partition='in-order' sites=() like=None plan=None code=None initial=None python=None classes=() trusted=None."""
     masked: bool
-    """Users mask their updates, so that the server gets only their sum. Short for --protect --noise 0 --min-users 3
-    with the largest --max-update-norm. Visitors need class sums for it, and are at least 10 in a sum."""
+    """Secure aggregation: the server gets only the sum of the updates. Short for --protect --noise 0 --min-users 3 with
+    the largest --max-update-norm. Visitors need class sums for it, and are at least 10 in a sum."""
     like: str | PathLike[str] | None
     """Schema of the data of sites or visitors. fedbus site schema writes one."""
     plan: str | PathLike[str] | None
@@ -185,7 +185,7 @@ class PrepareOptions(TypedDict, total=False):
     """Folder of the model to train: training artifacts, or the output of save_pretrained. It sets the image size, the
     preprocessing and the classes. Default: the default model, with the classes that occur in the data."""
     seed: int | None
-    """Random seed for the order of the examples and the choice of held-out ones."""
+    """Random seed for the order of the examples and the choice of the test set."""
     licence: str | None
     """Licence of the data."""
     split: Literal["by-user", "within-users"] | None
@@ -211,13 +211,13 @@ class PrepareOptions(TypedDict, total=False):
     standardise: bool | None
     """Scale each column of numbers to mean 0 and standard deviation 1. Default: yes without --artifacts."""
     gaps: Literal["skip", "fill"] | None
-    """Rows with missing numbers: skip them, or fill in the mean of the column. Default: skip."""
+    """Rows with missing numbers: skip them, or impute the mean of the column. Default: skip."""
     gap_code: Sequence[str] | None
     """Number that stands for a missing value: -9 in all inputs, or pressure=0 in one column."""
     predict: Literal["classes", "quantity"] | None
-    """Whether a model predicts one of several classes or a quantity. Default: the labels decide."""
+    """Whether a model predicts one of several classes, or a number (quantity). Default: the labels decide."""
     label_marks: Literal["class", "gap"] | None
-    """Whether labels such as NA, - and ? are classes or gaps. Default: the other labels decide."""
+    """Whether labels such as NA, - and ? are classes or missing values. Default: the other labels decide."""
     read_as: Literal["table", "text"] | None
     """Whether text files are tables, or prose to continue. Default: detected."""
     decimal: Literal[".", ","] | None
@@ -354,21 +354,21 @@ class AttackSettings(TypedDict, total=False):
     updates are apart (Shejwalkar and Houmansadr 2021, NDSS); fang: every value against the direction of the honest
     updates, as far as Krum allows (Fang et al. 2020, arXiv 1911.11815)"""
     users: float
-    """fraction of the run's users that are hostile Default: 0.2."""
+    """fraction of the run's users that are Byzantine Default: 0.2."""
     strength: float | None
     """sign-flip: factor of the reversed update; noise: standard deviation of a value; little-is-enough: number of
     standard deviations; backdoor: fraction of the images with a patch; null: the attack's default"""
     target: int
     """backdoor: index of the class that patched images get Default: 0."""
     seed: int
-    """random seed that selects the hostile users Default: 0."""
+    """random seed that selects the Byzantine users Default: 0."""
 
 
 class ProtectionSettings(TypedDict, total=False):
     """The table ``protection``."""
 
     enabled: bool
-    """Clients mask their updates, so that the server gets only the sum of a round, with noise. The other settings of
+    """Secure aggregation with differential privacy: the server gets only a round's noisy sum. The other settings of
     this group imply it."""
     helpers: Sequence[str]
     """Helpers that hold the seeds of the masks (fedbus helper). own is the operator's. Updates are hidden from the
@@ -416,8 +416,8 @@ class SourcesSettings(TypedDict, total=False):
     """Folder of the training artifacts, or perceptron: a bundled model whose updates contain the images. Default: those
     of the demo, or a small model that is built for the data."""
     data: str | PathLike[str] | None
-    """Photos, a table or texts, of which a fifth is held out; or a folder that fedbus data prepare wrote. Default: the
-    bundled sample."""
+    """Photos, a table or texts, of which a fifth is the test set; or a folder that fedbus data prepare wrote. Default:
+    the bundled sample."""
     model: str | None
     """A pretrained model for photos or texts, or additive or linear for a table. Take additive for predictions, and
     linear for odds or hazard ratios. Both come from sums, at sites or in a simulation. For photos: a pretrained
@@ -448,7 +448,7 @@ class SourcesSettings(TypedDict, total=False):
     or to a text encoder, give a CSV file with the header name,description. Default: those of the model."""
     trusted: str | PathLike[str] | None
     """With visitors and class sums: a few labelled texts or photos of each class. The model starts from them, and
-    leaves out answers that they contradict."""
+    leaves out labels that they contradict."""
 
 
 class AugmentationSettings(TypedDict, total=False):
@@ -469,7 +469,7 @@ class AugmentationSettings(TypedDict, total=False):
     contrast: int
     """largest change of the gain, in 1/256 Default: 38."""
     per_image: bool
-    """an image has the same copies in all rounds and runs, so that frozen layers run only once for each"""
+    """an image has the same copies in all rounds and runs, so that a frozen backbone runs only once for each"""
 
 
 class StragglerSettings(TypedDict, total=False):

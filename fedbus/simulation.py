@@ -69,9 +69,9 @@ def simulate(
         run = fedbus.simulate(users=100, rounds=10)
         print(run.table("rounds"))
 
-    The setting ``strategy`` can also be your own class. ``protection={"epsilon": 8}`` simulates a protected run, and
-    issues a ``ProtectionWarning`` if that run has weaknesses. ``code="study.py"`` trains with a file of your own code,
-    which gets the values of ``params``.
+    The setting ``strategy`` can also be your own class. ``protection={"epsilon": 8}`` simulates differential privacy,
+    and issues a ``ProtectionWarning`` if that run has weaknesses. ``code="study.py"`` trains with a file of
+    your own code, which gets the values of ``params``.
 
     Args:
         config: All settings at once instead of keyword arguments, as for ``Fedbus.start``.
@@ -92,8 +92,8 @@ def simulate(
             call and in this process.
         device: The processor that trains: ``"cuda"``, ``"cuda:1"``, ``"mps"`` or ``"cpu"``. It implies torch.
         predictions: False skips the prediction of the users' examples before their training. The model is the same, but
-            the results lack the accuracy on these examples. It has no effect in protected runs, and in runs that train
-            on misclassified examples.
+            the results lack the accuracy on these examples. It has no effect with secure aggregation, or in runs that
+            train on misclassified examples.
         train: A function that trains each user instead of the model's engine, for instance with another framework. It
             gets the parameters of the round, float32 [n], and a ``UserTask``, and returns the trained parameters.
         own_data: The function ``train`` has its own data. Users then have no examples, count equally, and leave no

@@ -150,7 +150,7 @@ def simulate(
         faults: What goes wrong: results of ``lose_update``, ``slow_down``, ``go_offline`` and ``crash``.
         train: A function that trains each user, as for ``fedbus.simulate``. A simple one makes a test faster.
         starts_at: Virtual time at which the run starts.
-        evaluated: Largest number of held-out examples on which models are evaluated, or None for all.
+        evaluated: Largest number of test examples on which models are evaluated, or None for all.
 
     Raises:
         FedbusError: A setting, the data or the model cannot be used.

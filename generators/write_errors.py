@@ -23,7 +23,7 @@ TITLES = {
     "artifacts": "Artifacts",
     "agents/core/labels": "Labels",
     "agents/client": "Clients",
-    "agents/helper": "Helpers of protected runs",
+    "agents/helper": "Helpers of secure aggregation",
     "agents/core": "Runs and rounds",
     "agents/runtime": "Runs and rounds",
     "fedbus/class_sums": "Runs and rounds",

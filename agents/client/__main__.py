@@ -76,8 +76,10 @@ def _parse_arguments() -> argparse.Namespace:
     parser.add_argument("--engine", help="name of the training engine; default: the best available one")
     parser.add_argument("--cache", type=Path, default=default_cache(), help="folder for downloaded objects")
     parser.add_argument("--synthetic", action="store_true", help="return zeros without training, for benchmarks")
-    demands = parser.add_argument_group("demands", "The client trains only for protected runs that meet them.")
-    demands.add_argument("--require-protection", action="store_true", default=None, help="updates are masked")
+    demands = parser.add_argument_group("demands", "The client trains only for runs that meet them.")
+    demands.add_argument(
+        "--require-protection", action="store_true", default=None, help="the run uses secure aggregation"
+    )
     demands.add_argument(
         "--helper", action="append", dest="helpers", metavar="NAME:KEY", help="the run has this helper"
     )

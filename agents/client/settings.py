@@ -42,7 +42,9 @@ class DemandSettings(BaseSettings):
 
     model_config = SettingsConfigDict(env_prefix=PREFIX, env_ignore_empty=True, frozen=True, extra="ignore")
 
-    require_protection: bool = Field(default=False, description="`1`: native clients train only for protected runs")
+    require_protection: bool = Field(
+        default=False, description="`1`: native clients train only for runs with secure aggregation"
+    )
     helpers: TextList = Field(
         default=(),
         description="native clients train only for runs that have all these helpers: `NAME:KEY`, separated by commas",
@@ -51,7 +53,7 @@ class DemandSettings(BaseSettings):
         default=0.0,
         ge=0,
         allow_inf_nan=False,
-        description="native clients train only for runs with at least this noise",
+        description="native clients train only for runs with at least this noise multiplier",
     )
     min_users: int = Field(
         default=0, ge=0, description="native clients train only for runs whose sums have at least this many users"

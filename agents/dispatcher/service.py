@@ -120,7 +120,7 @@ class Dispatcher(LiveAgent):
 
     def figures(self) -> list[MetricValue]:
         """Return metrics about the rounds of unfinished runs, and the ε so far of protected ones."""
-        text = "epsilon so far of an open protected run"
+        text = "epsilon so far of an open run with differential privacy"
         budgets = []
         for state in self._runs.values():
             epsilon = _spent_epsilon(state)

@@ -57,7 +57,7 @@ log = logging.getLogger(__name__)
 
 
 class EvaluationError(FedbusError):
-    """The evaluator cannot compare the models: held-out data has no labels or other classes, a model has the wrong
+    """The evaluator cannot compare the models: test data has no labels or other classes, a model has the wrong
     size, or the base model was scored by another evaluator or on other examples.
 
     Correct the dataset or the evaluator, and start another run.
@@ -274,7 +274,7 @@ class Evaluator:
             raise EvaluationError(error.message, hint=error.hint) from None
         examples, labels = task_type.decode(await self._bus.objects.get(on_server(dataset.held_out)))
         if labels is None or not len(labels) or not 0 <= labels.min() <= labels.max() < len(manifest.model.classes):
-            raise EvaluationError("the held-out images have no labels, or labels outside the model's classes")
+            raise EvaluationError("the test images have no labels, or labels outside the model's classes")
         if manifest.model.classes != dataset.classes:
             raise EvaluationError("the model and the run's dataset have different classes")
         log.info("engine %s: %s", choice.name, choice.reason, extra={"run": started.run})

@@ -249,5 +249,5 @@ def _describe_terms(promised: Statement) -> str:
     """Describe a helper's *terms*: the limits that it signs when it joins a run, and enforces in each round."""
     sums = f"sums of at least {promised.min_users} users, each user in at most {promised.max_participations} of them"
     if promised.epsilon is None:
-        return f"{sums}, without noise and without a privacy budget"
+        return f"{sums}, without differential privacy"
     return f"{sums}, noise {promised.noise:g} (ε = {promised.epsilon:g}, δ = {promised.delta:g})"

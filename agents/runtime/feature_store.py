@@ -39,7 +39,9 @@ class SharedFeatures:
             path.parent.mkdir(parents=True, exist_ok=True)
             self._database = _opened(str(path))
         except (OSError, sqlite3.Error) as error:
-            log.warning("results of frozen layers are kept in memory only, because %s cannot be used: %s", path, error)
+            log.warning(
+                "results of the frozen backbone are kept in memory only, because %s cannot be used: %s", path, error
+            )
             self._database = _opened(":memory:")
 
     def find(self, key: bytes) -> bytes | None:

@@ -139,7 +139,7 @@ def _check_run(started: RunStarted, noise: float | None) -> None:
     if not server_has_examples:
         raise AuditRefusedError(f"the users of {started.run} keep their examples", hint=_ONLY_SIMULATED_HINT)
     if noise is not None and started.config.protection is not None:
-        raise AuditRefusedError(f"{started.run} is protected, so its sums have their noise", hint="omit --noise")
+        raise AuditRefusedError(f"{started.run} has secure aggregation, and its own noise", hint="omit --noise")
     if started.config.has_class_sums:
         raise AuditRefusedError(
             f"the audit attacks only trained updates, and {started.run} has class sums",

@@ -46,7 +46,7 @@ def check_outputs(model: torch.nn.Module, example: torch.Tensor, spec: ModelFact
     if target_scale_in(spec):
         if outputs.shape not in ((len(example), 1), (len(example),)):
             raise ExportError(
-                f"{call} returns {tensor} of shape {list(outputs.shape)}, but the labels are quantities, for which a "
+                f"{call} returns {tensor} of shape {list(outputs.shape)}, but the labels are numbers, for which a "
                 f"model returns one value: {[len(example), 1]}",
                 hint="end the model with a layer of one output, such as torch.nn.Linear(64, 1)",
             )

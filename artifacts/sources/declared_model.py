@@ -298,7 +298,7 @@ class Model:
             else:
                 hint = (
                     "name them in fedbus.Model, as in classes=['cat', 'dog'], or pass the dataset: --data DATASET. "
-                    "A model that estimates a quantity always needs the dataset"
+                    "A model that predicts a number always needs the dataset"
                 )
             raise ExportError(f"a model has at least two classes, not {len(names)}", hint=hint)
         # Only the description of vectors has this field.
@@ -321,7 +321,7 @@ def with_labels(model: Model, classes: Sequence[str], target_scale: TargetScale 
     if target_scale is None:
         return replace(model, classes=classes)
     if not isinstance(model.input, Vectors):
-        raise ExportError("only a model of vectors can estimate a quantity", hint="declare its input as fedbus.Vectors")
+        raise ExportError("only a model of vectors can predict a number", hint="declare its input as fedbus.Vectors")
     loss = _squared_error if model.loss is None else _loss_of_values(model.loss, classes, target_scale)
     return replace(model, classes=classes, quantity=target_scale, loss=loss)
 

@@ -67,7 +67,7 @@ def find_held_out_copies(
     for done, (photo, candidates) in enumerate(zip(tested, all_candidates, strict=True), 1):
         if original := _original_of(photo, [trained[index] for index in candidates]):
             copies[photo.name] = original.name
-        progress("comparing held-out photos with training photos", done, len(tested))
+        progress("comparing test photos with training photos", done, len(tested))
     return copies
 
 

@@ -113,7 +113,7 @@ def _in_classes(examples: Examples, classes: Sequence[str], note: Note | None) -
     names = dict(zip(labels, as_classes(labels, classes), strict=True))
     unknown = sorted(set(names.values()).difference(classes))
     if unknown and note is None:
-        raise unknown_classes_error("the held-out source", unknown, classes)
+        raise unknown_classes_error("the source of the test set", unknown, classes)
     entries = [
         entry if entry.label is None else entry.model_copy(update={"label": names[entry.label]})
         for entry in examples.entries

@@ -130,7 +130,7 @@ class SourceOptions:
         "Scale each column of numbers to mean 0 and standard deviation 1.", "yes without --artifacts", _TABLES
     )
     gaps: Literal["skip", "fill"] | None = _option(
-        "Rows with missing numbers: skip them, or fill in the mean of the column.", "skip", _TABLES
+        "Rows with missing numbers: skip them, or impute the mean of the column.", "skip", _TABLES
     )
     gap_code: Sequence[str] = _option(
         "Number that stands for a missing value: -9 in all inputs, or pressure=0 in one column.",
@@ -139,10 +139,10 @@ class SourceOptions:
         metavar="[COLUMN=]NUMBER",
     )
     predict: Literal["classes", "quantity"] | None = _option(
-        "Whether a model predicts one of several classes or a quantity.", "the labels decide", _TABLES
+        "Whether a model predicts one of several classes, or a number (quantity).", "the labels decide", _TABLES
     )
     label_marks: LabelMarks | None = _option(
-        "Whether labels such as NA, - and ? are classes or gaps.", "the other labels decide", _TABLES
+        "Whether labels such as NA, - and ? are classes or missing values.", "the other labels decide", _TABLES
     )
     read_as: Literal["table", "text"] | None = _option(
         "Whether text files are tables, or prose to continue.", "detected", _TABLES
@@ -260,9 +260,7 @@ class Preparation(SourceOptions):
         _FOLDERS,
         default=False,
     )
-    seed: int = _option(
-        "Random seed for the order of the examples and the choice of held-out ones.", default=0, least=0
-    )
+    seed: int = _option("Random seed for the order of the examples and the choice of the test set.", default=0, least=0)
     licence: str = _option("Licence of the data.", default="unknown")
     name: str = ""
     default_share: float | None = None

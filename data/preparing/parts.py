@@ -38,7 +38,7 @@ def choose_parts(source: Path, parts: Mapping[str, Part], options: SourceOptions
         return [parts[TRAIN]]
     unused = "; its validation part is not used" if held_out == TEST and VALIDATION in parts else ""
     note(
-        f"{source} has its own parts: its training part is for the users, and its {held_out} part is held out{unused}; "
+        f"{source} has its own parts: its training part is for the users, and its {held_out} part for testing{unused}; "
         "--held-out FRACTION merges the parts and divides them anew"
     )
     # Images outside the folders of all parts are listed under `WHOLE`.
@@ -57,7 +57,7 @@ def merge_parts(
     first, *others = parts.values()
     if not others:
         return first
-    note(f"the parts of {source} are merged; without --held-out, its own part for evaluation is held out")
+    note(f"the parts of {source} are merged; without --held-out, its own part for evaluation is the test set")
     # All parts have the same type. The filters below only show this to the type checker.
     if isinstance(first, Table):
         tables = {name: part for name, part in parts.items() if isinstance(part, Table)}

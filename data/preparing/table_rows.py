@@ -321,7 +321,7 @@ class _Rows:
 
     def _describe_skipped(self, rows: Collection[int], user: str | None) -> str:
         """Say how many rows have a missing value. It is a warning if they are many, or over half of one class."""
-        sentence = f"skipped {number_of(len(rows), 'rows')} with a gap"
+        sentence = f"skipped {number_of(len(rows), 'rows')} with a missing value"
         of_class = ""
         has_classes = self.labels.dtype == object
         if has_classes:
@@ -398,7 +398,7 @@ def _note_columns(schema: TableSchema, note: Note) -> None:
     label = schema.label
     if isinstance(label, ContinuousLabel):
         note(
-            f"the label is {label.name}, a quantity from {label.low:g} to {label.high:g} with {len(label.levels)} "
+            f"the label is {label.name}, a number from {label.low:g} to {label.high:g} with {len(label.levels)} "
             "levels; --predict classes makes each number a class"
         )
     else:

@@ -41,7 +41,7 @@ class RoundModel:
         run: Name of the run.
         round: Number of the round, or 0 for the base model.
         classes: Names of the run's classes, in the order of their indices.
-        examples: The run's held-out examples, in the form of ``UserExamples``.
+        examples: The run's test examples, in the form of ``UserExamples``.
         columns: For a table, the names of the values in a row.
         labels: Their class indices, int64 [n].
         parameters: The trained tensors by name, float32. Frozen ones are not among them.
@@ -78,7 +78,7 @@ class Evaluator(OwnAgent[RoundModel]):
 
     Args:
         name: The name under which reports show it.
-        evaluate: Returns a model's predictions, for the held-out examples or for your own.
+        evaluate: Returns a model's predictions, for the test examples or for your own.
     """
 
     _ROLE = EVALUATOR

@@ -73,7 +73,7 @@ def fit_conflicts(config: RunConfig) -> Iterator[Conflict]:
 
 def _plan_conflicts(config: RunConfig) -> Iterator[Conflict]:
     if not config.sites or config.kind != STUDY:
-        yield f"a plan needs sites and the task type {STUDY}", "start it with `sites` and `sources.plan`"
+        yield f"an analysis plan needs sites and the task type {STUDY}", "start it with `sites` and `sources.plan`"
     if config.quorum.fraction < 1:
         yield "a plan never goes on without a site, so it cannot have `quorum.fraction`", "choose its `sites` instead"
     if config.row_epsilon or config.share_noise or (config.protection and config.protection.noise != 0):

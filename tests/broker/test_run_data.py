@@ -125,7 +125,7 @@ def test_what_to_evaluate_on_is_found_beside_the_users_data(people: Path, tmp_pa
     with pytest.raises(DataMismatchError, match="evaluated on what it is trained on"):
         read_sources(settings("vectors", 2, 2), RunSources(artifacts, tmp_path / "both" / "held_out"))
     assert not prepare(people, "-o", tmp_path / "alone")
-    with pytest.raises(DataMismatchError, match="no held-out dataset found next to"):
+    with pytest.raises(DataMismatchError, match="no test set found next to"):
         read_sources(settings("vectors", 2, 2), RunSources(artifacts, tmp_path / "alone"))
 
 

@@ -369,4 +369,4 @@ async def test_a_protected_run_gets_masked_updates_and_a_later_plain_run_is_refu
         await school.start("plain")
         state = await page.reaches("waiting", "client.state.error")
         assert (state["error"]["code"], state["updates"]) == ("run_refused", 2)
-        assert "does not mask updates" in state["error"]["message"]
+        assert "has no secure aggregation" in state["error"]["message"]

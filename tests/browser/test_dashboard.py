@@ -77,9 +77,9 @@ async def test_why_a_round_was_slow_is_found_in_three_clicks(page: Page) -> None
 async def test_held_out_accuracy_leads_and_charts_have_numbers(page: Page) -> None:
     await go(page, f"runs/{RUN}")
     await expect(page.locator("#subject")).to_contain_text(re.compile("Images of 12 users.*Federated averaging"))
-    await expect(page.locator(".figure").first).to_contain_text("accuracy on held-out images")
+    await expect(page.locator(".figure").first).to_contain_text("accuracy on test images")
     legend = page.locator(".u-legend").first
-    await expect(legend.locator(".u-label")).to_have_text(["round", "held-out images", "base model", "own images"])
+    await expect(legend.locator(".u-label")).to_have_text(["round", "test images", "base model", "own images"])
     await expect(legend.locator(".u-value").last).to_have_text("")
     await expect(page.locator(".alternatives li")).to_contain_text(["Round 4", "Base model", "Always"])
     await expect(page.locator(".margin")).to_contain_text("points above the base model")
@@ -128,7 +128,7 @@ async def test_a_thousand_classes_with_few_photos_show_the_counts_that_changed(p
     await expect(page.locator("h1")).to_be_visible()
     await page.evaluate(DROP, list(recording_of(stream, dict.fromkeys(details, many), "many")))
     await expect(page.locator("#classes .change")).to_have_text(["0 → 2 of 2", "1 → 0 of 1"])
-    await expect(page.locator(".figure").first).to_contain_text("accuracy on held-out images")
+    await expect(page.locator(".figure").first).to_contain_text("accuracy on test images")
 
 
 async def test_a_run_without_a_model_is_not_suggested_for_a_comparison(page: Page) -> None:
@@ -334,7 +334,7 @@ async def test_few_examples_show_their_number_and_all_their_errors(chromium: Bro
     (path := viewer.with_name("few.html")).write_text(render_html(viewer.read_text(), "few", [run]))
     page = await chromium.new_page()
     await page.goto(f"{path.as_uri()}#/runs/a")
-    await expect(page.locator(".figure").first).to_contain_text("held-out images (only 5)")
+    await expect(page.locator(".figure").first).to_contain_text("test images (only 5)")
     await expect(page.get_by_title("scooter predicted as (other): 2 of 2")).to_be_visible()
 
 
@@ -370,7 +370,7 @@ async def test_a_rare_class_leads_the_headline_and_has_measures_for_each_model(c
     page = await chromium.new_page()
     await page.goto(viewer.as_uri())
     await page.evaluate(DROP, list(recording_of(stream, {digest: each | rare for digest, each in details.items()})))
-    await expect(page.locator(".figure").first).to_have_text("recall of fraud on 10 held-out images60.0%")
+    await expect(page.locator(".figure").first).to_have_text("recall of fraud on 10 test images60.0%")
     await expect(page.locator(".margin")).to_have_text("60.0 points above always “fine”")
     # These details have no AUC, like those of earlier versions.
     fraud = page.locator("#classes tr", has_text="fraud rare").locator("td")
@@ -395,11 +395,11 @@ async def test_a_simulation_that_stopped_early_has_the_figures_of_its_report(
     await page.locator("input[type=file]").set_input_files(tmp_path / "run.jsonl.gz")
     await expect(page.locator("#ended")).to_contain_text("No gain in 1 round")
     await expect(page.locator(".figure").first).to_contain_text(f"{report.result.score.of_class:.1%}")
-    await expect(page.locator(".figure").first).to_contain_text("F1 of shirt on the report half")
+    await expect(page.locator(".figure").first).to_contain_text("F1 of shirt on the test split")
     await expect(page.locator(".figure", has_text="completed").locator("dd")).to_have_text(str(len(report.rounds)))
     await expect(page.locator("#rounds tbody tr")).to_have_count(min(10, len(report.rounds)))
     await expect(page.locator("#subject")).to_contain_text(f"{1_000 * report.cost.megabytes_up:.0f} kB up")
-    await expect(page.locator("#curves figcaption").first).to_have_text("F1 of shirt on held-out images by round")
+    await expect(page.locator("#curves figcaption").first).to_have_text("F1 of shirt on test images by round")
     await page.get_by_label("Metric").select_option("auc")
     await expect(page.locator("#curves table").first).to_contain_text(f"{report.rounds[-1].auc:.3f}")
     await page.get_by_label("Metric").select_option("accuracy")

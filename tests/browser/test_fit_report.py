@@ -60,7 +60,7 @@ async def test_a_report_has_the_tables_and_figures_of_a_paper(chromium: Browser,
     page = await chromium.new_page(viewport={"width": PHONE_WIDTH, "height": 800}, color_scheme="dark")
     await page.goto((tmp_path / "all.html").as_uri())
     await expect(page.locator("#description thead th")).to_have_text(["Characteristic", "All sites", "bern", "lyon"])
-    await expect(page.locator(".alternatives li")).to_contain_text(["Together", "A site alone"])
+    await expect(page.locator(".alternatives li")).to_contain_text(["Together", "Local-only"])
     await expect(page.locator("#coefficients")).to_contain_text("(reference)")
     await expect(page.locator("main")).not_to_contain_text(LACKING)
     await expect(page.locator("#effect-curves polyline")).to_have_css("stroke", "rgb(156, 151, 255)")

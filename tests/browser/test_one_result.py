@@ -93,7 +93,7 @@ async def test_commands_and_python_have_one_result(finished: System, monkeypatch
     assert "result round 1," in shown
     assert "accuracy 88.3%, no clear change" in shown
     for command in ("watch", "report"):
-        assert "result: round 1, accuracy 88.3% on held-out images, no clear change" in await said(command, RUN)
+        assert "result: round 1, accuracy 88.3% on test images, no clear change" in await said(command, RUN)
     async with fedbus.connect() as session:
         run = await session.get_run(RUN)
         assert "accuracy 88.3% with round 1" in repr(await run.report())

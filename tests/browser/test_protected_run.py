@@ -31,7 +31,7 @@ async def test_pages_show_the_privacy_and_no_blank_metrics(chromium: Browser, vi
     await page.goto(f"{report.as_uri()}#/runs/shop")
     privacy, main = page.locator("#privacy"), page.locator("main")
     await expect(privacy).to_contain_text(f"ε = {epsilon:g} so far")
-    await expect(privacy).to_contain_text("simulated noise, no protection")
+    await expect(privacy).to_contain_text("only simulates privacy, with no protection")
     await expect(privacy.locator(".helpers .chip")).to_have_text(["joined", "joined"])
     await expect(page.locator("#ended")).to_contain_text("complete after 1 round")
     await expect(page.locator("#ended")).to_contain_text("The privacy budget is spent")

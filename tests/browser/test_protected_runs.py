@@ -34,7 +34,7 @@ from tests.support.small_data import sources
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 HELPERS = ("own", "north")
 SMALL = {"helpers": HELPERS, "min_users": 2, "noise": 0}
-ONLY_PROTECTED = "Only take part in protected runs"
+ONLY_PROTECTED = "Only take part in runs with secure aggregation"
 HOST = "fedbus.test"
 """A name for the loopback address under which a page is no secure context."""
 
@@ -144,7 +144,7 @@ async def test_a_tab_refuses_runs_until_the_person_changes_their_demands(setup: 
         terms, problem, sent = page.locator("#privacy"), page.locator("#problem"), record_messages(page)
         await expect(terms).to_contain_text("the server sees your update")
         await page.locator("#start").click()
-        await expect(problem).to_contain_text("refused run plain, because the run does not mask updates")
+        await expect(problem).to_contain_text("refused run plain, because the run has no secure aggregation")
         assert not [message for message in sent if message["type"] in ("update", "progress")]
         await page.get_by_label(ONLY_PROTECTED).uncheck()
         await setup.completed("plain")

@@ -64,7 +64,7 @@ async def test_the_page_shows_who_is_there_and_what_each_gains(chromium: Browser
     await shell.run("site", "revoke", "porto")
     await expect(porto).to_contain_text("fedbus site invite porto")
     await expect(oslo).to_contain_text("Its code raised an error.")
-    await expect(bern).to_contain_text("120 training examples, 30 held out")
+    await expect(bern).to_contain_text("120 training examples, 30 for testing")
     await expect(page.locator("#run-status")).to_contain_text("oslo has a problem, porto is revoked")
     await page.locator("#replay").click()
     await page.get_by_label("Time of the run").press("Home")
@@ -77,14 +77,14 @@ async def test_the_page_shows_who_is_there_and_what_each_gains(chromium: Browser
     await federation.until("study")
     async with as_viewer(chromium, shell, "study") as pooled:
         await expect(pooled.locator(".quality")).to_contain_text("sites in the score")
-        await expect(pooled.locator("main")).not_to_contain_text(re.compile("120|raised an error|best alone"))
+        await expect(pooled.locator("main")).not_to_contain_text(re.compile("120|raised an error|best local-only"))
     await shell.run("record", "study", "-o", "study.jsonl.gz")
     report = shell.folder / "report.html"
     report.write_text(render_html(viewer.read_text(), "study", [(shell.folder / "study.jsonl.gz").read_bytes()]))
     await page.goto(report.as_uri())
     await page.evaluate(AXE.read_text())
-    await expect(bern.locator("dt")).to_contain_text(["together, round 3", "best alone"])
-    await expect(page.locator(".alternatives")).to_contain_text("A site alone")
+    await expect(bern.locator("dt")).to_contain_text(["together, round 3", "best local-only"])
+    await expect(page.locator(".alternatives")).to_contain_text("Local-only")
     for view in ("", "/rounds/2", "/rounds/2/users/porto"):
         await go(page, f"runs/study{view}")
         await expect(porto.locator(".chip")).to_have_text(["excused"])
@@ -103,4 +103,4 @@ async def test_a_viewer_of_a_fit_sees_the_estimates_and_no_site(chromium: Browse
     await federation.until("fit")
     async with as_viewer(chromium, shell, "fit") as page:
         await expect(page.locator("#scores")).to_contain_text("All sites together")
-        await expect(page.locator("main")).not_to_contain_text(re.compile("bern|lyon|Held-out rows are not included"))
+        await expect(page.locator("main")).not_to_contain_text(re.compile("bern|lyon|Test rows are not included"))

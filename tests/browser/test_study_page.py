@@ -24,7 +24,9 @@ from tests.support.papers import awkward_study
 
 pytestmark = [pytest.mark.asyncio(loop_scope="session"), pytest.mark.large]
 PHONE = {"width": 375, "height": 800}
-LACKING = re.compile("accuracy|training|trained|held.out|scores|Download model|NaN|undefined", re.IGNORECASE)
+LACKING = re.compile(
+    "accuracy|training|trained|test (rows|examples)|scores|Download model|NaN|undefined", re.IGNORECASE
+)
 PLAN = """
 title = "Age <b>and</b> illness"
 [models.main]
@@ -91,7 +93,7 @@ async def test_a_study_shows_its_waiting_sites_and_then_one_paper_everywhere(chr
     await federation.start("trial", "--plan", "plan.toml")
     page = await chromium.new_page(viewport=PHONE)
     await page.goto((await shell.run("dashboard")).split()[0])
-    await expect(page.locator("main")).to_contain_text("a plan of analyses")
+    await expect(page.locator("main")).to_contain_text("an analysis plan")
     await expect(page.locator("main")).not_to_contain_text(LACKING, use_inner_text=True)
     await go(page, "runs/trial")
     await expect(page.locator("#run-status")).to_contain_text("bern waits for its operator, lyon waits")

@@ -46,7 +46,7 @@ async def test_an_owner_sees_a_worse_model_and_repairs_it_with_clicks(chromium: 
     for name in ("ann", "ann", "bob", "eve", "cy"):
         await shop.answer(name, lies=name == "eve")
     await expect(status).to_contain_text("Round 2 is held back")
-    await expect(pages).to_contain_text("Pages get the model of round 1. It rests on 4 answers.")
+    await expect(pages).to_contain_text("Pages get the model of round 1. It rests on 4 labels.")
     await expect(page.locator(".leading dd")).to_have_text("100.0%")
     first_round = page.locator("#rounds tbody tr").last
     await expect(first_round).to_contain_text("2 / 2")
@@ -57,22 +57,22 @@ async def test_an_owner_sees_a_worse_model_and_repairs_it_with_clicks(chromium: 
     liar = page.locator("#visitor-list tr", has_text=lie.client)
     await liar.get_by_role("button", name="Take out").click()
     await expect(liar).to_contain_text("taken out")
-    await expect(pages).to_contain_text("It rests on 6 answers.")
+    await expect(pages).to_contain_text("It rests on 6 labels.")
     await expect(pages.get_by_role("button", name="Go back")).to_have_text("Go back to round 1")
     question = page.get_by_role("dialog")
     await use_model(page, 2)
-    await expect(question).to_contain_text("scores too low on the held-out examples. It brings back answers")
+    await expect(question).to_contain_text("scores too low on the test examples. It brings back labels")
     assert await problems_of(page) == []
     await question.get_by_role("button", name="Cancel").click()
 
     await first_round.get_by_role("button", name="Take out").click()
-    await expect(pages).to_contain_text("It rests on 2 answers.")
+    await expect(pages).to_contain_text("It rests on 2 labels.")
     await expect(page.locator(".banner[data-kind=done]")).to_have_count(1)
     # All earlier models have the answers of round 1.
     await expect(pages.get_by_role("button", name="Go back")).to_have_count(0)
     await use_model(page, 4)
     await question.get_by_role("button", name="Use it anyway").click()
-    await expect(pages).to_contain_text("It rests on 6 answers.")
+    await expect(pages).to_contain_text("It rests on 6 labels.")
     await pages.get_by_role("button", name="Go back to round 1").click()
     await expect(first_round).to_contain_text("on pages")
     await shop.site.model_when(lambda model: model.round == 1)

@@ -66,9 +66,9 @@ async def test_pages_and_commands_count_visitors_and_follow_the_shared_model(chr
         assert await problems_of(page) == []
 
     await page.goto(f"{url}#/train?token={token}&protected=1")
-    await expect(page.get_by_role("alert")).to_contain_text("does not mask updates")
+    await expect(page.get_by_role("alert")).to_contain_text("has no secure aggregation")
     await expect(page.locator("fedbus-client, #start")).to_have_count(0)
-    await page.get_by_label("Only take part in protected runs").click()
+    await page.get_by_label("Only take part in runs with secure aggregation").click()
     Image.effect_noise((28, 28), 50).save(shell.folder / "photo.png")
     page.set_default_timeout(300_000)
     await page.locator("fedbus-client input[type=file]").first.set_input_files(shell.folder / "photo.png")

@@ -177,7 +177,7 @@ async def test_a_browser_corrects_a_vit_in_int8_up_to_the_report_and_a_replay(sh
     assert re.search(r"baseline without training: agreement 100\.0%", summary)
     assert not re.search(r"\b(accuracy|right|wrong|warning)\b", demo.said)
     assert "mistakes of teacher" in (out / "README.md").read_text()
-    assert "2 held-out photos and 1 of the users' photos" in summary
+    assert "2 test photos and 1 of the users' photos" in summary
 
     # The page describes the same model, in the same words.
     shown = await text_of(out / "report.html")

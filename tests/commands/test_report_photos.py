@@ -82,7 +82,7 @@ async def test_a_label_that_is_wrong_on_purpose_is_marked_and_is_no_mistake_of_t
     ("options", "reason"),
     [
         ("--users 2 --rounds 2", "keeps them with --include all"),
-        ("--users 10 --rounds 2 --protect --force --include all", "a protected run reports no predictions"),
+        ("--users 10 --rounds 2 --protect --force --include all", "secure aggregation hides the predictions"),
     ],
 )
 async def test_the_command_says_why_a_report_has_no_photos(shell: Shell, options: str, reason: str) -> None:

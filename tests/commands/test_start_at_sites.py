@@ -65,7 +65,7 @@ async def test_all_ways_to_start_give_the_results_of_the_rehearsal(shell, monkey
         assert reason in await shell.run(*command.split(), code=code)
     said = await federation.start("rest", "--from", "plain", "--sites", "oslo,lyon", "--quorum", "2")
     assert "Only the model continues" in said
-    assert "no model alone" in said
+    assert "no local-only baseline" in said
     started, *rest, finished = await federation.until("rest")
     assert {event.alone for event in only(UserEvaluated, rest)} == {None}
     assert (started.config.sites, started.config.quorum.fraction) == (("lyon", "oslo"), 1)

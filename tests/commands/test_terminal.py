@@ -93,7 +93,7 @@ async def test_a_run_and_its_bus_are_seen_in_a_small_terminal_and_without_one(sh
     assert (code, ESCAPES.search(said)) == (0, None)
     lines = said.splitlines()
     assert len(set(lines)) == len(lines), "a terminal that cannot redraw gets each line once"
-    assert re.findall(r"round (\d): accuracy \S+ on held-out", said) == ["1", "2"]
+    assert re.findall(r"round (\d): accuracy \S+ on test", said) == ["1", "2"]
     assert "run completed; result: round" in lines[-1]
 
     said, code = await in_a_terminal(shell, "top", until="gateway")

@@ -61,9 +61,9 @@ async def test_true_accuracies_lead_and_the_folders_of_users_teach_nothing(shell
     assert report.baseline is not None
     shares = (report.base.accuracy, report.baseline.accuracy, report.final.accuracy, 20 / 40)
     accuracies = [f"{share:.1%}" for share in shares]
-    summary = said[said.index("True accuracy on 40 held-out photos") :]
+    summary = said[said.index("True accuracy on 40 test photos") :]
     assert re.findall(r"[\d.]+%", summary)[:4] == accuracies
-    assert "sure of 30 of the held-out photos, and right on 66.7%" in summary
+    assert "sure of 30 of the test photos, and right on 66.7%" in summary
     assert "true accuracy" in repr(report)
     assert "identical to the recorded one" in await shell.run("replay", "run")
 
@@ -83,7 +83,7 @@ async def test_true_accuracies_lead_and_the_folders_of_users_teach_nothing(shell
         re.findall(r"(?:Base model|Baseline without training|Trained model|Labeller)\s+([\d.]+%)", shown)[:4]
         == accuracies
     )
-    assert "round 1 on 40 held-out photos" in shown
+    assert "round 1 on 40 test photos" in shown
 
     await simulate(shell, "misled", misleads=True)
     misled = json.loads((shell.folder / "misled" / "report.json").read_text())

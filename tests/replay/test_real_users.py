@@ -131,15 +131,15 @@ def test_an_absent_site_is_named_and_its_round_does_not_compete() -> None:
         "waiting for bern: its update of round 2",
         "round 2 goes on without bern: it is not connected",
         "waiting for oslo: its scores of round 3",
-        "round 3 at lyon: loss 1.500, alone at best 0.750",
+        "round 3 at lyon: loss 1.500, local-only at best 0.750",
     } <= set(lines)
     assert not [line for line in lines if line and any(word in line for word in ("reject", "label", "client"))]
     report = build_report(view, None)
     assert [(row.updates_missing, row.updates_rejected) for row in report.rounds] == [(0, 0), (1, 0), (0, 0)]
     assert report.real_users[0].excused == {2: "it is not connected"}
     assert results_in_words(report) == [
-        "so far: round 3, loss 1.500 on held-out examples, no clear change from the base model's 2.000",
-        "best: round 1, loss 1.000 on held-out examples; only rounds that the same sites have scored compete",
+        "so far: round 3, loss 1.500 on test examples, no clear change from the base model's 2.000",
+        "best: round 1, loss 1.000 on test examples; only rounds that the same sites have scored compete",
     ]
 
 

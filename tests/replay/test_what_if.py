@@ -89,7 +89,7 @@ def test_a_recording_without_updates_or_examples_names_the_command_that_records_
     assert isinstance(started, RunStarted)
     dataset = RunDataset.model_validate_json(recorded.objects[started.dataset.sha256])
     del recorded.objects[dataset.held_out.sha256]
-    with pytest.raises(ObjectMissingError, match="has no held-out examples") as caught:
+    with pytest.raises(ObjectMissingError, match="has no test examples") as caught:
         WhatIf(recorded).by_round(OtherAggregation("median"))
     assert "--include all" in caught.value.hint
 

@@ -144,7 +144,7 @@ async def test_own_code_and_a_helper_give_the_plain_model_under_masks_after_a_ki
     windows.press_ctrl_c("helper --name")
     assert (await bern.ended(), await helper.ended()) == (0, 0)
     assert "Traceback" not in bern.said + helper.said
-    assert "alone: accuracy" in bern.said
+    assert "local-only: accuracy" in bern.said
 
 
 @pytest.mark.full

@@ -123,7 +123,9 @@ REJECTIONS: dict[str, RejectionMeaning] = {
     "nonfinite": RejectionMeaning("a value is NaN or infinite"),
     "magnitude": RejectionMeaning("a value exceeds the round's bound"),
     "norm": RejectionMeaning("the L2 norm exceeds the run's bound"),
-    "metrics": RejectionMeaning("the metrics contradict the labels or each other, or are not blank in a protected run"),
+    "metrics": RejectionMeaning(
+        "the metrics contradict the labels or each other, or are not blank with secure aggregation"
+    ),
     "seal": RejectionMeaning("the update does not have one seal for each helper of the run; a plain run has none"),
     "stale": RejectionMeaning("the lease, the round or the run has ended", counts=False),
     "duplicate": RejectionMeaning("another update of this user was accepted", counts=False),

@@ -49,7 +49,7 @@ LeaseId = Annotated[
 ]
 UploadNumber = Annotated[int, Field(ge=0, lt=WHOLE_UPDATE_NUMBER, description="the client's number for the upload")]
 _SEALS_DESCRIPTION = (
-    "only in protected runs: the encrypted seed of each helper's mask, in the order of the spec's helpers"
+    "only with secure aggregation: the encrypted seed of each helper's mask, in the order of the spec's helpers"
 )
 
 
@@ -95,7 +95,7 @@ class Hello(Frozen):
         "the client applies the settings of momentum, weight decay, proximal terms, control variates, "
         "personal parameters and stragglers; fedbus's own clients need this for runs that have one of them",
     )
-    protection: bool = optional(False, "the client can mask updates; other clients get no task of a protected run")
+    protection: bool = optional(False, "the client supports secure aggregation; others get no task of a run with it")
     visitor: bool = optional(
         False, "the client trains only its own examples: it gets places in rounds of visitors, and no other task"
     )

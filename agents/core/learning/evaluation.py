@@ -30,7 +30,7 @@ class EvaluationDetails(Frozen):
     classes: tuple[str, ...]
     base: ClassScores
     updated: ClassScores
-    report_half: ClassMeasures | None = optional(None, "the updated model's measures of each class on the report half")
+    report_half: ClassMeasures | None = optional(None, "the updated model's measures of each class on the test split")
     ranked: tuple[Ranked, ...] = optional(
         (), "only in round 0 of a run with a labeller: the classes that the base model prefers to each example's label"
     )

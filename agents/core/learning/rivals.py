@@ -22,7 +22,7 @@ _ClassIndex = Annotated[int, Field(ge=0)]
 
 
 class Ranked(Frozen):
-    """The label of a held-out example, and the classes that a model prefers to it."""
+    """The label of a test example, and the classes that a model prefers to it."""
 
     label: _ClassIndex
     rivals: tuple[_ClassIndex, ...]

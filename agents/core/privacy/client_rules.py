@@ -63,7 +63,7 @@ def check_task(task: TaskAssigned, spec: TaskSpec, policy: ClientPolicy) -> tupl
     """
     if (protection := spec.protection) is None:
         if not policy.accepts_plain_runs:
-            raise ProtectionRefusedError(f"the run {task.run} does not mask updates, and this client requires it")
+            raise ProtectionRefusedError(f"the run {task.run} has no secure aggregation, and this client requires it")
         return ()
     statements = statements_in(spec)
     keys = {statement.helper: signed.key for statement, signed in zip(statements, protection.helpers, strict=True)}

@@ -25,7 +25,7 @@ MaskSeeds = Callable[[int], Sequence[bytes]]
 
 
 class ProtectedTaskError(FedbusError):
-    """A client cannot do a task of a protected run. The cause is only in its log, because it may describe examples."""
+    """A client cannot do a task with secure aggregation. The cause may describe examples, so only its log has it."""
 
     code = "protected_task"
 
@@ -122,7 +122,7 @@ class _MaskedUploads(RoundUploads):
         return TaskProgress(progress.phase, 0)
 
     def public_error(self, error: FedbusError) -> FedbusError:
-        return ProtectedTaskError("the cause is in the client's log, because the run is protected")
+        return ProtectedTaskError("the cause is in the client's log, because the run uses secure aggregation")
 
 
 def uploads_for(spec: TaskSpec, statements: Sequence[Statement] = ()) -> RoundUploads:

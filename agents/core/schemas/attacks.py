@@ -32,7 +32,7 @@ class AttackSpec(Frozen):
         "shifted as far as the honest updates are apart (Shejwalkar and Houmansadr 2021, NDSS); fang: every value "
         "against the direction of the honest updates, as far as Krum allows (Fang et al. 2020, arXiv 1911.11815)"
     )
-    users: float = Field(default=0.2, gt=0, lt=1, description="fraction of the run's users that are hostile")
+    users: float = Field(default=0.2, gt=0, lt=1, description="fraction of the run's users that are Byzantine")
     strength: float | None = Field(
         default=None,
         gt=0,
@@ -41,7 +41,7 @@ class AttackSpec(Frozen):
         "number of standard deviations; backdoor: fraction of the images with a patch; null: the attack's default",
     )
     target: int = Field(default=0, ge=0, lt=10_000, description="backdoor: index of the class that patched images get")
-    seed: int = Field(default=0, ge=0, lt=2**32, description="random seed that selects the hostile users")
+    seed: int = Field(default=0, ge=0, lt=2**32, description="random seed that selects the Byzantine users")
 
     @property
     def changes_updates(self) -> bool:

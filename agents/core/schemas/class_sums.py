@@ -19,10 +19,10 @@ class Removal(Frozen):
     """The part of a head's sums that the operator takes out."""
 
     rounds: Annotated[tuple[RoundNumber, ...], Field(max_length=MAX_REMOVED)] = optional(
-        (), "the rounds whose answers no longer count"
+        (), "the rounds whose labels no longer count"
     )
     visitors: Annotated[tuple[Name, ...], Field(max_length=MAX_REMOVED)] = optional(
-        (), "the clients whose answers so far no longer count; masks hide these parts"
+        (), "the clients whose labels so far no longer count; secure aggregation hides these parts"
     )
 
 
@@ -31,10 +31,8 @@ class HeadCounts(Frozen):
 
     answers: Count = Field(description="examples of users in the head, from all rounds so far")
     trusted: Count = Field(description="the operator's examples in it")
-    doubted: Count = Field(
-        description="further answers that are left out, because the trusted examples contradict them"
-    )
-    first_removable: RoundNumber = Field(description="answers can be taken out from this round on")
+    doubted: Count = Field(description="further labels that are left out, because the trusted examples contradict them")
+    first_removable: RoundNumber = Field(description="labels can be taken out from this round on")
 
 
 class FirstHead(HeadCounts):

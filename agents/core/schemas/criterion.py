@@ -135,7 +135,7 @@ class Criterion(NamedTuple):
     def problem_with(self, classes: Sequence[str], *, is_regression: bool) -> str:
         """Return why a model with these classes has no value for it, and what to do. Return "" if it has one."""
         if is_regression and self.needs_classes:
-            return f"a model that estimates a quantity has no {self.measure}: use accuracy, which is its R², or loss"
+            return f"a model that predicts a number has no {self.measure}: use accuracy, which is its R², or loss"
         if self.class_name and self.class_name not in classes:
             return f"there is no class {self.class_name!r}: use one of {some_of(classes, _SHOWN_CLASSES, commas=True)}"
         return ""

@@ -89,13 +89,13 @@ OBSTACLES: dict[RemarkKind, str] = {
     "few_events": "{column} has fewer than {minimum} events among the complete rows",
     "few_rows": "the complete rows are too few for a minimum of {minimum}, or for so many coefficients",
     "outliers": "{column} has fewer than {minimum} numbers that are far beyond all others",
-    "misfits": "{column} has cells that do not fit the schema",
+    "misfits": "{column} has values that are invalid under the schema",
     "small_cells": "{column} has a group of fewer than {minimum} rows",
     "rare_words": "{column} has a word with fewer than {minimum} rows",
     "close_subsets": "a set of rows differs by fewer than {minimum} from one of {column}",
     "earlier_subsets": "a set of rows may differ by fewer than {minimum} from one of an earlier study",
     "missing_column": "the column {column} is missing or withheld",
-    "unfit": "{column} has values that are undefined, or that do not fit the plan",
+    "unfit": "{column} has values that are undefined, or invalid under the analysis plan",
     "kept_scores": "--keep-scores rules out validations",
 }
 """The remarks that stop a linear fit, or some analyses of a plan, in words."""
@@ -111,21 +111,21 @@ PLAN_ADVICE: dict[RemarkKind, str] = {
     "earlier_subsets": "a shared minimum does not cover earlier studies, so put related analyses into one plan",
     "missing_column": "a site renames a column with --map, and releases one that looks like an id with --allow. "
     "In a rehearsal, rename it in the files",
-    "unfit": "the site's log names the values that do not fit. Add them to their column's 'categories', 'range' or "
+    "unfit": "the site's log names the invalid values. Add them to their column's 'categories', 'range' or "
     "'missing' under [variables], or exclude their rows with 'where'. The site can correct a misspelling with --map",
 }
 """What the analyst can change about the obstacles of a plan."""
 
 
 class CalibrationGroup(Frozen):
-    """Held-out rows with similar predictions."""
+    """Test rows with similar predictions."""
 
     outcome: Count = Field(
-        lt=MAX_FIT_CLASSES, description="index of the predicted class; 0 for a quantity or a survival time"
+        lt=MAX_FIT_CLASSES, description="index of the predicted class; 0 for a continuous outcome or a survival time"
     )
     rows: Count = Field(ge=1, description="number of the rows")
-    predicted: Loss = Field(description="their mean predicted probability or quantity")
-    observed: Loss = Field(description="their share with the class or with the event, or their mean quantity")
+    predicted: Loss = Field(description="their mean predicted probability or outcome")
+    observed: Loss = Field(description="their share with the class or with the event, or their mean outcome")
 
 
 Calibration = Annotated[tuple[CalibrationGroup, ...], Field(max_length=CALIBRATION_GROUPS * MAX_FIT_CLASSES)]
@@ -145,8 +145,10 @@ class RowsDescription(Frozen):
     """The rows that a fit has used, at one site or at all."""
 
     rows: Count = Field(description="number of the rows")
-    incomplete: Count = Field(description="further rows that are left out because they have a gap")
-    lines: tuple[Characteristic, ...] = Field(max_length=3 * MAX_COEFFICIENTS, description="the label, then the inputs")
+    incomplete: Count = Field(description="further rows that are left out because of a missing value")
+    lines: tuple[Characteristic, ...] = Field(
+        max_length=3 * MAX_COEFFICIENTS, description="the label, then the covariates"
+    )
 
 
 class Remark(Frozen):
@@ -154,8 +156,8 @@ class Remark(Frozen):
 
     kind: RemarkKind = Field(
         description="rare_values, rare_class, few_events, few_rows, outliers: small cells; "
-        "misfits: cells that do not fit; "
-        "missing_misfits: such cells that count as missing; mostly_gaps: most rows have a gap; codes: a number that "
+        "misfits: invalid values; "
+        "missing_misfits: those that count as missing; mostly_gaps: most rows lack a value; codes: a number that "
         "seems to mean missing; repeated: persons with several rows. Only for a plan: small_cells, rare_words: small "
         "cells; close_subsets, earlier_subsets: nearly equal sets of rows; missing_column, unfit, kept_scores: other "
         "refusals; may_be_unlisted: rare words, which the plan may lack"
@@ -223,7 +225,7 @@ class Effect(Frozen):
     """An estimate in the units of its column: a change of the log-odds, the target or the log-hazard."""
 
     kind: Literal["intercept", "slope", "level", "knot"] = Field(
-        description="slope: for one unit more; level: of a category or a gap; knot: of a point on a curve"
+        description="slope: for one unit more; level: of a category or a missing value; knot: of a point on a curve"
     )
     outcome: str = Field(description="the class that is compared with the first one, or else the label")
     column: str = Field(description="name of the column; empty for the intercept")
@@ -245,7 +247,9 @@ class FitResult(Frozen):
     method: str = Field(description="sentences for the methods of a paper")
     family: FamilyName
     classes: tuple[str, ...] = Field(description="the classes; the first one is the reference")
-    ratio: str = Field(description="name of the exponential of an effect, such as odds ratio; empty for a quantity")
+    ratio: str = Field(
+        description="name of the exponential of an effect, such as odds ratio; empty for a continuous outcome"
+    )
     predicts: str = Field(description="what the calibration compares")
     description: RowsDescription
     effects: tuple[Effect, ...]

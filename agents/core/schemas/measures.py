@@ -123,7 +123,7 @@ def _per_class(name: str, formula: Callable[[int, int, int], float]) -> Measure:
 
 def _mean(what: str) -> Any:
     """Return the pydantic field of a mean over the classes."""
-    text = f"{what}: unweighted mean over the classes with examples. Null for a quantity, and from earlier versions"
+    text = f"{what}: unweighted mean over the classes with examples. Null in a regression, and from earlier versions"
     return optional(None, text, ge=0, le=1)
 
 
@@ -131,7 +131,7 @@ Value = float | None
 
 
 class ModelFigures(Frozen):
-    """The measures of a model on held-out examples. They are null until it was evaluated.
+    """The measures of a model on test examples. They are null until it was evaluated.
 
     For a model that estimates a number, ``accuracy`` holds R².
     """
@@ -140,11 +140,11 @@ class ModelFigures(Frozen):
     loss: Annotated[Value, Measure("loss", "plain", needs=None, is_more_better=False)] = None
     mean_absolute_error: Annotated[
         Value, Measure("mean error", "label", needs="regression", is_more_better=False, is_criterion=False)
-    ] = optional(None, "only if the label is a quantity: mean absolute error in its unit", ge=0)
+    ] = optional(None, "only if the label is a number: mean absolute error in its unit", ge=0)
     backdoor: Annotated[Value, Measure("backdoor", needs="backdoor", is_more_better=False, is_criterion=False)] = (
         optional(
             None,
-            "only in runs with a backdoor: fraction of the held-out images of other classes that the model "
+            "only in runs with a backdoor: fraction of the test images of other classes that the model "
             "takes for the target class if they have the patch",
             ge=0,
             le=1,

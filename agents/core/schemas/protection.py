@@ -55,7 +55,7 @@ class ProtectionSpec(Frozen):
 
     enabled: bool = setting(
         False,
-        "Clients mask their updates, so that the server gets only the sum of a round, with noise. The other settings "
+        "Secure aggregation with differential privacy: the server gets only a round's noisy sum. The other settings "
         "of this group imply it.",
         option="--protect",
         label="Protect updates",
@@ -206,14 +206,14 @@ class TaskProtection(Frozen):
 
 
 class RoundProtection(Frozen):
-    """The dispatcher's decisions on a round of a protected run."""
+    """The dispatcher's decisions on a round with secure aggregation."""
 
     clip_norm: ClipNorm = Field(description="L2 norm to which clients scale larger updates down")
     participations: int = Field(ge=1, description="most tasks that one user has got, including those of this round")
 
 
 class RoundPrivacy(Frozen):
-    """The privacy that a protected run has spent, and what its users have reported together.
+    """The privacy budget that a run has spent, and what its users have reported together.
 
     The reports are noisy means. They are null if the standard deviation of their noise is 0.1 or more.
     """

@@ -154,9 +154,9 @@ Doubt = Literal[
 DOUBTS: dict[Doubt, str] = {
     "changed_data": "its data have changed during the run, so the scores of its rounds may not be comparable",
     "no_full_class": "it has too few examples of each class for its --min-count, so its updates are empty",
-    "persons": "the same persons are in its training data and its held-out data, so its scores may be too high",
-    "copies": "its held-out data have copies of training examples, so its scores may be too high",
-    "time": "its held-out examples lie between training examples in time, so its scores may be too high",
+    "persons": "the same persons are in its training data and its test data, so its scores may be too high",
+    "copies": "its test data have copies of training examples, so its scores may be too high",
+    "time": "its test examples lie between training examples in time, so its scores may be too high",
     "leak": "an input gives the label away in its data, so its scores may be too high; its own log names the input",
     "other_finding": "the check of its data has found a reason to doubt its scores, which its own log shows",
     "few_rows": f"{PROBLEMS['few_rows']}, so the fit leaves it out",
@@ -179,7 +179,7 @@ class GuardedTables(Frozen):
 
 
 class ScoreSums(Frozen):
-    """The results of a model on some held-out examples, in a form that can be added to those of other users."""
+    """The results of a model on some test examples, in a form that can be added to those of other users."""
 
     examples: Count = Field(ge=1, description="number of the examples")
     means: dict[MetricName, Loss] = Field(max_length=MAX_METRICS, description="means over them, such as the loss")
@@ -217,14 +217,14 @@ class ScoreSums(Frozen):
 
 
 class UserSums(Frozen):
-    """The results of a model on all held-out examples of a real user."""
+    """The results of a model on all test examples of a real user."""
 
     parts: tuple[ScoreSums, ...] = Field(
-        min_length=1, max_length=2, description="the selection half and the report half, or all examples as one part"
+        min_length=1, max_length=2, description="the validation split and the test split, or all examples as one part"
     )
     training: ScoreSums | None = optional(None, "the metrics of its own code's training in the model's round")
-    calibration: Calibration = optional((), "only for the last model of a fit: groups of its held-out rows")
-    spans: Spans = optional((), "as in GuardedTables, for both halves together, if each has too few examples for them")
+    calibration: Calibration = optional((), "only for the last model of a fit: groups of its test rows")
+    spans: Spans = optional((), "as in GuardedTables, for both splits together, if each has too few examples for them")
 
     @property
     def left_out(self) -> tuple[LeftOut, ...]:

@@ -37,7 +37,7 @@ LeftOut = Literal["matrix", "auc", "auc_of_halves", "calibration"]
 LEFT_OUT: dict[LeftOut, str] = {
     "matrix": "the confusion matrix, so the run has none, and a classifier no precision, recall or F1",
     "auc": "the outputs for a class, so the run's AUC leaves these out, or is missing",
-    "auc_of_halves": "the outputs of each half, so the AUC of a half leaves these out, or is missing",
+    "auc_of_halves": "the outputs of each split, so the AUC of a split leaves these out, or is missing",
     "calibration": "calibration groups, so the plot leaves these out",
 }
 """What a site can leave out of its scores to hide small cells, with the consequence."""
@@ -99,19 +99,19 @@ class UploadTimings(Frozen):
 
 
 class Score(ModelFigures):
-    """Quality of a model on the held-out examples. Only the users' own code can leave out accuracy and loss."""
+    """Quality of a model on the test examples. Only the users' own code can leave out accuracy and loss."""
 
     accuracy: float | None = Field(
         default=None,
         ge=0,
         le=1,
-        description="fraction of correct predictions; R² if the label is a quantity, 0 if R² is negative",
+        description="fraction of correct predictions; R² if the label is a number, 0 if R² is negative",
     )
     loss: float | None = Field(
         default=None,
         ge=0,
-        description="mean cross-entropy, nats; for a quantity the mean squared error in standard deviations of the "
-        "quantity",
+        description="mean cross-entropy, nats; in a regression, the mean squared error in standard deviations of the "
+        "target",
     )
     negative_r2: float | None = optional(
         None, "only if R² is negative: its value. Earlier versions did not record it", lt=0
@@ -138,7 +138,7 @@ class Score(ModelFigures):
 
 
 class UnseenCounts(Frozen):
-    """How two models do on the held-out photos of things that no user has."""
+    """How two models do on the test photos of things that no user has."""
 
     images: int = Field(ge=1, le=LARGEST_COUNT, description="number of these photos")
     base: Count = Field(description="those whose label the base model predicts")
@@ -146,10 +146,10 @@ class UnseenCounts(Frozen):
 
 
 class Halves(Frozen):
-    """Quality of a model on two fixed halves of the held-out examples, which are the same for all rounds."""
+    """Quality of a model on the validation split and the test split: halves of the test set, the same in all rounds."""
 
-    selection: Score = Field(description="score on the half on which the best round is selected")
-    report: Score = Field(description="score on the other half, which took no part in the selection")
+    selection: Score = Field(description="score on the validation split, which selects the best round")
+    report: Score = Field(description="score on the test split, which took no part in the selection")
 
 
 class Simulated(Frozen):
@@ -159,7 +159,9 @@ class Simulated(Frozen):
         default="",
         description="the users' devices, which decide in virtual time which updates are late or lost; empty: none is",
     )
-    has_reports: bool = optional(True, "false if a function trains a protected run: it reports no accuracy or loss")
+    has_reports: bool = optional(
+        True, "false if a function trains with secure aggregation: it reports no accuracy or loss"
+    )
     has_predictions: bool = optional(
         True, "false if the users' examples are not predicted before the training: the updates have no predictions"
     )

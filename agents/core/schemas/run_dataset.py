@@ -53,7 +53,7 @@ class UserShard(Frozen):
         "real user, which keeps them"
     )
     clean: Annotated[Ref | None, BULK] = optional(
-        None, "only for hostile users with a backdoor: the object with their images before some got the patch"
+        None, "only for Byzantine users with a backdoor: the object with their images before some got the patch"
     )
     state: Annotated[Ref | RefWithin | None, BULK] = optional(
         None, "only in forked runs: the user's state in the original run, with which the first task begins"
@@ -71,22 +71,22 @@ class UserShard(Frozen):
 
 
 class RunDataset(Frozen):
-    """The dataset of a run: references to the examples of all users, and to the held-out examples."""
+    """The dataset of a run: references to the examples of all users, and to the test examples."""
 
     classes: tuple[ClassName, ...] = Field(
         max_length=10_000, description="class names, in the order of the class indices; none if only own code has them"
     )
     users: tuple[UserShard, ...] = Field(min_length=1, max_length=MAX_USERS, description="the users and their examples")
     held_out: Annotated[Ref | None, BULK] = Field(
-        description="safetensors object with the held-out examples, like those of a user, and their int64 labels [n]; "
+        description="safetensors object with the test examples, like those of a user, and their int64 labels [n]; "
         "null if real users evaluate on their own"
     )
     unseen: tuple[Annotated[int, Field(ge=0)], ...] = optional(
-        (), "only with a labeller: indices of the held-out photos of things that no user has"
+        (), "only with a labeller: indices of the test photos of things that no user has"
     )
-    true_classes: bool = optional(False, "only with a labeller: the held-out photos have the classes of their folders")
+    true_classes: bool = optional(False, "only with a labeller: the test photos have the classes of their folders")
     labeller_score: LabellerScore | None = optional(None, "how a labeller does against these true classes")
-    keeps_predictions: bool = optional(False, "whether evaluations store the predicted class of each held-out photo")
+    keeps_predictions: bool = optional(False, "whether evaluations store the predicted class of each test photo")
     truth: Ref | None = Field(
         default=None, description="JSON object: true class indices by user, for the labelling provider truth"
     )
@@ -103,7 +103,7 @@ class RunDataset(Frozen):
     grey_range: GreyRange | None = optional(None, "the black and white of images that had more than 8 bits")
     examples: ExampleSchema | None = optional(None, "only for real users with photos or texts: how they encode them")
     trusted: Annotated[Ref | None, BULK] = optional(
-        None, "only with class sums: the operator's examples from which the head starts, stored like the held-out ones"
+        None, "only with class sums: the operator's examples from which the head starts, stored like the test set"
     )
     findings: Findings = optional((), "sentences on what in the data makes a run's figures doubtful, worst first")
     backdoor: int | None = optional(

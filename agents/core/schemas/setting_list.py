@@ -26,7 +26,7 @@ class RunWithSources(RunConfig, defer_build=True):
     sources: SourcesSpec = setting(SourcesSpec(), "Files with the data and the model.", group="Data and model")
     masked: bool = setting(
         False,
-        "Users mask their updates, so that the server gets only their sum. Short for --protect --noise 0 --min-users 3 "
+        "Secure aggregation: the server gets only the sum of the updates. Short for --protect --noise 0 --min-users 3 "
         "with the largest --max-update-norm. Visitors need class sums for it, and are at least 10 in a sum.",
         group="Privacy",
         why_no_form="it is short for other settings",

@@ -33,7 +33,7 @@ class SourcesSpec(Frozen):
     )
     data: Path | None = setting(
         None,
-        "Photos, a table or texts, of which a fifth is held out; or a folder that fedbus data prepare wrote.",
+        "Photos, a table or texts, of which a fifth is the test set; or a folder that fedbus data prepare wrote.",
         default_text="the bundled sample",
         why_no_form=_NO_PATHS,
         is_main=True,
@@ -88,7 +88,7 @@ class SourcesSpec(Frozen):
     trusted: Path | None = setting(
         None,
         "With visitors and class sums: a few labelled texts or photos of each class. The model starts from them, and "
-        "leaves out answers that they contradict.",
+        "leaves out labels that they contradict.",
         metavar="FILE",
         group="Visitors",
         why_no_form=_NO_PATHS,

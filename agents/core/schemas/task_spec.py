@@ -64,7 +64,7 @@ class TaskSpec(LocalMethods):
     control: Ref | None = optional(
         None, "raw little-endian float32: the server's control variate; null with has_control: all zeros"
     )
-    protection: TaskProtection | None = optional(None, "only in protected runs, whose encoding is masked")
+    protection: TaskProtection | None = optional(None, "only with secure aggregation, where the encoding is masked")
     statistics: int = optional(
         0,
         "only with methods that correct steps: number of the last parameters that are running statistics of batch "

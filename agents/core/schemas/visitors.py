@@ -51,7 +51,7 @@ class VisitorSpec(Frozen):
         why_no_option="--period sets it",
     )
     has_held_out: bool = setting(
-        False, "Whether the server evaluates each model.", why_no_option="the held-out data determine it"
+        False, "Whether the server evaluates each model.", why_no_option="the test data determine it"
     )
 
 

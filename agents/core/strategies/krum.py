@@ -37,7 +37,7 @@ class ComparesUpdates(StoringStrategy):
         default=None,
         ge=0,
         le=MAX_COMPARED,
-        description="largest number of hostile updates in a round; by default, the largest that the method allows",
+        description="largest number of Byzantine updates in a round; by default, the largest that the method allows",
     )
 
     def problem_with(self, updates: int) -> str:

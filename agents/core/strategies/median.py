@@ -64,7 +64,7 @@ class TrimmedMean(StoringStrategy):
         ge=0,
         lt=0.5,
         description="fraction of the values that is left out at each end; the limit for the "
-        "fraction of hostile updates",
+        "fraction of Byzantine updates",
     )
 
     def step(self, updates: StoredUpdates, step: Step, /) -> None:

@@ -63,7 +63,7 @@ class ScoredRound(NamedTuple):
         return self.halves.report.model_copy(update={"backdoor": self.score.backdoor})
 
 
-REPORT_HALF = "the half of the held-out examples that took no part in stopping"
+REPORT_HALF = "the test split, which took no part in stopping"
 """Names the report half at the end of a sentence. Early stopping decides on the selection half too."""
 
 
@@ -77,7 +77,7 @@ def choice_note(best: int, merits: Mapping[int, float]) -> str:
 
     That can happen because only one half selects the best round. ``merits`` has the merit on all examples by round.
     """
-    return ", chosen on half of them" if is_outdone(best, merits) else ""
+    return ", chosen on their validation split" if is_outdone(best, merits) else ""
 
 
 def is_outdone(number: int, merits: Mapping[int, float]) -> bool:

@@ -36,7 +36,7 @@ class Baseline(Frozen):
     """The base model, restricted to the classes of the users' labels."""
 
     classes: int = Field(description="number of these classes")
-    accuracy: float = Field(description="on all held-out photos")
+    accuracy: float = Field(description="on all test photos")
 
 
 class Comparison(Frozen):

@@ -137,7 +137,7 @@ def _unbeaten_guess(evaluation: ModelEvaluated, details: EvaluationDetails | Non
     score = evaluation.updated
     if score.metric is R2:
         # For a numeric label, ``accuracy`` is R² cut off at 0. Any positive value beats guessing the mean.
-        return "" if score.accuracy else f"the mean of the held-out examples: {R2.named(score.value or 0)}"
+        return "" if score.accuracy else f"the mean of the test examples: {R2.named(score.value or 0)}"
     if details is None:
         # Sites can withhold the confusion matrix, and with it the sizes of the classes.
         return f"at random: AUC {score.auc:.3f}" if score.auc is not None and score.auc <= GUESSED_AUC else ""

@@ -46,7 +46,7 @@ def _limits(comparison: Comparison, classes: Sequence[ClassCount]) -> Iterator[s
     if comparison.labeller is None:
         return
     if has_weak_labeller(comparison):
-        evidence = f"its labels are right for only {ACCURACY.text(comparison.labeller)} of the held-out photos"
+        evidence = f"its labels are right for only {ACCURACY.text(comparison.labeller)} of the test photos"
         if classes:
             guess = max(count.held_out for count in classes) / comparison.images
             evidence += f", and a constant guess for {ACCURACY.text(guess)}"
@@ -74,7 +74,7 @@ def _untested_classes(classes: Sequence[ClassCount]) -> Iterator[str]:
     untested = [count.name for count in labelled if count.held_out == 0]
     if untested:
         names = some_of(untested, NAMED_CLASSES)
-        yield f"no held-out photo tests the class {names}; add a folder with that name to the held-out photos"
+        yield f"no test photo has the class {names}; add a folder with that name to the test photos"
 
 
 def _lopsided_labels(all_classes: Sequence[ClassCount]) -> Iterator[str]:
@@ -96,5 +96,5 @@ def _lopsided_labels(all_classes: Sequence[ClassCount]) -> Iterator[str]:
     counted = "them" if labels == sum(count.labels for count in all_classes) else "those for the tested classes"
     yield (
         f"the labels are lopsided: {most.name} has {ACCURACY.text(most.labels / labels)} of {counted}, but "
-        f"{ACCURACY.text(most.held_out / held_out)} of the held-out photos; check that class on the review page"
+        f"{ACCURACY.text(most.held_out / held_out)} of the test photos; check that class on the review page"
     )

@@ -40,8 +40,8 @@ class MetricColumns(NamedTuple):
             return R2.name, MEAN_ERROR.name
         examples = noun_for_examples(self.kind)
         if self.has_user_figures:
-            return f"own {examples}", f"held-out {examples}"
-        return (f"held-out {examples}",)
+            return f"own {examples}", f"test {examples}"
+        return (f"test {examples}",)
 
     def cells(self, own: float | None, held_out: str, mean_absolute_error: float | None) -> tuple[str, ...]:
         """Return the cells of a model. ``held_out`` is the formatted value of the metric. Unknown values are empty."""

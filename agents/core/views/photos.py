@@ -46,7 +46,7 @@ class Photos(Frozen):
     missing: str = ""
     round: int = 0
     total: int = 0
-    is_held_out: bool = optional(False, "whether the groups have held-out photos instead of those of the users")
+    is_held_out: bool = optional(False, "whether the groups have test photos instead of those of the users")
     wrong_labels: int = optional(0, "number of the photos with a label that is wrong on purpose")
     groups: tuple[PhotoGroup, ...] = ()
     correction: Correction | None = None

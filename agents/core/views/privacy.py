@@ -19,13 +19,13 @@ from fedbus.agents.core.views.wording import wording_of
 from fedbus.bus.schemas.values import Frozen
 
 NOTES = {
-    "simulated": "This run has simulated noise, no protection: its seed determines masks and noise.",
+    "simulated": "This run only simulates privacy, with no protection: its seed determines masks and noise.",
     "own": "Updates are masked in logs and recordings. The operator can unmask them.",
     "sums": "Unless it works together with {helpers}, the operator gets only sums of at least {users} updates.",
     "assumed": "This assumes that the other users are real, and that the clients do what they say.",
     "asynchronous": "The run is asynchronous, so the operator can give each user another model.",
-    "dataset": "The run's dataset is on the server. Masks protect only examples that stay on a client.",
-    "no_noise": "The run adds no noise, so it makes no formal promise. A sum can reveal examples.",
+    "dataset": "The run's dataset is on the server. Secure aggregation protects only examples that stay on a client.",
+    "no_noise": "The run has no differential privacy, so it makes no formal promise. A sum can reveal examples.",
     "weak": f"With a planned ε above {LARGEST_USEFUL_EPSILON:g} at δ = {DEFAULT_DELTA:.5f}, the noise is too weak for "
     "a formal promise.",
     "epsilon": "ε limits what the sums reveal about a user, compared with empty updates. Smaller is more private.",
@@ -57,7 +57,7 @@ class Privacy(Frozen):
     @property
     def line(self) -> str:
         """The figures in one line, such as "ε 4.4 of 8, δ 1e-05, noise 1.2, sums of at least 10 users"."""
-        parts = ["no noise"]
+        parts = ["no differential privacy"]
         if self.epsilon is not None:
             parts = [f"ε {self.epsilon:g} of {self.planned_epsilon:g}", f"δ {self.delta:g}", f"noise {self.noise:g}"]
         if self.is_clipped:
@@ -98,16 +98,16 @@ def model_privacy_in_words(started: RunStarted) -> str:
     if not contents_of(started).masks:
         return ""
     if started.simulated is not None:
-        return "The run had simulated noise, which protects nothing."
+        return "The run only simulated privacy, which protects nothing."
     terms = terms_of(started.config)
     if terms.epsilon is None:
-        return "The run had masked updates, but no noise. The model has no differential privacy."
+        return "The run had secure aggregation, but the model has no differential privacy."
     # ε compares a user's data with updates of zeros, or for a website's visitor with any other examples.
     baseline = wording_of(started).epsilon_baseline
     return (
-        f"The run had masked updates with noise. For each user, its rounds have at most ε = {terms.epsilon:g} at "
-        f"δ = {terms.delta:g}, compared with {baseline}. That covers neither the model that it started from nor "
-        "the held-out examples."
+        f"The run had secure aggregation and differential privacy. For each user, its rounds have at most "
+        f"ε = {terms.epsilon:g} at δ = {terms.delta:g}, compared with {baseline}. That covers neither the model "
+        "that it started from nor the test examples."
     )
 
 

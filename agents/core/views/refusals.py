@@ -18,8 +18,8 @@ _SHOWN_COLUMNS = 20
 _SHOWN_ANALYSES = 10
 _SHOWN_CAUSES = 25
 _INSTEAD_OF_PLAN = (
-    "noise cannot protect a plan, so a site with --epsilon refuses it, and spends nothing. Leave it out with --sites, "
-    "or run --model linear or --model additive with --row-epsilon"
+    "an analysis plan has no differential privacy, so a site with --epsilon refuses it, and spends nothing. "
+    "Leave it out with --sites, or run --model linear or --model additive with --row-epsilon"
 )
 
 
@@ -94,7 +94,7 @@ def _plan_lines(refusals: Sequence[UserJoined], config: RunConfig, steps: NextCo
     yield f"- to get these analyses too, {steps.approve.format_map(values)}"
     yield f"- to get only the other analyses, they run fedbus site approve {run}"
     if config.users >= FEWEST_MASKED_SITES and kinds.isdisjoint(BEYOND_TOTAL):
-        yield f"- to apply the minimum to the total under masks, {steps.share.format_map(values)}"
+        yield f"- to apply the minimum to the total with secure aggregation, {steps.share.format_map(values)}"
     yield from (f"- {advice}" for kind, advice in PLAN_ADVICE.items() if kind in kinds)
     yield from (f"- {answer}" for answer in _answers(remarks, in_plan=True))
 
@@ -145,16 +145,16 @@ def _ways_on(
     values = {"run": refusals[0].run, "minimum": max(fit.min_count for fit in said), "others": ",".join(others)}
     if sparse:
         names = some_of([*map(quoted, sparse)], _SHOWN_COLUMNS)
-        yield f"first consider deleting {names} from the schema: most rows of a site have a gap there, and are left out"
+        yield f"first consider deleting {names} from the schema: a site lacks it in most rows, which are left out"
     if "misfits" in kinds:
         yield (
-            f"for cells that do not fit, {steps.replace}. Or list a missing class in the schema. Or add "
+            f"for invalid values, {steps.replace}. Or list a missing class in the schema. Or add "
             '"misfits": "missing" to the column there, which leaves these rows out and can bias the estimates'
         )
     if kinds - {"misfits"}:
         yield f"to approve the small cells for this study, {steps.approve.format_map(values)}"
         if config.users >= FEWEST_MASKED_SITES and kinds.isdisjoint(BEYOND_TOTAL):
-            yield f"to apply the minimum to the total under masks, {steps.share.format_map(values)}"
+            yield f"to apply the minimum to the total with secure aggregation, {steps.share.format_map(values)}"
     if "outliers" in kinds:
         yield "if a far number means 'missing', add it to the column's gap_codes in the schema; the site's log names it"
     if "rare_values" in kinds:

@@ -26,8 +26,8 @@ class RunResult(Frozen):
     measure: str = Field(description="what texts call the main measure, such as accuracy, agreement or R²")
     score: Score
     base: Score | None = Field(description="the base model on the same examples; null if a comparison would mislead")
-    examples: int = Field(description="number of held-out examples behind both scores")
-    is_independent: bool = Field(description="true in a run with a stop rule: these are only the report half")
+    examples: int = Field(description="number of test examples behind both scores")
+    is_independent: bool = Field(description="true in a run with a stop rule: these are only the test split")
     change: Verdict | None = Field(description="of the main measure against the base model; unclear: within chance")
 
     @property
@@ -55,7 +55,7 @@ class RunResult(Frozen):
 
     def headline(self, criterion: Criterion, noun: str) -> str:
         """Return a text such as "round 9, accuracy 80.7% on held-out images". Another criterion comes first."""
-        where = REPORT_HALF if self.is_independent else f"held-out {noun}"
+        where = REPORT_HALF if self.is_independent else f"test {noun}"
         parts = (name_of(self.round), self.further_figure(criterion), f"{self.figure} on {where}")
         return ", ".join(filter(None, parts))
 

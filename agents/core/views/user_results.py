@@ -51,7 +51,7 @@ Labels = tuple[int | None, ...]
 class NoUserResultsError(FedbusError):
     """The accuracy for each user cannot be computed; the message has the reason.
 
-    For example, the model estimates a quantity, or no round's model was evaluated yet.
+    For example, the model predicts a number, or no round's model was evaluated yet.
     """
 
     code = "no_user_results"
@@ -112,7 +112,7 @@ def labelled_users(events: Iterable[Stored]) -> LabelledUsers:
         raise NoUserResultsError("the events do not include the run's start")
     has = contents_of(started)
     if not has.classes:
-        raise NoUserResultsError("the model estimates a quantity, and the accuracy for each user needs classes")
+        raise NoUserResultsError("the model predicts a number, and the accuracy for each user needs classes")
     hostile = labels.keys() & set(started.attackers)
     honest = {user: labels[user] for user in sorted(labels) if user not in hostile}
     if not (has.labels and honest):

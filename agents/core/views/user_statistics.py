@@ -79,24 +79,22 @@ class UserSummary(Frozen):
     """The accuracy for each user with the base model (``before``) and with the model of ``round`` (``after``)."""
 
     measured_on: MeasuredOn = Field(
-        description="held-back: examples that the run held back from each user; classes: held-out examples, weighted "
+        description="held-back: each user's local test set; classes: test examples, weighted "
         "by the classes of each user's labels"
     )
     round: int = Field(description="round of the newest model that was measured")
     users: int = Field(description="number of users that count")
-    hostile: int = Field(description="number of hostile users, who do not count")
+    hostile: int = Field(description="number of Byzantine users, who do not count")
     unmeasured: int = Field(description="number of other users who do not count, as nothing was measured for them")
     wrong_labels: float = optional(
-        0.0, "share of the held-back examples with a label made wrong on purpose, to simulate errors"
+        0.0, "share of the local test examples with a label made wrong on purpose, to simulate errors"
     )
     personal: bool = optional(False, "true: after the run, each user has a personal model")
     better: int = Field(description="number of users whose accuracy is higher than with the base model")
     worse: int = Field(description="number of users whose accuracy is lower than with the base model")
     before: Distribution
     after: Distribution
-    alone: Distribution | None = optional(
-        None, "models that were trained on the examples of each user alone, if they were computed"
-    )
+    alone: Distribution | None = optional(None, "the local-only baselines of the users, if they were computed")
     better_than_alone: int | None = optional(None, "number of users for whom the run's model is better than their own")
     worse_than_alone: int | None = optional(None, "number of users for whom the run's model is worse than their own")
     lowest: tuple[UserAccuracy, ...] = Field(

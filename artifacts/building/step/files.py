@@ -95,7 +95,7 @@ def write_step(
     reduced = options.reduced
     if reduced and parts.prefix is None:
         raise TrainModeError(
-            f"the model has no frozen layers to store as {reduced}, because even its first weights are trained",
+            f"the model has no frozen backbone to store as {reduced}, because even its first weights are trained",
             hint="leave out --backbone-dtype, or train fewer layers, such as head or last-1",
         )
     unused = _unused_weights(parts)

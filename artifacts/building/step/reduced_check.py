@@ -28,7 +28,7 @@ def compare_reduced(
     # Written with `not`, so that NaN fails too.
     if not error <= REDUCED_TOLERANCE:
         raise SelfCheckError(
-            f"the activations of the frozen layers as {stored} differ from float32 by {error:.2g} of their norm",
+            f"the activations of the backbone as {stored} differ from float32 by {error:.2g} of their norm",
             hint="some weights are too large for this format, or their magnitudes vary too much: "
             "leave out --backbone-dtype",
         )

@@ -29,7 +29,7 @@ export function modelText(name: string): string {
   return name
     .replace(/^suggested /, 'A new model for this data ')
     .replace(/ full$/, ', with all layers trained')
-    .replace(/ head$/, ', with its last layer trained')
+    .replace(/ head$/, ', with only its head trained')
     .replace(/ lora(:\d+)?$/, ', with small adapters trained');
 }
 

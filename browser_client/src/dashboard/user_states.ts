@@ -29,7 +29,7 @@ export const STATE_MEANINGS: Readonly<Record<UserState, string>> = {
   labelled: 'has labels, no task yet',
   free: 'no visitor has sent this update',
   dropped: 'the round ended without a model',
-  replaced: 'a later update of the same visitor contains these answers',
+  replaced: 'a later update of the same visitor contains these labels',
   assigned: 'has a task, and no update yet',
   predicting: "a client predicts labels for the user's examples",
   training: "a client trains on the user's examples",

@@ -102,7 +102,7 @@ const OF_STUDIES: Wording = {
   openRound: 'collecting sums',
   siteAtWork: 'computing sums',
   patience: 'A round waits for every site, because a study leaves none out.',
-  plan: ({ users }) => `${quantity(users, 'sites')}, a plan of analyses`,
+  plan: ({ users }) => `${quantity(users, 'sites')}, an analysis plan`,
 };
 
 /**

@@ -38,7 +38,7 @@ const MAX_CONSECUTIVE_FAILURES = 3;
 /** Milliseconds between two progress messages of a masked task. One for each step would reveal the number of steps. */
 const MASKED_PROGRESS_MS = 1_000;
 /** The reason that the gateway gets for a failure of a masked task. The real one could describe the examples. */
-const MASKED_FAILURE = 'the task failed; a protected run gets no details';
+const MASKED_FAILURE = 'the task failed; a run with secure aggregation gets no details';
 /** A code of the message `error`. The connection also reports its close reason `replaced` as one. */
 type ErrorCode = (typeof ERROR_CODES)[number] | 'replaced';
 /** Gateway errors that would recur after reconnecting with the same settings. */

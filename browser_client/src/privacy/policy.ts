@@ -57,7 +57,7 @@ export function whyRefused(terms: Terms | null, policy: Policy): string | null {
   const { minNoise, minUsers } = policy;
   if (terms === null) {
     const isDemanded = policy.requiresProtection || policy.pins.size > 0 || minNoise > 0 || minUsers > 0;
-    return isDemanded ? 'the run does not mask updates, and this tab requires it' : null;
+    return isDemanded ? 'the run has no secure aggregation, and this tab requires it' : null;
   }
   if (!policy.isSecure) return 'the page was loaded without HTTPS, so anybody on the network could have changed it';
   for (const [pinned, key] of policy.pins) {

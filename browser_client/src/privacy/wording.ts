@@ -44,8 +44,8 @@ export function explain(offer: Offer, policy: Policy, own: string | null): Wordi
         'There is no active run for this tab. If you start now, the tab trains for the next one, on examples from the server.',
         // Check whether the policy would refuse a plain run.
         whyRefused(null, policy) !== null
-          ? 'The tab refuses runs that do not mask updates.'
-          : `If that run is not protected, ${PLAIN_RUN_WARNING}.`,
+          ? 'The tab refuses runs that lack secure aggregation.'
+          : `If that run has no secure aggregation, ${PLAIN_RUN_WARNING}.`,
       );
     case 'awaiting':
       return only(
@@ -157,7 +157,7 @@ function promises(terms: Terms, own: string | null): readonly string[] {
 export function aboutNoise(terms: Terms, own: string | null, updates = 'updates'): string {
   const { noise, max_participations } = terms;
   if (noise === 0) {
-    return 'This run adds no noise. Examples can be rebuilt from a sum, and your update from the difference of two sums.';
+    return 'This run has no differential privacy. Examples can be rebuilt from a sum, and your update from the difference of two sums.';
   }
   // ε compares the person's update with an alternative. That is normally an update of zeros, at most 1 clip norm away.
   // Own examples take the place of another user's, so the alternative is another update, up to 2 clip norms away.

@@ -24,10 +24,10 @@ export function absentHelpers({ protection }: RunView): readonly string[] {
 
 /** Summarise the privacy of any run in a few words, for a comparison. */
 export function privacyText(view: RunView): string {
-  if (view.protection === null) return 'not masked';
+  if (view.protection === null) return 'no secure aggregation';
   const { terms, helpers } = view.protection;
-  let spent = 'masked';
-  if (terms !== null) spent = terms.epsilon === null ? 'masked, no noise' : `ε ${epsilonSoFar(view)}`;
+  let spent = 'secure aggregation';
+  if (terms !== null) spent = terms.epsilon === null ? 'secure aggregation only' : `ε ${epsilonSoFar(view)}`;
   if (view.simulated !== null) return `${spent} (simulated, no protection)`;
   return helpers.size === 1 && helpers.has(OWN_HELPER) ? `${spent} (the operator can unmask)` : spent;
 }

@@ -6,7 +6,7 @@ test.each([
   [DEFAULT_KIND, ['cup', 'pen'], 2, 'cup, pen'],
   [DEFAULT_KIND, ['tench, Tinca tinca', 'goldfish'], 1000, 'tench, goldfish and 998 more'],
   [DEFAULT_KIND, [], 0, ''],
-  ['regression', ['1.5', '2'], 64, 'estimates a quantity'],
+  ['regression', ['1.5', '2'], 64, 'predicts a number'],
 ])('the list of runs says what a run of %s with %j learns', (kind, classes, class_count, subject) => {
   expect(subjectOf({ kind, classes, class_count })).toBe(subject);
 });

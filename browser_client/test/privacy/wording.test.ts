@@ -62,7 +62,13 @@ const CASES: readonly [string, Offer, string | null, string[], string[]][] = [
   ],
   ['little noise', open({ noise: 0.4 }), null, ['The noise is too weak for a formal promise'], [TRIED]],
   ['many rounds', open({ max_participations: 12 }), null, ['may be able to rebuild examples'], [TRIED]],
-  ['no noise', open({ noise: 0, epsilon: null }), null, ['adds no noise', 'to see yours.'], ['ε', 'with noise', TRIED]],
+  [
+    'no noise',
+    open({ noise: 0, epsilon: null }),
+    null,
+    ['has no differential privacy', 'to see yours.'],
+    ['ε', 'with noise', TRIED],
+  ],
   ['an asynchronous run', open({ max_staleness: 1 }), null, ['protects less from a cheating operator'], []],
   ['own examples', open(), 'texts', ['Your texts and their labels stay', 'only the noise hides yours'], [METHOD]],
 ];
@@ -77,7 +83,7 @@ test.each(CASES)('the wording for %s', (_, offer, own, present, absent) => {
 
 test('a tab that requires protection does not warn of the next run', () => {
   const { summary } = explain({ state: 'no run' }, { ...NO_DEMANDS, requiresProtection: true }, null);
-  expect(summary.at(-1)).toBe('The tab refuses runs that do not mask updates.');
+  expect(summary.at(-1)).toBe('The tab refuses runs that lack secure aggregation.');
 });
 
 test('each helper is listed with its key, and with who has named it', () => {

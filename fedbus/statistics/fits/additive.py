@@ -70,7 +70,7 @@ class AdditiveFit(TableFit):
         reference = f" The reference class is {quoted(formula.label.levels[0])}." if formula.label.levels else ""
         return (
             f"Penalised {family_of(formula).name} on the training rows, with "
-            f"a linear spline of up to {MAX_KNOTS} knots for each number and a flag for its gaps.{reference} The "
+            f"a linear spline of up to {MAX_KNOTS} knots for each number and a flag for missing values.{reference} The "
             "Fellner-Schall method chose the penalties. Intervals are pointwise Bayesian credible intervals. "
             "Penalised estimates have no p-values."
         )

@@ -82,7 +82,7 @@ def constant(tallies: Sequence[VariableSums], description: Description) -> FitFa
     else:
         message = f"the columns {names} are constant in {rows}; leave them out"
     if description.totals.incomplete > description.totals.rows:
-        message += f", or the columns with most gaps: the fit leaves out {missing_in_words(description)}"
+        message += f", or the columns with most missing values: the fit leaves out {missing_in_words(description)}"
     return FitFailedError(message)
 
 

@@ -30,7 +30,7 @@ class FitFailedError(StrategyBrokenError):
 class SumsTooLargeError(FedbusError):
     """A sum of a fit exceeds 64 bits, because a number lies thousands of standard deviations from its column's mean.
 
-    Correct that number. If it stands for a gap, empty the cell.
+    Correct that number. If it stands for a missing value, empty the cell.
     """
 
     code = "sums_too_large"

@@ -91,7 +91,7 @@ class TableModel(Frozen):
         for term in self.basis.terms:
             # Removing the input's entry makes a second term for that input fail.
             if allowed_terms.pop(term.input, None) is not type(term):
-                raise ValueError(f"input {term.input} has two terms, or one of the wrong kind")
+                raise ValueError(f"covariate {term.input} has two terms, or one of the wrong kind")
         return self
 
     @property

@@ -63,7 +63,7 @@ class Features(Frozen):
     @model_validator(mode="after")
     def _has_all_values(self) -> Self:
         if any(len(feature) != len(self.knots) + 1 for feature in self.values):
-            raise ValueError("a feature has a value for each knot, and one for gaps")
+            raise ValueError("a feature has a value for each knot, and one for missing values")
         return self
 
 
@@ -149,4 +149,4 @@ class NoisyState(Frozen):
         if predictor is None or len(predictor.coefficients) != predictor.width * formula.outputs:
             raise ValueError("the features have another number of coefficients")
         if any(features.input >= len(formula.inputs) for features in predictor.features):
-            raise ValueError("a feature has no input")
+            raise ValueError("a feature has no covariate")

@@ -75,4 +75,4 @@ def missing_in_words(description: Description) -> str:
     """Return the number of incomplete rows, and the columns that most of them lack."""
     tallies = sorted(description.tallies, key=lambda tally: -tally.missing)
     columns = [f"{tally.variable.name}: {tally.missing:,.0f}" for tally in tallies if tally.missing]
-    return f"{number_of(description.totals.incomplete, 'rows')} with a gap ({some_of(columns)})"
+    return f"{number_of(description.totals.incomplete, 'rows')} with a missing value ({some_of(columns)})"

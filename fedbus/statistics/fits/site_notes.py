@@ -45,8 +45,8 @@ def _with_upgrade(notes: tuple[str, ...], outdated: list[str]) -> list[str]:
             warning = f"{note} Sites of an earlier version change or drop rare values by themselves. {upgrade}"
             return [warning, *notes[:index], *notes[index + 1 :]]
     note = (
-        f"The earlier version of fedbus at {sites} does not count rows without an outcome, and treats cells that do "
-        f"not fit as gaps. To upgrade, see {UPGRADE}."
+        f"The earlier version of fedbus at {sites} does not count rows without an outcome, and treats invalid "
+        f"values as missing. To upgrade, see {UPGRADE}."
     )
     return [*notes, note]
 
@@ -65,7 +65,7 @@ def _on_remarks(remarks: Mapping[RemarkKind, list[Remark]]) -> Iterator[str]:
             f"independent, so its intervals and p-values may be far too small. Use one row for each person.{remove}"
         )
     if invalid_values := remarks["missing_misfits"]:
-        yield f"Cells that do not fit the schema count as gaps: {remarked_columns(invalid_values)}."
+        yield f"Values that are invalid under the schema count as missing: {remarked_columns(invalid_values)}."
 
 
 def remarked_columns(remarks: list[Remark]) -> str:

@@ -145,7 +145,7 @@ class TableFit(Fit[Contributor]):
         failures.check_rows(description)
         basis = Basis(has_intercept=family_of(formula).has_intercept, terms=tuple(self._terms(description)))
         if not basis.terms:
-            raise FitFailedError("no input differs between the rows; add other columns")
+            raise FitFailedError("no covariate differs between the rows; add other columns")
         coefficients = np.zeros((formula.outputs, basis.width))
         failures.check_size(formula, coefficients.size)
         coefficients[:, 0] = family_of(formula).first_intercepts(description)

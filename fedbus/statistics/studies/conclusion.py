@@ -25,8 +25,8 @@ _WARNINGS: dict[RemarkKind, str] = {
     "site's log names it. Declare it under [variables], as in missing = [999].",
     "repeated": "Persons have several rows at {sites}, which count as independent in {analyses}. So intervals and "
     "p-values may be far too small. Give each model a 'cluster', or select one row for each person.",
-    "mostly_gaps": "Most rows have a gap in {columns}. This concerns {analyses}.",
-    "missing_misfits": "Cells that do not fit the plan count as missing in {columns}. This concerns {analyses}.",
+    "mostly_gaps": "Most rows have a missing value in {columns}. This concerns {analyses}.",
+    "missing_misfits": "Invalid values count as missing in {columns}. This concerns {analyses}.",
 }
 
 

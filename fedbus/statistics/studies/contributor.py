@@ -45,7 +45,7 @@ class StudyContributor:
     def sums_at(self, model: StudyModel, shared_minimum: int | None) -> Floats:
         """Return the update for a model. Raise ValueError if it has another plan, or an unreadable state."""
         if model.plan_json != self._base.plan_json:
-            raise ValueError("the model has another plan than the run")
+            raise ValueError("the model has another analysis plan than the run")
         layout = Layout(model, shares_minimum=shared_minimum is not None)
         if layout.length > MAX_SUMS:
             raise ValueError("the model asks for too many sums")

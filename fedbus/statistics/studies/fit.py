@@ -61,7 +61,9 @@ class StudyFit(Fit[StudyContributor]):
         layout = self.layout_of(parent)
         stamps = float(total[0])
         if absent:
-            raise FitFailedError(f"a plan needs all its sites; start it again with or without {listed(absent)}")
+            raise FitFailedError(
+                f"an analysis plan needs all its sites; start it again with or without {listed(absent)}"
+            )
         if not layout.is_first and stamps != parent.progress.stamps:
             raise FitFailedError("a site has changed its rows or lost its folder during the study; start it again")
 

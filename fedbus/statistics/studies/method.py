@@ -46,9 +46,9 @@ def _on_run(study: StudyModel, run: Circumstances) -> Iterator[str]:
     else:
         yield f"The data were analysed from counts and sums that {sites} sent in {rounds}."
     if study.plan.is_masked and run.is_rehearsal:
-        yield "The masking of the sites' sums (secure aggregation) was simulated."
+        yield "The secure aggregation of the sites' sums was simulated."
     elif study.plan.is_masked:
-        yield "The sites masked their sums (secure aggregation), so that the coordinator could read only their totals."
+        yield "The sites used secure aggregation, so that the coordinator could read only the totals of their sums."
 
 
 def _approving_sites(run: Circumstances) -> int:

@@ -40,7 +40,7 @@ NAME_PART = re.compile(r"\w[\w-]{0,49}")
 
 
 class PlanError(FedbusError):
-    """A study's plan has mistakes, or exceeds a limit. Correct the listed places; see [plans](../sites/plans.md)."""
+    """An analysis plan has mistakes, or exceeds a limit. Correct the listed places; see [plans](../sites/plans.md)."""
 
     code = "plan_invalid"
 
@@ -52,7 +52,7 @@ def check_plan(plan: StudyPlan) -> None:
     # This comes first, because the other checks walk through all expressions.
     checked_size(expressions)
     for fault in _plan_faults(plan, expressions):
-        raise PlanError(f"the plan {fault}")
+        raise PlanError(f"the analysis plan {fault}")
     for entry in plan.entries:
         check_entry(entry)
 
@@ -139,7 +139,7 @@ def _plan_faults(plan: StudyPlan, expressions: Sequence[Expression]) -> Iterator
             yield f"computes with the id {name!r}, which can only be a cluster"
     nodes = (node for expression in expressions for node in nodes_of(expression))
     if plan.is_masked and any(isinstance(node, SiteIndex) for node in nodes):
-        yield "uses the site as a value, which would show single sites' sums despite the masks"
+        yield "uses the site as a value, which would show single sites' sums despite secure aggregation"
 
 
 def _is_consistent(column: DeclaredColumn) -> bool:

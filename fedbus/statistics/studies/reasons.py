@@ -31,16 +31,16 @@ _OF_STUDY = {
     UNABLE: "Its sums cannot be computed at {sites}. The site's log has the cause.",
     "step": "A step of the fit would rest on very few rows at {sites}. Merge rare levels, or use fewer terms.",
     "too_large": "A sum is too large at {sites}. Declare a huge number such as 99999999 as missing, or rescale it.",
-    "no_rows": "No site has a complete row that meets the criteria. Check them, and the variables with many gaps.",
-    "few_masked_sites": f"Fewer than {FEWEST_MASKED_SITES} sites have rows for it, so masks would not hide their sums. "
-    "Widen its criteria, or run it without masks.",
+    "no_rows": "No site has a complete row that meets the criteria. Check them, and variables that are often missing.",
+    "few_masked_sites": f"Fewer than {FEWEST_MASKED_SITES} sites have rows for it, so a total would not hide their "
+    "sums. Widen its criteria, or run it without secure aggregation.",
     "small_total": "In all sites together, '{subject}' has a group of fewer than {minimum} rows.",
     "few_in_total": "All sites together have too few rows for a minimum of {minimum}, or for so many coefficients. "
     "Widen the criteria, or use fewer terms.",
     "close_subsets": "In all sites together, the rows of {subject} differ by fewer than {minimum}. Give both the same "
-    "rows: move their own criteria to the plan's 'where', and add !is.na(COLUMN) for a column with gaps.",
+    "rows: move their own criteria to the plan's 'where', and add !is.na(COLUMN) for an incomplete column.",
     "many_rounds": f"It has not ended within {MAX_STUDY_ROUNDS} rounds. Merge rare levels, or use fewer terms.",
-    "many_sums": f"With it, a round would need more than {MAX_SUMS:,} sums. Move it to a separate plan.",
+    "many_sums": f"With it, a round would need more than {MAX_SUMS:,} sums. Move it to a separate analysis plan.",
     "wrong_numbers": "Its totals allow no result. Look for huge or constant values; or else a site sent wrong sums.",
 }
 """The study's own reasons, beside ``Analysis.reasons``."""
@@ -103,7 +103,7 @@ def _from_remarks(analysis: AnyAnalysis, index: int, run: Circumstances) -> Iter
 
 def _cause_of(remark: Remark, minimum: int) -> str:
     if remark.kind == "may_be_unlisted":
-        return f"{quoted(remark.column)} may have a word that the plan does not list"
+        return f"{quoted(remark.column)} may have a word that the analysis plan does not list"
     return remark.cause(minimum) if remark.kind in OBSTACLES else ""
 
 

@@ -51,7 +51,7 @@ def readme_of(result: FitResult, table: TableSchema, about: str, graph: str) -> 
         f"## {graph}\n\n`{INPUTS}` is float32 [n, {len(table.value_names)}], in the columns' own units. A missing "
         "number is NaN. A column of words has 1 at its category, and only zeros if it is empty. "
         f"`{output.name}` is {meaning}. A linear model returns NaN for a row with a "
-        "gap that the training has not filled, or with an unknown category.\n\n"
+        "missing value that training did not impute, or with an unknown category.\n\n"
         f"The order of the values: {markdown_text(', '.join(table.value_names))}."
     )
     return "\n\n".join(sections) + "\n"
@@ -66,6 +66,6 @@ def _output_code(printing: str, graph: str) -> str:
 outputs = session.run(None, {{"{INPUTS}": examples}})[0] if len(examples) else []
 for number, output in zip(row_numbers, outputs):
     if numpy.isnan(output).any():
-        print(f"row {{number}} has no prediction: it has a gap, or a category that the model does not know")
+        print(f"row {{number}} has no prediction: it has a missing value, or an unknown category")
     else:
 {indent(printing, " " * 8)}"""

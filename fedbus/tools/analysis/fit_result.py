@@ -15,7 +15,7 @@ from fedbus.statistics.studies.results import StudyResult
 
 
 class NotForStudiesError(FedbusError):
-    """A run with a plan has no model to export, score or compare.
+    """A run with an analysis plan has no model to export, score or compare.
 
     `fedbus report` writes its results. For a model that predicts, start a run with `--model linear`.
     """

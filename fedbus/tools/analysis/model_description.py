@@ -19,8 +19,8 @@ from fedbus.tools.analysis.run_model import RunModel
 EXPORT_MARK = "Trained by federated learning:"
 """Words in every README.md that ``write_model`` writes. They identify a folder as an earlier export."""
 _REFITTED = (
-    "The fit uses all complete rows, also the held-out ones. "
-    "So each site in it first removed the influence of its held-out rows, and scored that version of the model."
+    "The fit uses all complete rows, also the test rows. "
+    "So each site in it first removed the influence of its test rows, and scored that version of the model."
 )
 
 
@@ -31,7 +31,7 @@ def describe_best(model: RunModel) -> str:
     quality = criterion_text(model.best.criterion, model.best.score, is_named=True)
     if model.labeller and model.best.criterion == Criterion():
         quality = _metric(model).named(model.best.score.value)
-    return f"{name}, {quality} on held-out {noun_for_examples(model.manifest.kind)}"
+    return f"{name}, {quality} on test {noun_for_examples(model.manifest.kind)}"
 
 
 def describe_result(model: RunModel) -> str:
@@ -58,7 +58,7 @@ def introduction(model: RunModel) -> str:
     if model.caveat and model.round:
         text += f" {model.caveat}"
         if model.score is None:
-            text += " It has no score on held-out examples."
+            text += " It has no score on test examples."
     own_agents = markdown_text(" ".join(model.own_agents))
     for paragraph in (markdown_text(score_in_words(model)), own_agents, model.privacy):
         text = f"{text}\n\n{paragraph}".rstrip()
@@ -70,7 +70,7 @@ def describe_precision(manifest: ArtifactManifest) -> str:
     if "exact_prefix" not in manifest.files:
         return ""
     return (
-        "The run computed the frozen layers with fewer bits than the float32 weights here, so a few answers can differ "
+        "The run computed the backbone with fewer bits than the float32 weights here, so a few predictions can differ "
         "from those in its report."
     )
 
@@ -79,9 +79,9 @@ def describe_eight_bits(model: RunModel, size: int, score: Score | None) -> str:
     """Return the size of an 8-bit ONNX file and its ``score`` on the held-out examples, as a phrase."""
     text = f"{size_text(size)} with 8-bit weights"
     if score is None:
-        return f"{text}; not measured on held-out examples"
+        return f"{text}; not measured on test examples"
     metric = _metric(model)
-    text += f"; {metric.named(score.value)} on held-out {noun_for_examples(model.manifest.kind)}"
+    text += f"; {metric.named(score.value)} on test {noun_for_examples(model.manifest.kind)}"
     # Sites use other examples, and so may an own evaluator.
     if model.score and not model.scored_by and not model.own_agents:
         text += f", where the run measured {metric.text(model.score.value)}"
@@ -101,12 +101,12 @@ def score_in_words(model: RunModel) -> str:
     if model.score is None:
         return ""
     sites = first_of(model.scored_by, 10)
-    pooled = f"Scores that {sites} measured on their own held-out examples, pooled: {measures_text(model.score)}."
+    pooled = f"Scores that {sites} measured on their own test examples, pooled: {measures_text(model.score)}."
     if model.uses_all_rows and model.round:
         pooled = f"{_REFITTED} {pooled}"
     # A fit has only its final result and no best round.
     if model.fitted:
-        return pooled if model.scored_by else f"Scores on held-out examples: {measures_text(model.score)}."
+        return pooled if model.scored_by else f"Scores on test examples: {measures_text(model.score)}."
     # If other sites scored the best round, they used other examples, and the two scores cannot be compared.
     if model.best is None or model.best.users != model.scored_by:
         return pooled if model.scored_by else ""
@@ -138,7 +138,7 @@ def _metric(model: RunModel) -> Measure:
 
 def _held_out_sentences(score: Score, metric: Measure) -> str:
     """Describe a score that the server has measured on its held-out examples."""
-    text = f"{metric.name[0].upper()}{metric.name[1:]} on held-out examples: {metric.text(score.value)}"
+    text = f"{metric.name[0].upper()}{metric.name[1:]} on test examples: {metric.text(score.value)}"
     if error := MEAN_ERROR.text(score.mean_absolute_error):
         text += f", mean absolute error {error} in the unit of the label"
     text += f", {LOSS.named(LOSS.of(score))}."
@@ -169,15 +169,15 @@ def _comparison_with_best(model: RunModel, score: Score, best: ScoredRound) -> s
         # On all examples, this model can beat the one that was best on one half. That needs an explanation.
         seems_better = criterion.merit(score) > criterion.merit(best.score)
         if seems_better:
-            sentences.append("It was selected on one half of these examples.")
+            sentences.append("It was selected on the validation split of these examples.")
         return " ".join(sentences)
     # With a stop rule, all views show the report half, even after one round.
     if not model.has_choice and model.result is None:
         return ""
     if best.halves:
         return (
-            "This is the best model of its run. It was selected on one half of these examples, and has "
-            f"{quality(best.reported)} on the other half. That estimates its {name} on new data, roughly if "
+            "This is the best model of its run. It was selected on the validation split of these examples, and has "
+            f"{quality(best.reported)} on the test split. That estimates its {name} on new data, roughly if "
             "the examples are few."
         )
     return (

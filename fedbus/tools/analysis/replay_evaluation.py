@@ -72,7 +72,7 @@ def opened_held_out(started: RunStarted, objects: Objects) -> Iterator[HeldOut]:
     examples, labels = task_type.decode(find_object(objects, on_server(dataset.held_out)))
     if labels is None:
         raise MalformedRecordingError(
-            "the recorded held-out examples have no labels", hint="replay only the other agents with --agent"
+            "the recorded test examples have no labels", hint="replay only the other agents with --agent"
         )
     with temporary_folder("replay") as folder:
         paths = {}

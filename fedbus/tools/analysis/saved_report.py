@@ -81,7 +81,7 @@ def _contained(photos: Photos) -> str:
         of_users.append(photos.correction.photo.image)
     parts = []
     if held_out:
-        parts.append(number_of(held_out, "held-out photos", commas=False))
+        parts.append(number_of(held_out, "test photos", commas=False))
     if of_users:
         parts.append(f"{len(of_users)} of the users' photos")
     return " and ".join(parts)

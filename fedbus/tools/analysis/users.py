@@ -88,12 +88,12 @@ def _check_training_alone(started: RunStarted) -> None:
     """
     has = contents_of(started)
     if has.coefficients:
-        raise NoUserResultsError("only the sites of a fit have models alone", hint="omit --alone")
+        raise NoUserResultsError("only the sites of a fit have local-only baselines", hint="omit --alone")
     if not has.training_steps:
-        raise NoUserResultsError("users who send class sums train no models alone", hint="omit --alone")
+        raise NoUserResultsError("users who send class sums have no local-only baseline", hint="omit --alone")
     if not has.user_figures:
         raise NoUserResultsError(
-            "a protected run hides on which examples its users trained, so fedbus cannot repeat their training",
+            "secure aggregation hides on which examples its users trained, so fedbus cannot repeat their training",
             hint="omit --alone",
         )
 

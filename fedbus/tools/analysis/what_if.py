@@ -304,7 +304,7 @@ class WhatIf:
         self._dataset = RunDataset.model_validate_json(find_object(recording.objects, started.dataset))
         if not contents_of(started).evaluations:
             raise ObjectMissingError(
-                "the run has no held-out examples that could measure other models", hint="start a run with --held-out"
+                "the run has no test examples that could measure other models", hint="start a run with --held-out"
             )
         # This raises DataAtSitesError unless the server has the examples.
         on_server(self._dataset.held_out)
@@ -392,7 +392,7 @@ class WhatIf:
                 yield evaluate
         except ObjectMissingError as error:
             raise ObjectMissingError(
-                "the recording has no held-out examples, or lacks files of the model", hint=RECORD_AGAIN_HINT
+                "the recording has no test examples, or lacks files of the model", hint=RECORD_AGAIN_HINT
             ) from error
 
     def table(self, rows: Sequence[OtherRound] | Sequence[Influence], kind: type[tuple[Any, ...]]) -> ResultTable:

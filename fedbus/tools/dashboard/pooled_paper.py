@@ -19,7 +19,7 @@ def pooled_paper(view: RunView) -> Paper:
     """Return the paper of a finished plan. Raise WrongUsageError for any other run."""
     if (study := view.study_result) is None:
         raise WrongUsageError(
-            f"only a finished plan has a report for viewers, and {view.run} is none",
+            f"only a finished analysis plan has a report for viewers, and {view.run} is none",
             hint="open the run's page on the dashboard, and print that",
         )
     pairs = zip(study.plan.entries, study.results, strict=True)

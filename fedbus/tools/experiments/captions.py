@@ -22,7 +22,7 @@ def notes_on(measures: Sequence[RunMeasure], runs: Collection[RunScores]) -> lis
         notes.append(f"because of a stop rule, the last rounds of all runs are measured on {REPORT_HALF}")
     with_target = {measure.criterion for measure in measures if measure.target is not None}
     if any(with_target & run.stops_by for run in runs):
-        notes.append("because of stop_at, all runs reach a target on the half of the held-out examples that stops runs")
+        notes.append("because of stop_at, all runs reach a target on the validation split, which stops runs")
     if any(measure.kind == "seconds" for measure in measures):
         notes.append(seconds_note(runs))
     return notes

@@ -136,11 +136,11 @@ class MethodComparison:
                 return "the own code reports no accuracy: compare the runs with --metric loss"
             return "no seed has finished with both methods, so there is nothing to compare"
         if self.measure == USERS:
-            return "no user has a held-back example, so there is nothing to compare: use more examples per user"
+            return "no user has a local test example, so there is nothing to compare: use more examples per user"
         if self.measure.kind in ("megabytes", "seconds"):
             return f"a central baseline has no {self.measure.kind}, so there is nothing to compare"
         return (
-            f"the runs have no {self.measure.criterion} to compare: use more held-out examples, or simulate them anew "
+            f"the runs have no {self.measure.criterion} to compare: use more test examples, or simulate them anew "
             "if an earlier version of fedbus recorded them"
         )
 

@@ -51,7 +51,7 @@ def draw_fold_bars(methods: Sequence[Method]) -> Figure:
     factor = FINAL.unit(metric).factor
     positions = {run.fold: position for position, run in enumerate(runs, 1)}
     style: Style = {"color": "k", "linestyle": "", "marker": "_"}
-    half = "one half of " if runs[0].is_on_half(FINAL) else ""
+    half = "the test split of " if runs[0].is_on_half(FINAL) else ""
     notes = [f"Each bar is the last model of one fold, on {half}the examples of the users that it holds out."]
     labels = ("held-out users, from worst to best", FINAL.heading(metric).removeprefix("final "))
     legend = {baseline.name: style for baseline in baselines}
@@ -118,8 +118,8 @@ def _user_panels(groups: Mapping[str, Sequence[Method]]) -> dict[str, _UserPanel
 def _measured_on(method: Method) -> str:
     """Return for the caption how the accuracy of each user was measured."""
     if values_of(method.runs, USERS):
-        return "the examples held back from each user"
-    return "the held-out examples, weighted by each user's classes"
+        return "each user's local test set"
+    return "the test examples, weighted by each user's classes"
 
 
 def _draw_users(axes: Axes, panel: _UserPanel, styles: Mapping[str, Style]) -> None:

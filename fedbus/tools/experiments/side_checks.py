@@ -65,7 +65,7 @@ def _note_on_settings(first: PlannedRun, second: PlannedRun) -> str:
     if first.config.learning.converges or second.config.learning.converges:
         # A model that has converged hardly varies between seeds. The comparison's confidence interval could then look
         # more certain than the result is.
-        return "The interval covers the seeds, and not the choice of the held-out examples."
+        return "The interval covers the seeds, and not the choice of the test examples."
     a = _flat_settings(first)
     b = _flat_settings(second)
     differing = [name for name in a | b if a.get(name) != b.get(name)]

@@ -79,7 +79,7 @@ def check_update(delta: NDArray[np.float32], tensors: Sequence[TrainableTensor],
         if not np.isfinite(values).all():
             raise OwnCodeError(
                 f"training has left a NaN or an infinity in {tensor.name}: {values[~np.isfinite(values)][0]}",
-                hint="look for gaps or huge values in the data, or ask the coordinator for a lower learning rate",
+                hint="look for missing or huge values in the data, or ask the coordinator for a lower learning rate",
                 problem="not_finite",
             )
     worst = max(tensors, key=lambda tensor: largest_magnitude(delta[tensor.span]))

@@ -111,8 +111,8 @@ class _ComparedColumn:
         sites = [site for site, summary in self._by_site.items() if summary.invalid]
         if sites and column.misfits == "stop" and not column.missing:
             self._as("misfits")(
-                f'{self._name} has cells at {listed(sites)} that do not fit the type "{column.type}"; an analysis that '
-                'meets one is refused, unless you declare misfits = "missing"'
+                f'{self._name} has values at {listed(sites)} that are invalid for the type "{column.type}"; an '
+                'analysis that meets one is refused, unless you declare misfits = "missing"'
             )
 
     def _check_listed(self) -> None:

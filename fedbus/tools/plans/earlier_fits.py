@@ -24,7 +24,7 @@ _OF_A_PLAN = {"model", "name", "reference", "estimate", "outcome", "family"}
 _OF_A_LINEAR_FIT = {"outcome", "column", "level", "reference", "unit", "estimate"}
 _FAMILIES_BY_RATIO = {"odds_ratio": "binomial", "hazard_ratio": "cox"}
 _SPREADSHEET_GUARD = re.compile(r"^'(?=[-+=@])")
-_COPY_THEM = "if you mean that, write the coefficients into the plan"
+_COPY_THEM = "if you mean that, write the coefficients into the analysis plan"
 
 
 def read_coefficients(path: Path, model: str | None, formula: ModelFormula, scope: Scope) -> list[GivenCoefficient]:

@@ -63,7 +63,8 @@ class EntryReader:
             term = formula.compared_term(self.scope.parse(section.by_site, self.place / "by_site"))
             if len(self.scope.sites) < (FEWEST_ABLE_MASKED_SITES if self.scope.is_masked else FEWEST_ABLE_SITES):
                 raise MistakeError(
-                    f"this needs {FEWEST_ABLE_SITES} sites, or {FEWEST_ABLE_MASKED_SITES} with masks; delete it"
+                    f"this needs {FEWEST_ABLE_SITES} sites, or {FEWEST_ABLE_MASKED_SITES} with secure aggregation; "
+                    "delete it"
                 )
         alone = formula.regression.model_copy(update={"has_site_intercepts": False})
         yield SiteEffectsEntry(name=f"{self._name}.by_site", regression=alone, term=term)

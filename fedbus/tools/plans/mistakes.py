@@ -117,7 +117,7 @@ def plan_error(error: MistakeError, path: Path, source: str) -> PlanError:
     statements = _statements_by_key(source)
     found = [(message, place or Place()) for message, place in dict.fromkeys(error.found)]
     numbered = sorted((_line_of(place, statements), place, message) for message, place in found)
-    lines = [f"the plan has {number_of(len(found), 'mistakes')}:"]
+    lines = [f"the analysis plan has {number_of(len(found), 'mistakes')}:"]
     for line, place, message in numbered[:_SHOWN_MISTAKES]:
         parts = (
             f"{path}:{line}" if line else str(path),

@@ -69,7 +69,9 @@ def checked_plan(
     summaries = {site: summaries[site] for site in sites if site in summaries}
     others = [site for site, summary in summaries.items() if summary.data != "table"]
     if others:
-        raise PlanError(f"a plan needs a table, but there is none at {listed(others)}", hint="leave these sites out")
+        raise PlanError(
+            f"an analysis plan needs a table, but there is none at {listed(others)}", hint="leave these sites out"
+        )
     notes: list[str] = []
     scope = Scope(summaries, sites, is_masked=is_masked, note=notes.append)
     try:
@@ -115,7 +117,7 @@ def _plan_of(content: Mapping[str, Any], scope: Scope, folder: Path) -> StudyPla
             with mistakes.at(place):
                 entries += _entries(EntryReader(place, scope, folder), table, mistakes)
             if len(entries) > MAX_ANALYSES:
-                raise MistakeError(f"the plan has more than {MAX_ANALYSES} analyses; divide it", place)
+                raise MistakeError(f"the analysis plan has more than {MAX_ANALYSES} analyses; divide it", place)
     if not entries:
         raise MistakeError("there is no analysis; add [baseline], [models.NAME], [curves.NAME] or [validations.NAME]")
     draft = StudyPlan(

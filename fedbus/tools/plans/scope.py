@@ -191,8 +191,8 @@ class Scope:
     def _site(self) -> Value:
         if self.is_masked:
             raise MistakeError(
-                "with masks, the site cannot be a value, because that shows its own sums; write + site in a formula, "
-                "or choose the run's sites with --sites"
+                "with secure aggregation, the site cannot be a value, because that shows its own sums; "
+                "write + site in a formula, or choose the run's sites with --sites"
             )
         categories = tuple(Category(self.sites.index(site), site, site) for site in sorted_as_in_r(self.sites))
         return Value("factor", SiteIndex(), label=SITE, categories=categories)

@@ -78,7 +78,7 @@ async def _with_backdoor(
     if at_edges:
         raise AttackError(
             f"the images of {at_edges[0]} do not leave their edge site, so they cannot get a patch",
-            hint="choose another attack, or other hostile users with seed=1",
+            hint="choose another attack, or other Byzantine users with seed=1",
         )
 
     async def patch(name: str) -> UserShard:

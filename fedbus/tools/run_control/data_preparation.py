@@ -106,12 +106,12 @@ def _check_options(request: Preparation, earlier: EarlierDataset | None) -> None
             "an earlier dataset decides on the classes and the scaling", hint=f"use --like without {option}"
         )
     if request.split and request.latest:
-        raise PreparationError("--split and --latest both choose the held-out examples", hint="use one of them")
+        raise PreparationError("--split and --latest both choose the test examples", hint="use one of them")
     uses_default_share = request.held_out is None and request.default_share is not None
     has_share = isinstance(request.held_out, float) or uses_default_share
     if (request.split or request.latest) and not has_share:
         option = "--split" if request.split else "--latest"
-        raise PreparationError(f"{option} applies only to a held-out fraction", hint="use it with --held-out 0.2")
+        raise PreparationError(f"{option} applies only if a fraction is held out", hint="use it with --held-out 0.2")
 
 
 def _prepare(request: Preparation, progress: Progress) -> PreparedData:

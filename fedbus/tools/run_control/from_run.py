@@ -181,7 +181,7 @@ def _check_new_sums(started: RunStarted, choice: RoundChoice) -> None:
     wants_later_round = choice not in (None, 0)
     if wants_later_round or (choice is None and started.config.population.keeps_coming):
         raise RunFileError(
-            f"a run with class sums begins without any answer, so it cannot continue a model of {started.run}",
+            f"a run with class sums begins without any label, so it cannot continue a model of {started.run}",
             hint="add --round 0 to start over with the same settings",
         )
 
@@ -195,7 +195,9 @@ async def with_sites_of(bus: EventBus, started: RunStarted, changes: Draft) -> D
     config = started.config
     changes = with_places(changes, config)
     if fields.PLAN_FILE in changes and not config.is_study:
-        raise RunFileError(f"{started.run} has no plan", hint="start a new run with `sites` and `sources.plan`")
+        raise RunFileError(
+            f"{started.run} has no analysis plan", hint="start a new run with `sites` and `sources.plan`"
+        )
     if changes.is_on(fields.VISITORS) and not config.visitors:
         raise RunFileError(
             f"{started.run} has no visitors", hint="start a run with `sources.model` or `sources.artifacts`"
@@ -258,9 +260,9 @@ async def check_held_back(bus: EventBus, started: RunStarted, model: Ref, config
     # The file ``TRAINABLE`` has the model's initial weights. They are safe, because no run has trained them.
     if model.sha256 != manifest.files[TRAINABLE].sha256:
         raise RunFileError(
-            f"{changed[0]} cannot be changed, because the new run would hold back examples on which the model of "
-            f"{started.run} has trained",
-            hint=f"leave {changed[0]} out, or set held_back to 0 to measure users on the held-out examples",
+            f"{changed[0]} cannot be changed, because the new local test sets would have examples on which the model "
+            f"of {started.run} has trained",
+            hint=f"leave {changed[0]} out, or set held_back to 0 to measure users on the test examples",
         )
 
 
@@ -283,7 +285,7 @@ def _check_same_partition(started: RunStarted, changes: Draft) -> None:
     """Refuse changes to how the examples are divided among the users, because the stored dataset is reused."""
     run = started.run
     if started.config.visitors and fields.SOURCES in changes:
-        raise RunFileError(f"the new run has the classes and the held-out examples of {run}", hint="name no files")
+        raise RunFileError(f"the new run has the classes and the test examples of {run}", hint="name no files")
     changed = [path for path in changes.paths() if _decides_partition(path)]
     if changed and not started.config.population.keeps_examples:
         raise RunFileError(

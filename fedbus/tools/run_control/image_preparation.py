@@ -141,7 +141,7 @@ def _with_classes_of(
         return held_out
     relabelled, unclear = labelled_as(held_out, classes)
     if unclear:
-        where = str(request.held_out or f"the held-out part of {request.name}")
+        where = str(request.held_out or f"the test part of {request.name}")
         raise unknown_classes_error(where, list(unclear), classes)
     return relabelled
 
@@ -156,7 +156,7 @@ def _without_copies(held_out: Sequence[ImageSource], copies: Mapping[str, str]) 
     if copies and not kept:
         copy, original = next(iter(copies.items()))
         raise PreparationError(
-            f"every held-out photo is also a training photo, so no score would be honest; {copy} is {original}",
+            f"every test photo is also a training photo, so no score would be honest; {copy} is {original}",
             hint="add new photos to hold out, or keep each photo only once: fedbus data duplicates FOLDER --remove",
         )
     return kept

@@ -102,8 +102,8 @@ def _with_masks(settings: dict[str, Any]) -> dict[str, Any]:
     chosen = settings.get("protection", {})
     if not isinstance(chosen, Mapping) or chosen.get("noise") or chosen.get("epsilon"):
         raise RunFileError(
-            "`masked` is protection without noise",
-            hint="for noise, use `protection.enabled` instead, or add `row_epsilon` to a fit",
+            "`masked` is secure aggregation without differential privacy",
+            hint="for both, use `protection.enabled` instead, or add `row_epsilon` to a fit",
         )
     fewest = DEFAULT_MIN_USERS if "visitors" in settings else FEWEST_MASKED_SITES
     protection = {"noise": 0.0, "epsilon": None, "min_users": fewest, **chosen}

@@ -83,7 +83,7 @@ async def read_photos(bus: EventBus, started: RunStarted, *, with_held_out: bool
     if not has.labels:
         return Photos(missing="the users keep their photos")
     if not has.user_figures:
-        return Photos(missing="a protected run reports no predictions")
+        return Photos(missing="secure aggregation hides the predictions")
     models = await find_models(bus, started)
     try:
         held_out = await _held_out_photos(bus, started, models) if with_held_out else None

@@ -180,12 +180,12 @@ def _load_held_out(sources: RunSources) -> Dataset:
     evaluated_on = sources.evaluated_on
     if sources.held_out is None and not evaluated_on.exists():
         raise DataMismatchError(
-            f"no held-out dataset found next to {sources.users}",
+            f"no test set found next to {sources.users}",
             hint="pass `sources.held_out`, or prepare both together: fedbus data prepare SOURCE -o DIR --held-out 0.1",
         )
     if sources.held_out is None and sources.users.resolve() == evaluated_on.resolve():
         raise DataMismatchError(
-            f"{sources.users} has the held-out examples, so a run would be evaluated on what it is trained on",
+            f"{sources.users} has the test examples, so a run would be evaluated on what it is trained on",
             hint=f"train on {sources.users.parent / USERS}, or name another dataset with `sources.held_out`",
         )
     return load_dataset(evaluated_on)

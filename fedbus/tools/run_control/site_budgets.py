@@ -132,7 +132,7 @@ class SiteBudgets:
         usual = median(self._rows)
         if exact_rows(fit, formula, self._all_rows) < usual:
             yield Notice(
-                f"A site with {roughly(usual)} rows may do as well alone. Fewer columns need less noise.",
+                f"A site with {roughly(usual)} rows may do as well by itself. Fewer columns need less noise.",
                 is_warning=True,
             )
 

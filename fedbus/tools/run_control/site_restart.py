@@ -25,7 +25,9 @@ def what_begins_anew(earlier: RunConfig, new: RunConfig) -> list[str]:
     if new.learning.has_own_training and len(new.sites) != len(earlier.sites):
         sentences.append(f"The num-partitions of a Flower app changes from {len(earlier.sites)} to {len(new.sites)}.")
     if new.skip_alone and not earlier.skip_alone:
-        sentences.append("The sites train no model alone, because it would start from what they learned together.")
+        sentences.append(
+            "The sites train no local-only baseline, because it would start from what they learned together."
+        )
     return sentences
 
 

@@ -63,7 +63,7 @@ def _refuse_budgets(states: Sequence[SiteState], earlier: RunConfig | None) -> N
     with_budget = [state.site for state in states if state.budget]
     others = [state.site for state in states if not state.budget]
     if with_budget:
-        hint = "fit one model with noise: `sources.model=linear` with `sources.like=schema.json`"
+        hint = "fit one model with differential privacy: `sources.model=linear` with `sources.like=schema.json`"
         if earlier:
             hint = f"without --from, {hint}"
         if others and earlier and earlier.share_min_count:
@@ -74,7 +74,7 @@ def _refuse_budgets(states: Sequence[SiteState], earlier: RunConfig | None) -> N
         elif others:
             hint += f"; or leave these sites out: `sites={','.join(others)}`"
         names = listed(with_budget, _SHOWN_SITES)
-        raise WrongUsageError(f"a plan has no noise, so the privacy budget of {names} does not allow it", hint=hint)
+        raise WrongUsageError(f"an analysis plan is exact, so the privacy budget of {names} forbids it", hint=hint)
 
 
 def with_plan(run: PreparedRun, path: Path, summaries: Mapping[str, bytes], note: Callable[[str], None]) -> PreparedRun:
@@ -154,7 +154,7 @@ def most_sums(base_model: bytes, config: RunConfig) -> int:
     model = read_study(base_model)
     length = max(StudyFit(config).layout_of(model).length, sum(model.open_lengths.values()))
     if length > MAX_SUMS:
-        message = f"the plan needs {length:,} sums from each site in one round, and the limit is {MAX_SUMS:,}"
+        message = f"the analysis plan needs {length:,} sums from each site in one round, and the limit is {MAX_SUMS:,}"
         raise PlanError(message, hint="divide its analyses among several plans")
     return length
 
@@ -174,6 +174,6 @@ async def first_sums_of_study(objects: Objects, config: RunConfig, sources: Stor
 
 def _unsuitable_model() -> SettingsConflictError:
     return SettingsConflictError(
-        "the base model is not a new plan for the run's sites and masks",
+        "the base model is not a new analysis plan for the run's sites and secure aggregation",
         hint="start the run with `sources.plan=FILE`, and with the coordinator's version of fedbus",
     )

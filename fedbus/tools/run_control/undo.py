@@ -77,14 +77,14 @@ async def take_out(
     started = await _open_visitor_run(bus, run)
     if not started.config.allows_revisions:
         raise RoundRefusedError(
-            f"{run} has the strategy {started.config.strategy}, and only class-sums can take answers out",
+            f"{run} has the strategy {started.config.strategy}, and only class-sums can take labels out",
             hint=f"go back to a model from before them: fedbus round start {run} --from ROUND",
         )
     if not 1 <= len(rounds) + len(visitors) <= MAX_REMOVED:
         raise RoundRefusedError(f"a request takes out 1 to {MAX_REMOVED} parts", hint="name so many rounds or visitors")
     # A protected run reveals only the total of each round.
     if visitors and protection_of(started.config).helpers:
-        raise RoundRefusedError(f"the masks of {run} hide each visitor's part", hint="take out the whole round")
+        raise RoundRefusedError(f"secure aggregation hides each visitor in {run}", hint="take out the whole round")
     parts = await _read_parts(bus, started)
     for earlier in rounds:
         parts.check_round(earlier)
@@ -93,7 +93,7 @@ async def take_out(
     removal = Removal(rounds=tuple(sorted(set(rounds))), visitors=tuple(sorted(set(visitors))))
     number = await _request_next_round(bus, run, without=removal)
     await _record(bus, run, by, f"took out {parts_in(removal)}")
-    return f"round {number} of {run} takes out the answers of {parts_in(removal)}{parts.note_on(removal.visitors)}"
+    return f"round {number} of {run} takes out the labels of {parts_in(removal)}{parts.note_on(removal.visitors)}"
 
 
 class _Parts:
@@ -150,11 +150,11 @@ class _Parts:
         """Return the error for a part that is too old or not in the model. ``oldest`` is the part's first round."""
         if 1 <= oldest < self._first:
             return RoundRefusedError(
-                f"{part} cannot be taken out: {self._run} has only a total of the answers before round {self._first}",
+                f"{part} cannot be taken out: {self._run} has only a total of the labels before round {self._first}",
                 hint=f"go back to a model from before them: fedbus round start {self._run} --from ROUND",
             )
         return RoundRefusedError(
-            f"{part} has no answers in the newest model of {self._run}",
+            f"{part} has no labels in the newest model of {self._run}",
             hint=f"fedbus watch {self._run} shows its rounds, and what was taken out before",
         )
 

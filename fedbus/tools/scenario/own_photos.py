@@ -98,7 +98,7 @@ def own_photos(
         trained = trained[: size.trained]
     print_progress(
         f"of the {len(photos):,} photos in {folder}, {len(trained):,} are for training, "
-        f"and {len(held_out):,} are held out"
+        f"and {len(held_out):,} for testing"
     )
     # Folders that both parts have tell the report which things the users have seen.
     if is_divided and _folder_names(trained) & _folder_names(held_out):

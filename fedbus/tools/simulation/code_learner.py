@@ -156,7 +156,7 @@ class SimulatedCodeLearner(SimulatedLearner):
         if not self._can_rank(pool):
             raise OwnCodeError(
                 f"{self._code.source.name}: evaluate returned {measured.metrics or 'nothing'}",
-                hint='return an "accuracy" or a finite "loss" for the held-out examples, or name another mean, as in '
+                hint='return an "accuracy" or a finite "loss" for the test examples, or name another mean, as in '
                 "`best_by=max:dice`",
                 problem="wrong_shape",
             )
@@ -179,9 +179,7 @@ class SimulatedCodeLearner(SimulatedLearner):
     def _evaluate(self, user: str, model: bytes, end: RoundEnd) -> Measured:
         """Call ``evaluate`` with the round, the seed and the state that it would get at a site."""
         if user == _NO_USER and end.states:
-            self._metrics.warn(
-                "evaluate gets no state, because no user owns the held-out examples; with load, each does"
-            )
+            self._metrics.warn("evaluate gets no state, because no user owns the test examples; with load, each does")
         call = Evaluate(
             seeds=Seeds(derived_seed(self._config.seed, user, end.round)),
             parameters=np.frombuffer(model, "<f4"),

@@ -147,7 +147,7 @@ def check_state_kept(shared: RoundInputs, *, keeps_states: bool) -> None:
     """Raise TrainingFunctionError if the run cannot keep the state that a function has returned."""
     if not shared.uploads.allows_states:
         raise TrainingFunctionError(
-            "the training function returned a state, and a protected run keeps none, because no mask would hide it",
+            "the training function returned a state, which secure aggregation cannot hide",
             hint="return only the parameters",
         )
     if not keeps_states:

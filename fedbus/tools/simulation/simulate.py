@@ -308,7 +308,7 @@ def reason_for_predictions(config: RunConfig) -> str:
     """Return why a run cannot skip the prediction of its users' examples, or an empty text if it can."""
     if config.steps.select != "all":
         return "the run trains on misclassified examples, and not on all (--train-on)"
-    return "the clients of a protected run report their accuracy" if protection_of(config).has_reports else ""
+    return "with secure aggregation, clients report their accuracy" if protection_of(config).has_reports else ""
 
 
 def _needs_time(config: RunConfig) -> bool:

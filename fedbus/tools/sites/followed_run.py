@@ -234,7 +234,7 @@ class FollowedRun:
         if site.only_run not in (None, self._run):
             raise SiteProblemError("other_run", f"this site takes part only in {site.only_run}")
         if not site.policy.accepts_plain_runs and not contents_of(started).helpers:
-            raise ProtectionRefusedError("the run does not mask updates, and this site requires it")
+            raise ProtectionRefusedError("the run has no secure aggregation, and this site requires it")
         dataset = self._objects.document(RunDataset, started.dataset)
         manifest_file = self._objects.file_of(started.artifacts)
         try:
@@ -570,7 +570,7 @@ def _round_in_words(measured: SiteScores) -> str:
     if measured.score:
         parts.append(_in_words(measured.score))
     if measured.alone:
-        parts.append(f"alone: {_in_words(measured.alone)}")
+        parts.append(f"local-only: {_in_words(measured.alone)}")
     if problem := measured.message.event.problem:
         parts.append(f"no scores are sent, because {PROBLEMS[problem]}")
     return "; ".join(parts)

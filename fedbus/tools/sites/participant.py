@@ -275,7 +275,7 @@ class Participant:
             sums = self.learner.evaluate(parameters, task_of(number))
         except SiteProblemError as error:
             log.warning(
-                "%s: %s does not train alone, which it does in a separate folder. It goes on with the others: %s",
+                "%s: %s trains no local-only baseline, which uses a separate folder. It goes on with the others: %s",
                 self.run.started.run,
                 self.run.site,
                 error.message,

@@ -76,7 +76,7 @@ def model_line(run: SiteRun) -> str:
     """Return a line that names the model, and tells the operator whose program will run on the site's data."""
     started = run.started
     if fit := started.config.fit:
-        rows = "all complete rows, also the held-out ones" if started.config.uses_all_rows else "the training rows"
+        rows = "all complete rows, also the test rows" if started.config.uses_all_rows else "the training rows"
         return f"model: {fit}, solved from sums over {rows}; the site runs nothing from the coordinator"
     size = number_of(run.manifest.trainable_count, "trained parameters")
     model = f"{quoted(run.manifest.name)} with {size} (digest {started.artifacts.sha256[:SHOWN_DIGEST]})"
@@ -95,7 +95,7 @@ def joined_line(joined: UserJoined, config: RunConfig) -> str:
     held_out = joined.held_out or 0
     if config.uses_all_rows:
         return f"joined with {examples}, including {held_out:,} for scores"
-    return f"joined with {examples}, and {held_out:,} held out"
+    return f"joined with {examples}, and {held_out:,} for testing"
 
 
 def settings_line(config: RunConfig) -> str:

@@ -130,7 +130,7 @@ def _plan_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
     yield from plan_lines(plan)
     yield from _map_lines(terms.setup)
     if adds_noise(terms.setup, run):
-        yield "sends: nothing, because noise cannot protect a plan"
+        yield "sends: nothing, because an analysis plan has no differential privacy"
         return
     yield from sent_lines(plan, terms.setup)
     yield from _minimum_lines(terms.setup, run.started.config)
@@ -185,9 +185,9 @@ def _summary_lines(setup: SiteSetup) -> Iterator[str]:
     if setup.budget is None:
         yield (
             "sends once: for each column its name, type, counts, sum and sum of squares, and the values that at least "
-            f"{setup.min_count} rows share; without masks"
+            f"{setup.min_count} rows share; without secure aggregation"
         )
-        yield "noise: none"
+        yield "differential privacy: none"
         return
     yield (
         "sends once: for each column its name, type and unit; with noise, the number of rows, how many numbers have "
@@ -226,7 +226,7 @@ def _sent_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
     yield f"sends {times}: {update}"
     if config.fit:
         yield from _minimum_lines(terms.setup, config)
-        yield "sends on joining: the names of columns with small cells, or with cells that do not fit"
+        yield "sends on joining: the names of columns with small cells, or with invalid values"
     if config.has_class_sums:
         yield _revealed_line(run)
     if terms.setup.keeps_scores:
@@ -235,11 +235,11 @@ def _sent_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
     scores = "mean loss, accuracy, and tables of counts"
     if config.code_digest:
         scores += ", or the means that your code returns"
-    alone = "" if config.skip_alone else ", also for a model that it trains alone"
+    alone = "" if config.skip_alone else ", also for its local-only baseline"
     # The base model is scored too, so there is one more score than there are rounds.
-    yield f"sends up to {config.rounds + 1:,} times: a model's scores on its held-out examples ({scores}){alone}"
+    yield f"sends up to {config.rounds + 1:,} times: a model's scores on its test examples ({scores}){alone}"
     if config.fit:
-        yield "sends with the last scores: predicted and observed means in groups of held-out rows"
+        yield "sends with the last scores: predicted and observed means in groups of test rows"
     yield (
         f"scores: their tables have no count below {terms.setup.min_count}, so they are coarser or left out. With "
         "--small-cells, the confusion matrix and histograms of the outputs are exact, and can show single examples"
@@ -271,11 +271,11 @@ def _mask_line(terms: SiteTerms, started: RunStarted) -> str:
     """Describe the secure aggregation."""
     helpers = contents_of(started).helpers
     if not helpers:
-        return "masks: none; the coordinator sees what this site sends"
-    unmasked = "scores have" if started.config.learning.has_scores else "what it sends on joining has"
+        return "secure aggregation: none; the coordinator sees what this site sends"
+    unmasked = "scores" if started.config.learning.has_scores else "what it sends on joining"
     promise = (
-        f"masks: the coordinator gets only the total of at least {terms_of(started.config).min_users} sites' updates "
-        f"(helpers: {_names(helpers)}); {unmasked} no masks"
+        f"secure aggregation: the coordinator gets only the total of at least {terms_of(started.config).min_users} "
+        f"sites' updates (helpers: {_names(helpers)}); this does not cover {unmasked}"
     )
     if terms.policy.pins:
         return f"{promise}; the site checks the key of {_names(terms.policy.pins)}"
@@ -285,5 +285,5 @@ def _mask_line(terms: SiteTerms, started: RunStarted) -> str:
 def _noise_line(started: RunStarted) -> str:
     noise = terms_of(started.config).noise if contents_of(started).helpers else 0
     if noise:
-        return f"noise: none from this site; the helpers promise to add some to each total (multiplier {noise:.3g})"
-    return "noise: none"
+        return f"differential privacy: only the helpers promise to add noise to each total (multiplier {noise:.3g})"
+    return "differential privacy: none"

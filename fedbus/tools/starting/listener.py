@@ -61,7 +61,7 @@ class PreparationListener:
 
         ``work`` takes a callback for its progress, which it calls with the number of labelled examples and their total.
         """
-        self.note("labelling the held-out examples")
+        self.note("labelling the test examples")
         return run_to_end(work(lambda done, total: None))
 
 

@@ -105,7 +105,7 @@ def label_held_out(
         )
     )
     if labelled < total:
-        line = f"{total - labelled} of {total} held-out examples got no label, and are left out"
+        line = f"{total - labelled} of {total} test examples got no label, and are left out"
         reason = why_unlabelled(labelling, settings)
         listener.note(f"{line} ({reason})" if reason else line)
 
@@ -119,7 +119,7 @@ def _label_by_folders(folder: Path, listener: PreparationListener) -> None:
         write_labels(dataset, folders.labels, dataset.classes, drop_unlabelled=True)
     elif any(entry.label is None for entry in dataset.manifest.entries):
         raise PreparationError(
-            "the held-out photos have no labels, and your own labeller labels only those of the users",
+            "the test photos have no labels, and your own labeller labels only those of the users",
             hint="sort some photos into a folder for each class, and pass them as `sources.held_out`",
         )
 
@@ -130,10 +130,10 @@ def _note_on_folders(folders: FolderClasses, total: int, classes: Sequence[str])
         return ""
     if not folders.labels:
         return (
-            f"too few held-out folders name a class ({some_of(folders.matching)}), so models are compared with the "
+            f"too few test folders name a class ({some_of(folders.matching)}), so models are compared with the "
             "labeller; for their true accuracy, name the folders after the classes"
         )
-    note = f"{len(folders.labels):,} held-out photos have their true classes from their folders"
+    note = f"{len(folders.labels):,} test photos have their true classes from their folders"
     if folders.others:
         note += (
             f"; left out: {total - len(folders.labels):,} whose folders name no class or several "

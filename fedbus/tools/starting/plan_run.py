@@ -26,7 +26,9 @@ def check_plan_sources(request: RunRequest) -> None:
         return
     if not request.knows_sites or request.is_for_visitors:
         rehearsal = 'fedbus.simulate(sites={"lyon": "lyon.csv"}, plan=FILE)'
-        raise WrongUsageError("a plan needs sites", hint=f"use fedbus run start --sites all, or in Python {rehearsal}")
+        raise WrongUsageError(
+            "an analysis plan needs sites", hint=f"use fedbus run start --sites all, or in Python {rehearsal}"
+        )
     sources = draft.without(fields.PLAN_FILE).table(fields.SOURCES)
     others = [f"`sources.{name}`" for name, value in sources.items() if value]
     if fields.EXAMPLES_PER_USER in draft:
@@ -34,7 +36,7 @@ def check_plan_sources(request: RunRequest) -> None:
     if STORED_OBJECTS in draft:
         others.append("[objects]")
     if others:
-        message = f"a plan names its own rows, columns and models, so it cannot have {others[0]}"
+        message = f"an analysis plan names its own rows, columns and models, so it cannot have {others[0]}"
         raise WrongUsageError(message, hint="leave one of them out")
 
 
@@ -49,7 +51,7 @@ class PlanAtSites(RunKind):
         run = resolve_and_check(request.draft, request.folder, request.origin)
         path = request.source(fields.PLAN_FILE)
         if path is None:
-            raise WrongUsageError("the study needs the file of its plan", hint="add `sources.plan=FILE`")
+            raise WrongUsageError("the study needs the file of its analysis plan", hint="add `sources.plan=FILE`")
         run = with_plan(run, path, request.summaries or {}, self._listener.note)
         assert isinstance(run.sources, SiteSources)
         check_update_size(run.config, most_sums(run.sources.base_model, run.config))

@@ -76,7 +76,7 @@ class RunWithVisitors(RunKind):
         if _has_class_sums(request) and not request.source(fields.TRUSTED):
             note("on a public page, add `sources.trusted`: without a few examples, one visitor can ruin the model")
         if fields.CLASSES in request.draft and fields.STRATEGY not in request.draft:
-            note(f"{OPTION} would learn new classes from far fewer answers")
+            note(f"{OPTION} would learn new classes from far fewer labels")
 
     def _with_recommendations(self, request: RunRequest, artifacts: Path) -> RunRequest:
         """Return the request with the training settings that are recommended for its model, and report each one."""
@@ -164,7 +164,7 @@ def _check_trusted(sources: SiteSources, path: Path, listener: PreparationListen
     listener.note(f"{path}: read {number_of(len(trusted), 'trusted examples')}")
     trusted_bytes = {example.tobytes() for example in trusted.examples}
     if held_out is not None and any(example.tobytes() in trusted_bytes for example in held_out.examples):
-        listener.warn(f"warning: some held-out examples are also in {path}, so the scores will be too high")
+        listener.warn(f"warning: some test examples are also in {path}, so the scores will be too high")
 
 
 def _labelled(path: Path, sources: SiteSources, folder: Path, listener: PreparationListener) -> Dataset:

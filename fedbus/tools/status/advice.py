@@ -49,13 +49,13 @@ NO_RESPONDING_CLIENT = Obstacle(
 )
 NO_MASKING_CLIENT = Obstacle(
     kind="client",
-    problem="every connected client has refused this run, or cannot mask updates, or has a token for another run",
+    problem="every connected client has refused this run, or lacks secure aggregation, or has a token for another run",
     advice="read why in the clients' logs or tabs, upgrade fedbus there, or start another client",
     command=START_CLIENT,
 )
 NO_WILLING_CLIENT = Obstacle(
     kind="client",
-    problem="every connected client has refused this run, which does not mask updates, or has a token for another run",
+    problem="every connected client refuses this run, which has no secure aggregation, or has a token for another run",
     advice="start a run with --protect, or another client",
     command=START_CLIENT,
 )

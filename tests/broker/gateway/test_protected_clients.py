@@ -171,7 +171,7 @@ async def test_a_client_refuses_a_run_once_and_others_complete_it(
         await system.models("protected")
         async with system.client("other", SyntheticTrainer(system.objects)):
             await system.models("plain")
-    assert caplog.text.count(f"{REFUSED_RUN} plain: the run plain does not mask updates") == 1
+    assert caplog.text.count(f"{REFUSED_RUN} plain: the run plain has no secure aggregation") == 1
     assert {update.client for update in await system.events("plain", UpdateSubmitted)} == {"other"}
     assert not await system.events("plain", UpdateRejected)
 

@@ -186,16 +186,16 @@ async def test_taking_out_a_liar_repairs_the_model_at_once_and_keeps_the_open_an
 
     code, said = await run_command(site.system.server, "round", "start", site.run, "--without", eve)
 
-    assert (code, said.strip()) == (0, f"round 4 of birds takes out the answers of {eve}")
+    assert (code, said.strip()) == (0, f"round 4 of birds takes out the labels of {eve}")
     assert (await site.model_when(lambda model: model.round == 4)).answers == 8
     assert (await site.event(RoundClosed, 3)).reason == "operator"
-    await shop.refuses("has no answers", visitors=[eve])
+    await shop.refuses("has no labels", visitors=[eve])
     await shop.refuses("has no visitor 'nobody'", visitors=["nobody"])
     await replayed(site, path := tmp_path / "run.jsonl", "all")
     recording = load_recording(path)
     log = log_of(recording.events)
     assert "too low, so pages keep round 1" in log
-    assert f"round 4: new model without {eve}; it rests on 8 answers" in log
+    assert f"round 4: new model without {eve}; it rests on 8 labels" in log
     what_if = WhatIf(recording)
     assert [row.accuracy for row in what_if.by_round(OtherAggregation(without=[eve]))] == [1] * 4
     assert what_if.by_user(2, OtherAggregation())[-1].accuracy == 1
@@ -240,7 +240,7 @@ async def test_a_masked_round_is_taken_out_without_its_helper(shop, site, tmp_pa
         await shop.start(10, masked=True, protection={"helpers": ["north"]})
         await asyncio.gather(*(shop.answer(f"v{at}") for at in range(11)))
         assert (await site.model_when(lambda model: model.round == 1)).answers == 20
-    await shop.refuses("masks of birds hide", visitors=[(await site.event(UpdateSubmitted)).client])
+    await shop.refuses("hides each visitor in birds", visitors=[(await site.event(UpdateSubmitted)).client])
 
     await take_out(shop.bus, site.run, rounds=[1])
 
@@ -259,7 +259,7 @@ async def test_old_parts_are_refused_but_the_way_back_to_the_shared_model_stays(
     await shop.in_round(7)
     await prune(site)
 
-    await shop.refuses("only a total of the answers before round 5", rounds=[4])
+    await shop.refuses("only a total of the labels before round 5", rounds=[4])
     with pytest.raises(RoundRefusedError, match="no longer keeps the class sums"):
         await go_back(shop.bus, site.run, 2)
     await go_back(shop.bus, site.run, 1)

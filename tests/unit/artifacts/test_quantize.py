@@ -153,7 +153,7 @@ def test_activations_of_any_range_are_quantized_closely(activation: torch.nn.Mod
 def test_a_reduced_format_without_a_frozen_backbone_is_rejected(tmp_path: Path) -> None:
     model = perceptron(torch.nn.Linear(6, 8))
     for engine, error, reason in (
-        (STEP, TrainModeError, "no frozen layers to store as int8"),
+        (STEP, TrainModeError, "no frozen backbone to store as int8"),
         (ORT_TRAINING, ExportError, "only files for the engine 'step'"),
     ):
         with pytest.raises(error, match=reason):
@@ -167,7 +167,7 @@ def test_weights_beyond_the_range_of_float16_are_rejected(tmp_path: Path) -> Non
     first = torch.nn.Linear(6, 8)
     first.weight.data[0, 0] = 70_000
     options = BuildOptions("2.*", engines=(STEP,), backbone_dtype="float16")
-    with pytest.raises(SelfCheckError, match="the frozen layers as float16 differ"):
+    with pytest.raises(SelfCheckError, match="the backbone as float16 differ"):
         build_artifacts(perceptron(first, torch.nn.ReLU()), options, tmp_path, command="test")
 
 

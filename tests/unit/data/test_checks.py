@@ -320,7 +320,7 @@ def test_a_table_of_images_gives_classes_and_persons(r):
 @pytest.mark.parametrize(
     ("options", "message"),
     [
-        ("--latest a", "applies only to a held-out fraction"),
+        ("--latest a", "applies only if a fraction is held out"),
         ("--latest wart --held-out 0.2", "did you mean --latest 'ward'"),
         ("--latest ward --held-out 0.2", "--latest row"),
         ("--latest a --split by-user --held-out 0.2", "use one of them"),

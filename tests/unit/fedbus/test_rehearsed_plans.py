@@ -114,7 +114,7 @@ def test_a_code_for_missing_values_becomes_a_warning(tmp_path):
         ({"row_epsilon": 2}, "cannot have noise"),
         ({"protection": {"epsilon": 8}}, "cannot have noise"),
         ({"rounds": 3}, "has no effect"),
-        ({"sites": None}, "a plan needs sites"),
+        ({"sites": None}, "an analysis plan needs sites"),
     ],
 )
 def test_settings_that_contradict_a_plan_are_refused(tmp_path, settings, message):

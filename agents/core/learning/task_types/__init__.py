@@ -58,8 +58,8 @@ TRAITS = {
     DEFAULT_TASK_TYPE: TaskTraits(images=True),
     NEXT_TOKEN: TaskTraits(named_classes=False, subject="continues texts"),
     OWN_CODE: TaskTraits(classes=False, named_classes=False, subject="own code"),
-    REGRESSION: TaskTraits(classes=False, named_classes=False, regression=True, subject="estimates a quantity"),
-    STUDY: TaskTraits(classes=False, named_classes=False, subject="a plan of analyses"),
+    REGRESSION: TaskTraits(classes=False, named_classes=False, regression=True, subject="predicts a number"),
+    STUDY: TaskTraits(classes=False, named_classes=False, subject="an analysis plan"),
     SURVIVAL: TaskTraits(classes=False, named_classes=False, subject="survival times"),
 }
 """The traits are not in the modules of the task types, because lists of runs must not wait for numpy to load."""

@@ -40,7 +40,7 @@ class Regression(Vectors):
 
     def __init__(self, model: ModelFacts) -> None:
         if not isinstance(model, VectorSpec) or model.quantity is None:
-            raise UserDatasetError(f"the model {model.architecture} does not estimate a quantity")
+            raise UserDatasetError(f"the model {model.architecture} does not predict a number")
         super().__init__(model)
         self._levels = standardised_levels(model.classes, model.quantity)
         self._deviation = model.quantity.deviation

@@ -62,7 +62,7 @@ class RoundClosed(RoundPayload):
     reason: Literal["quorum", "all", "deadline", "period", "operator"] = Field(
         description="quorum: enough updates, and the time for stragglers is over; all: no task is "
         "left; deadline: the deadline passed with a quorum; period: the period of an asynchronous run is over; "
-        "operator: the next round takes answers out"
+        "operator: the next round takes labels out"
     )
     accepted: int = Field(ge=0, le=MAX_SIMULATED_USERS, description="users whose update counts")
     missing: int = Field(ge=0, le=MAX_SIMULATED_USERS, description="users without an update")
@@ -120,8 +120,8 @@ class RoundFailed(RoundPayload):
     code: FailureCode | None = optional(
         None,
         "set if the strategy failed, an object that the model is made from is missing or corrupt, or the masks of a "
-        "protected round cannot be removed; went_back: the operator has chosen an earlier model for visitors, "
-        "or takes answers out before the round can close; "
+        "round cannot be removed; went_back: the operator has chosen an earlier model for visitors, "
+        "or takes labels out before the round can close; "
         "fit_failed: the sums of a fit determine no model; "
         "a round that was closed can fail only with a code",
     )
@@ -148,7 +148,7 @@ class ModelPublished(RoundPayload):
     clip_norm: float | None = optional(
         None, "L2 norm to which larger updates were scaled down, if the run clips to the median norm", gt=0
     )
-    privacy: RoundPrivacy | None = optional(None, "only in protected runs")
+    privacy: RoundPrivacy | None = optional(None, "only with secure aggregation")
     negative_variances: int = optional(
         0, "running variances of batch norms that the updates made negative; they keep their earlier values", ge=0
     )

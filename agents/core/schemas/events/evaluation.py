@@ -39,7 +39,7 @@ from fedbus.bus.schemas.values import (
 
 
 class UserEvaluated(UserPayload):
-    """A real user has measured a round's model on its own held-out examples, or there is a reason why it has not.
+    """A real user has measured a round's model on its own test examples, or there is a reason why it has not.
 
     The gateway answers for an absent user. When all users have an answer, the evaluator pools them.
     """
@@ -47,12 +47,14 @@ class UserEvaluated(UserPayload):
     TYPE = "user.evaluated"
     PUBLISHERS = (GATEWAY,)
     model: Sha256 = Field(description="SHA-256 of the evaluated model")
-    examples: Count = optional(0, "number of the user's held-out examples")
+    examples: Count = optional(0, "number of the user's test examples")
     score: Score | None = optional(None, "score of the model on them")
-    alone: Score | None = optional(None, "score of a model that the user has trained alone for as many rounds")
+    alone: Score | None = optional(None, "score of the user's local-only baseline after as many rounds")
     sums: Annotated[Ref | None, Document(UserSums)] = optional(None, "JSON object (UserSums): what the evaluator pools")
     problem: Problem | None = optional(None, "why there are no scores")
-    description: RowsDescription | None = optional(None, "only for the last model of a fit without masks: its rows")
+    description: RowsDescription | None = optional(
+        None, "only for the last model of a fit without secure aggregation: its rows"
+    )
 
     def public(self) -> Self:
         """Keep only that the user has answered, and the reference that garbage collection needs."""
@@ -91,7 +93,7 @@ def _finite_losses(data: dict[str, Any]) -> dict[str, Any]:
 
 
 class ModelEvaluated(RoundPayload):
-    """The evaluator measured a model on the held-out examples, and compared it with the run's base model.
+    """The evaluator measured a model on the test examples, and compared it with the run's base model.
 
     The event of round 0 evaluates the base model itself.
     """
@@ -100,14 +102,14 @@ class ModelEvaluated(RoundPayload):
     PUBLISHERS = (EVALUATOR,)
     UPGRADES: ClassVar[Upgrades] = {1: _finite_losses}
     model: Sha256 = Field(description="SHA-256 of the evaluated model")
-    images: int = Field(ge=1, description="number of held-out examples")
+    images: int = Field(ge=1, description="number of test examples")
     base: Score = Field(description="score of the run's base model")
     updated: Score = Field(description="score of the evaluated model")
     base_halves: Halves | None = optional(
-        None, "scores of the base model on each half of the held-out examples; null if there are too few"
+        None, "scores of the base model on the validation split and the test split; null if there are too few"
     )
     updated_halves: Halves | None = optional(None, "the same for the evaluated model")
-    unseen: UnseenCounts | None = optional(None, "only if some of the held-out photos show things that no user has")
+    unseen: UnseenCounts | None = optional(None, "only if some of the test photos show things that no user has")
     details: Ref | None = Field(
         default=None,
         description="JSON object: accuracy and AUC by class, and confusion matrix, of both models; null if the users' "
@@ -119,11 +121,11 @@ class ModelEvaluated(RoundPayload):
     )
     by_code: bool = optional(False, "true if the own code of a simulation has computed the scores")
     evaluator: Name | None = optional(
-        None, "name of an evaluator that replaces the built-in one; it may use other examples than the held-out ones"
+        None, "name of an evaluator that replaces the built-in one; it may use other examples than the test set"
     )
     calibration: Calibration | None = optional(
         None,
-        "only in fits, whose newest model counts as the best: groups of held-out rows; empty before the last model",
+        "only in fits, whose newest model counts as the best: groups of test rows; empty before the last model",
     )
 
     @model_validator(mode="after")
@@ -132,7 +134,7 @@ class ModelEvaluated(RoundPayload):
         if not (self.users or self.by_code) and None in needed:
             raise ValueError("only own code can leave out details, accuracy or loss: add them, or set by_code")
         if self.unseen and self.unseen.images >= self.images:
-            raise ValueError("unseen must count only some of the held-out examples")
+            raise ValueError("unseen must count only some of the test examples")
         return self
 
 

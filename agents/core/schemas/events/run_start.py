@@ -63,7 +63,7 @@ class RunStarted(Payload):
     config_digest: Sha256 = Field(description="SHA-256 of the settings as JSON; runs with equal settings have the same")
     dataset: Annotated[Ref, Document(RunDataset)] = Field(
         description="JSON object (RunDataset): the class names, and references to each user's examples and to the "
-        "held-out examples"
+        "test examples"
     )
     artifacts: Annotated[Ref, Document(ManifestFiles)] = Field(
         description="JSON object: the manifest of the training artifacts"
@@ -77,7 +77,7 @@ class RunStarted(Payload):
     )
     simulated: Simulated | None = optional(None, "set if the run was simulated in one process")
     attackers: Annotated[tuple[Name, ...], Field(max_length=MAX_ATTACKERS)] = optional(
-        (), "names of the hostile users, if the run has an attack"
+        (), "names of the Byzantine users, if the run has an attack"
     )
     classes: int | None = optional(
         None, "number of classes; set only for the attack label-flip, whose labels depend on it", ge=2, le=10_000
@@ -89,7 +89,7 @@ class RunStarted(Payload):
         "variances of each, which are only averaged; runs of earlier versions list none, and treat them as weights",
     )
     findings: Findings = optional((), "sentences on what makes the run's figures doubtful; a copy from the dataset")
-    true_classes: bool = optional(False, "only with a labeller: the held-out photos have the classes of their folders")
+    true_classes: bool = optional(False, "only with a labeller: the test photos have the classes of their folders")
     labeller_score: LabellerScore | None = optional(None, "how the run's labeller does against these true classes")
     new_head: bool = optional(False, "only with a labeller, and without class sums: the base model's head is random")
     fit: FitProgress | None = optional(None, "only in fits and with class sums: what round 1 needs")
@@ -160,13 +160,15 @@ class UserJoined(Payload):
         default=1, ge=1, le=MAX_JOINS, description="number of the user's answer to the run; the gateway sets it"
     )
     examples: Count | None = optional(None, "number of its training examples, if its code tells that beforehand")
-    held_out: Count | None = optional(None, "the same for its held-out examples")
+    held_out: Count | None = optional(None, "the same for its test examples")
     problem: Problem | None = optional(None, "why it does not take part, until its next answer")
     column: ColumnName = optional("", "the column of the run's schema that has the problem")
     doubts: Annotated[tuple[Doubt, ...], Field(max_length=len(DOUBTS))] = optional(
         (), "why its scores may mean little, as codes that tell nothing of its data's content"
     )
-    fit: FitAnswer | None = optional(None, "only in a fit without noise: its minimum, and remarks on its rows")
+    fit: FitAnswer | None = optional(
+        None, "only in a fit without differential privacy: its minimum, and remarks on its rows"
+    )
 
     @property
     def reason(self) -> str:
@@ -182,7 +184,7 @@ class UserJoined(Payload):
 
 
 class HelperJoined(Payload):
-    """A helper of a protected run has signed its promise. No round is planned before all helpers have joined."""
+    """A helper of secure aggregation has signed its promise. No round is planned before all helpers have joined."""
 
     TYPE = "helper.joined"
     PUBLISHERS = (GATEWAY,)

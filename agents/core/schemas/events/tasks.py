@@ -68,12 +68,12 @@ class RoundStarted(RoundPayload):
     )
     deadline_s: float | None = Field(default=None, gt=0, le=86_400, description="seconds until the round's deadline")
     without: Removal | None = optional(
-        None, "only with class sums of visitors: answers to take out; the round before ends, and this one has no places"
+        None, "only with class sums of visitors: labels to take out; the round before ends, and this one has no places"
     )
     while_labelling: bool = optional(
         False,
-        "assign each task as soon as its user is labelled; only in synchronous, unprotected runs that train with up "
-        "to 1,000 simulated users and need all updates",
+        "assign each task as soon as its user is labelled; only in synchronous runs without secure aggregation "
+        "that train with up to 1,000 simulated users and need all updates",
     )
 
 
@@ -93,7 +93,7 @@ class RoundPlanned(RoundPayload):
         ge=0,
         le=MAX_SIMULATED_USERS,
         description="number of selected users, each with one task; 0 only if an asynchronous run has no free "
-        "user with a privacy budget, or if the round takes answers out",
+        "user with a privacy budget, or if the round takes labels out",
     )
     carried: int = optional(
         0,
@@ -113,11 +113,11 @@ class RoundPlanned(RoundPayload):
     largest_value: Annotated[float, Field(gt=0)] | None = optional(
         None, "largest magnitude that a value of an update may have; with it, the sum of all updates cannot overflow"
     )
-    protection: RoundProtection | None = optional(None, "only in protected runs")
+    protection: RoundProtection | None = optional(None, "only with secure aggregation")
     sums: int = optional(
         0, "only in fits and with class sums: number of 64-bit integers in an update", ge=0, le=MAX_SUMS
     )
-    without: Removal | None = optional(None, "only with class sums: earlier answers that the round takes out")
+    without: Removal | None = optional(None, "only with class sums: earlier labels that the round takes out")
 
     @property
     def values(self) -> int:
@@ -196,7 +196,7 @@ class UpdateSubmitted(UserPayload):
     norm: float | None = optional(None, "L2 norm of the update, computed by the gateway", ge=0)
     times: UploadTimings | None = optional(None, "milestones of the task, measured by the gateway")
     seals: Seals = optional(
-        (), "only in protected live runs: the encrypted seed of each helper's mask, in the order of the run's helpers"
+        (), "only with live secure aggregation: the encrypted seed of each helper's mask, in the order of the helpers"
     )
 
     @property

@@ -142,7 +142,7 @@ class RunConfig(Frozen):
     )
     max_update_norm: float | None = setting(
         None,
-        f"Largest allowed L2 norm of an update. In a protected run, clients clip to it, and its "
+        f"Largest allowed L2 norm of an update. With secure aggregation, clients clip to it, and its "
         f"default is {DEFAULT_CLIP_NORM:g}.",
         gt=0,
         group="Aggregation",
@@ -170,7 +170,7 @@ class RunConfig(Frozen):
     )
     held_back: float = setting(
         0.0,
-        "Fraction of each user's examples to measure their accuracy on, instead of training on them.",
+        "Fraction of each user's examples that becomes its local test set, and is not trained on.",
         ge=0,
         lt=1,
         group="Experiments",
@@ -185,15 +185,17 @@ class RunConfig(Frozen):
     )
     equal_weights: bool = setting(
         False,
-        "Give every update the same weight, instead of its number of examples. Protected runs always do.",
+        "Give every update the same weight, instead of its number of examples. Secure aggregation always does.",
         group="Aggregation",
     )
     protection: ProtectionSpec | None = setting(
-        None, "Settings of a protected run. Without them, the server sees every update.", group="Privacy"
+        None,
+        "Secure aggregation and differential privacy. Without them, the server sees every update.",
+        group="Privacy",
     )
     best_by: CriterionText = setting(
         DEFAULT_CRITERION,
-        "Criterion for the best round and for stopping early: accuracy (R² for a quantity), loss, or the mean over "
+        "Criterion for the best round and for stopping early: accuracy (R² in a regression), loss, or the mean over "
         "the classes of precision, recall, f1 or auc. Add a class to count only that one, as in recall:fraud. "
         "For any mean that own code returns, write max:NAME or min:NAME.",
         max_length=MAX_CRITERION,
@@ -238,20 +240,20 @@ class RunConfig(Frozen):
     )
     skip_alone: bool = setting(
         False,
-        "Sites do not measure what they would reach alone. That halves their work.",
+        "Sites train no local-only baseline. That halves their work.",
         group="Sites",
         why_no_form=_NEEDS_FILES,
     )
     visitors: VisitorSpec | None = setting(None, "Settings of a run that learns from visitors.", group="Visitors")
     fit: RunFit | None = setting(
         None,
-        "What the run solves from sums: linear, additive or a plan. Without it, the run averages trained weights.",
+        "What the run solves from sums: linear, additive or an analysis plan. Otherwise it averages trained weights.",
         group="Data and model",
         why_no_option="the model determines it",
     )
     row_epsilon: float | None = setting(
         None,
-        "Sites add noise to a linear or additive model, and spend this ε of their privacy budget for each row.",
+        "Differential privacy for a linear or additive model: sites spend this ε of their budget for each row.",
         ge=MIN_ROW_EPSILON,
         le=MAX_ROW_EPSILON,
         default_text="all that is left, if a site has a budget",
@@ -260,7 +262,7 @@ class RunConfig(Frozen):
     )
     share_noise: int | None = setting(
         None,
-        "In a masked run, up to so many sites add that noise together.",
+        "With secure aggregation, up to so many sites add its noise together.",
         ge=1,
         le=MAX_SITES,
         default_text="as many as all sites with a budget have agreed to",
@@ -269,8 +271,8 @@ class RunConfig(Frozen):
     )
     share_min_count: int | None = setting(
         None,
-        "In a masked plan, linear or additive model, this minimum of rows applies to the total. It replaces the own "
-        "minimum of each site that has agreed to that.",
+        "With secure aggregation, this minimum of rows applies to the total of an analysis plan or fit. It replaces "
+        "the own minimum of each site that has agreed to that.",
         ge=2,
         le=MAX_SHARED_MIN_COUNT,
         group="Sites",
@@ -382,7 +384,11 @@ class RunConfig(Frozen):
         if self.is_study:
             return "until all analyses have ended"
         if self.fit:
-            return f"with noise for ε = {self.row_epsilon:g}" if self.row_epsilon else "until it has converged"
+            return (
+                f"with differential privacy at ε = {self.row_epsilon:g}"
+                if self.row_epsilon
+                else "until it has converged"
+            )
         return "no last round" if self.is_endless else number_of(self.rounds, "rounds", commas=False)
 
     @property

@@ -42,7 +42,7 @@ class AugmentationSpec(Frozen):
     brightness: int = Field(default=20, ge=0, le=255, description="largest change of a pixel's value")
     contrast: int = Field(default=38, ge=0, le=255, description="largest change of the gain, in 1/256")
     per_image: bool = optional(
-        False, "an image has the same copies in all rounds and runs, so that frozen layers run only once for each"
+        False, "an image has the same copies in all rounds and runs, so that a frozen backbone runs only once for each"
     )
 
 

@@ -79,8 +79,7 @@ const emphasised = (text: string): ComponentChildren => (text === NONE ? text : 
 /** Return whether half of the held-out examples decide on stopping, so that only the other half gives the result. */
 const isMeasuredOnHalf = (view: RunView): boolean => keptRounds(view).some((scored) => isIndependent(view, scored));
 
-const examplesText = (view: RunView): string =>
-  isMeasuredOnHalf(view) ? 'half of the held-out examples' : 'all held-out examples';
+const examplesText = (view: RunView): string => (isMeasuredOnHalf(view) ? 'the test split' : 'all test examples');
 
 function valueOf(view: RunView, model: ScoredRound | undefined, criterion: string): number | null {
   return model === undefined ? null : valueIn(resultOf(view, model), criterion, view.best_by);

@@ -130,7 +130,7 @@ function ModelCard(props: {
       <Card title="Model" id="suggested-model">
         <p>
           <b>{isPretrained ? photos.model : model.name}</b>
-          {isPretrained ? `: the run trains its last layer, with ${size}.` : ` with ${size}: ${reason}.`}
+          {isPretrained ? `: the run trains only its head, with ${size}.` : ` with ${size}: ${reason}.`}
         </p>
       </Card>
     );

@@ -19,7 +19,7 @@ export function Figures({ summary }: { summary: DataSummary }): JSX.Element {
   return (
     <dl class="figures small">
       <Figure value={examples} label="examples for training" />
-      <Figure value={heldOut} label="held out for evaluation" />
+      <Figure value={heldOut} label="in the test set" />
       {summary.classes.length > 0 && <Figure value={classes} label="classes" />}
       {summary.columns.length > 0 && <Figure value={summary.columns.length} label="input columns" />}
       {owners > 0 && <Figure value={owners} label="owners" />}
@@ -37,7 +37,7 @@ export function Labels({ summary }: { summary: DataSummary }): JSX.Element | nul
   if (numeric !== null) {
     const most = Math.max(...numeric.bars, 1);
     return (
-      <Card title="Predicted quantity" id="labels">
+      <Card title="Regression target" id="labels">
         <p>
           <ExternalText>{label}</ExternalText> is a number from {counted(numeric.low)} to {counted(numeric.high)}.
         </p>

@@ -93,7 +93,7 @@ function Code(props: Checked<typeof Embedded> & { onAnother: () => void }): JSX.
         </p>
       )}
       <p class="lead">
-        The token is public. Anybody who has it can read this run's models and events, and send answers, with up to{' '}
+        The token is public. Anybody who has it can read this run's models and events, and send labels, with up to{' '}
         {clients} connections at once. To end it: <code>fedbus token revoke {token_id}</code>
       </p>
       <div class="tools">
@@ -107,7 +107,7 @@ function Code(props: Checked<typeof Embedded> & { onAnother: () => void }): JSX.
       {isTrying && (
         <>
           <ClientElement {...preview} />
-          <p class="lead">Your answers count. Others can try it with this link:</p>
+          <p class="lead">Your labels count. Others can try it with this link:</p>
           <CopyBlock label="link" text={link} />
         </>
       )}

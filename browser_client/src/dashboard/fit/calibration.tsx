@@ -12,7 +12,7 @@ import { numberText } from './numbers';
 /** The largest width in pixels. The ten points of a panel would look lost in a wider one. */
 const WIDEST_PANEL = 380;
 const CAPTION =
-  'Each point is a group of held-out rows with similar predictions. On the dashed diagonal, predictions are right on average.';
+  'Each point is a group of test rows with similar predictions. On the dashed diagonal, predictions are right on average.';
 
 /** Draw a panel for each outcome, such as a class. Each `Strip` of the drawing is one row of panels. */
 export function Calibration(props: { result: FitResult; groups: readonly CalibrationGroup[] }): JSX.Element | null {

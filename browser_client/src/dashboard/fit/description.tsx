@@ -38,10 +38,10 @@ export function Description({ paper }: { paper: Paper }): JSX.Element {
     <Card title="Rows in the fit (Table 1)" id="description">
       <p class="lead">
         Numbers have their mean (SD), and categories n (%).
-        {!includesHeldOut && ' Held-out rows are not included.'}
+        {!includesHeldOut && ' Test rows are not included.'}
         {isMerged && ' A site counts a value that is too rare for its rules as a frequent one.'}
         {hidesCells && ` Counts below ${paper.minimum} are hidden, and so are those from which they would follow.`}
-        {paper.isMasked && paper.sites.length > 0 && ' Masks hide the values of single sites.'}
+        {paper.isMasked && paper.sites.length > 0 && ' Secure aggregation hides the values of single sites.'}
       </p>
       {inGroups(shown, MOST_COLUMNS).map((group, index) => (
         <Part

@@ -33,15 +33,15 @@ export function Scores({ paper, view }: { paper: Paper; view: RunView }): JSX.El
   return (
     <Card title="Scores" id="scores">
       <p class="lead">
-        {name} on held-out rows. {sites.length > 0 && explanation(paper)}
+        {name} on test rows. {sites.length > 0 && explanation(paper)}
         {pooled === undefined && ` The model has no pooled score${view.finished_at === null ? ' yet' : ''}.`}
       </p>
       {sites.length === 0 ? (
-        <Table label="Scores" head={['Model', 'Held-out rows', name]}>
+        <Table label="Scores" head={['Model', 'Test rows', name]}>
           <Row name={`All ${paper.isAtSites ? 'sites' : 'users'} together`} cells={pooledCells} />
         </Table>
       ) : (
-        <Table label="Scores" head={['Site', 'Rows', 'Together', 'Alone', 'Gain']}>
+        <Table label="Scores" head={['Site', 'Rows', 'Together', 'Local-only', 'Gain']}>
           {sites.map((site) => (
             <Row key={site.name} name={site.name} cells={cellsOf(site)} />
           ))}
@@ -66,7 +66,7 @@ export function Scores({ paper, view }: { paper: Paper; view: RunView }): JSX.El
 /** Explain the columns "Together" and "Alone". With `usesAllRows`, the published model has seen the held-out rows. */
 function explanation({ usesAllRows }: Paper): string {
   const together = usesAllRows
-    ? 'The estimates use all complete rows, so for “together” a site scores the model refitted without its own held-out rows.'
+    ? 'The estimates use all complete rows, so for “together” a site scores the model refitted without its own test rows.'
     : '“Together” is the model above, which has not seen these rows.';
-  return `${together} “Alone” is the same kind of model from the site's training rows only.`;
+  return `${together} “Local-only” is the same kind of model from the site's own training rows.`;
 }

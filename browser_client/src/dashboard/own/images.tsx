@@ -115,7 +115,7 @@ function TryPhoto(props: { run: OpenRun; classes: readonly string[]; children?: 
           {guesses === null && <p class="lead">{tab!.participation?.view.problem || status}</p>}
         </>
       )}
-      <small>The answers come from {modelName(round)}. The photo stays here and trains nothing.</small>
+      <small>The predictions come from {modelName(round)}. The photo stays here and trains nothing.</small>
       {children && <div class="tools">{children}</div>}
     </Card>
   );

@@ -187,7 +187,7 @@ function HeldOutScores({ view, round }: { view: RunView; round: RoundView }): JS
   const before = previous === 0 ? view.base : view.rounds.get(previous)?.score;
   const showsChange =
     view.has.interim_models && !onlyGuesses(view.has, previous) && areComparable(view, round.round - 1, round.round);
-  const examples = `held-out ${thingsOf(view.kind)}`;
+  const examples = `test ${thingsOf(view.kind)}`;
   const [main, ...others] = reportedCriteria(view);
   const criteria = [main, ...others.filter(isNamed)];
   const further = furtherCriterion(view, round.score ?? undefined);

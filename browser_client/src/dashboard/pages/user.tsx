@@ -62,7 +62,7 @@ export function UserPage(props: { run: OpenRun; round: number; user: string }): 
     <>
       <Heading title={userName(user)}>
         <Chip kind={state}>{state}</Chip>
-        {view.attackers.has(user) && <Chip kind="attack">hostile</Chip>}
+        {view.attackers.has(user) && <Chip kind="attack">Byzantine</Chip>}
         <span class="soft">
           {STATE_MEANINGS[state]}
           {task.client !== '' && !view.real_users.has(user) && (

@@ -68,7 +68,7 @@ export function ClassMeasures({ run, round }: { run: OpenRun; round: number }): 
       </Table>
       {showAllButton}
       <p class="lead">
-        Measured on all held-out {examplesNoun}. Each class counts the same in the mean.
+        Measured on all test {examplesNoun}. Each class counts the same in the mean.
         {rarestLeading !== undefined && rarestLeading.examples < FEW_CLASS_EXAMPLES && (
           <>
             {' '}

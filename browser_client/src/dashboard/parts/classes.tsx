@@ -127,7 +127,7 @@ function Changes({ view, details }: { view: RunView; details: ClassResults }): J
         <ClassCounts classes={all} /> The ring marks the base model, the dot the trained one.
         {baseline !== null &&
           ` For comparison: a model that always predicts "${baseline.name}" has an ${measure} of ${percent(baseline.share, 1)}.`}
-        {hasCounts && ` The numbers count the held-out examples ${counted}.`}
+        {hasCounts && ` The numbers count the test examples ${counted}.`}
         {shown.length < all.length &&
           ` The table shows ${hasCounts ? 'only the largest changes' : `the ${shown.length} most frequent classes`}.`}
       </p>
@@ -162,7 +162,7 @@ function ClassCounts({ classes }: { classes: readonly ClassChange[] }): JSX.Elem
 }
 
 function classRow({ index, name, examples, base, final }: ClassChange, hasCounts: boolean): JSX.Element {
-  const detail = `${examples} held-out examples`;
+  const detail = `${examples} test examples`;
   return (
     <AccuracyRow
       key={index}

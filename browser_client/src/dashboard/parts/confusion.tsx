@@ -72,7 +72,7 @@ export function Confusion({ details, has }: { details: ClassResults; has: RunCon
         {hasClasses
           ? 'Each row is a label, each column a predicted class.'
           : 'Each row is a range of true values, each column a range of estimates.'}{' '}
-        Numbers are {showsCounts ? 'counts' : 'percentages'} of the row's held-out examples.
+        Numbers are {showsCounts ? 'counts' : 'percentages'} of the row's test examples.
       </p>
       <Table
         label={title}

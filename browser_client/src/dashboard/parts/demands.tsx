@@ -23,7 +23,7 @@ export function Demands(): JSX.Element {
           disabled={hasPins}
           onChange={(event) => demands.requireProtection(event.currentTarget.checked)}
         />{' '}
-        Only take part in protected runs
+        Only take part in runs with secure aggregation
       </label>
       {hasPins && (
         <p class="lead">

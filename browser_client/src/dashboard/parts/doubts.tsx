@@ -62,7 +62,7 @@ function doubtsOfModel(view: RunView, details: ClassResults | null): string[] {
 export function unbeatenGuess(score: ScoredRound['score'], details: ClassResults | null, measure = 'accuracy'): string {
   const isRegression = score.mean_absolute_error !== null;
   // For a model that estimates a number, `accuracy` holds R², which is 0 for always guessing the mean.
-  if (isRegression) return score.accuracy! > 0 ? '' : 'the mean of the held-out examples';
+  if (isRegression) return score.accuracy! > 0 ? '' : 'the mean of the test examples';
   if (details === null) {
     // Sites can withhold the confusion matrix, and with it the sizes of the classes.
     return score.auc !== null && score.auc <= GUESSED_AUC ? `at random: AUC ${score.auc.toFixed(3)}` : '';

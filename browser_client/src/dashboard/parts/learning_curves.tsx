@@ -35,9 +35,7 @@ export function Curves({ view, baseName }: { view: RunView; baseName: string }):
   const things = thingsOf(view.kind);
   const points = modelCurve(view, axis, criterion);
   // Without held-out examples on the server, the curve shows the combined score of the sites.
-  const curves: Curve[] = [
-    { name: view.has.held_out ? `held-out ${things}` : 'sites pooled', colour: 'accent', points },
-  ];
+  const curves: Curve[] = [{ name: view.has.held_out ? `test ${things}` : 'sites pooled', colour: 'accent', points }];
   if (!view.has.untrained_base) {
     curves.push({ name: baseName.replace(/^the /, ''), colour: 'soft', points: baseLine(points, end), dashed: true });
   }
@@ -46,7 +44,7 @@ export function Curves({ view, baseName }: { view: RunView; baseName: string }):
   const ownName = view.has.true_classes ? `agreement on own ${things}` : `own ${things}`;
   if (onOwnExamples.length > 0) curves.push({ name: ownName, colour: 'good', points: onOwnExamples });
   // The title says "on held-out examples" only if that is true of all curves.
-  const measured = onOwnExamples.length > 0 ? '' : measuredOn(criterion, `held-out ${things}`);
+  const measured = onOwnExamples.length > 0 ? '' : measuredOn(criterion, `test ${things}`);
   return (
     <div id="curves">
       <div class="tools">

@@ -97,7 +97,7 @@ function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Elem
   const words = view.has.labeller && !hasTrueClasses ? WITH_LABELLER : WITH_TRUE_LABELS;
   const showsBase = !view.has.untrained_base;
   const outcomes = showsBase ? words.outcomes : { ...words.outcomes, ...words.alone };
-  const which = is_held_out ? quantity(total, 'held-out photos') : `${counted(total)} of the users' training photos`;
+  const which = is_held_out ? quantity(total, 'test photos') : `${counted(total)} of the users' training photos`;
   const classes = useManifest(run).value?.model.classes;
   const nameOf = (index: number): string => displayName(classes?.[index] ?? `class ${index}`);
   // The groups leave out the photos that both models get right. Each has its full count, but only a sample of photos.
@@ -147,7 +147,7 @@ function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Elem
             <ol class="gallery">
               {(isOpen ? sample : sample.slice(0, SHOWN_FIRST)).map((photo, index) => (
                 <li key={index}>
-                  <Picture image={photo.image} label={is_held_out ? 'a held-out photo' : `a photo of ${photo.user}`} />
+                  <Picture image={photo.image} label={is_held_out ? 'a test photo' : `a photo of ${photo.user}`} />
                   <b>
                     <ExternalText>{nameOf(photo.label)}</ExternalText>
                   </b>

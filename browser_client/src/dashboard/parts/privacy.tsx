@@ -19,7 +19,7 @@ export const epsilonText = (epsilon: number | null): string => (epsilon === null
 /** Mark a protected run. It says "masked" and not "private", because the privacy depends on who runs the helpers. */
 export const MaskedChip = (): JSX.Element => (
   <span title="Clients mask their updates. The page of the run says from whom that hides them.">
-    <Chip kind="masked">masked</Chip>
+    <Chip kind="masked">secure aggregation</Chip>
   </span>
 );
 
@@ -64,7 +64,7 @@ export function Privacy({ view }: { view: RunView }): JSX.Element | null {
           <p class="lead">
             {view.real_users.size === 0
               ? BLANK_METRICS
-              : "The sites' scores, summaries and numbers of examples are not masked."}
+              : "The sites' scores, summaries and numbers of examples are not hidden."}
           </p>
         </div>
       </div>

@@ -53,7 +53,7 @@ export function Sites({ run, until, only }: { run: OpenRun; until?: number; only
   return (
     <Card title={only === undefined ? 'Sites' : 'At this site'} id="sites" aside={aside}>
       <p class="lead">
-        {shows('score') && `${capital(metricBy(criterion, view.kind).name)} on each site's own held-out examples. `}
+        {shows('score') && `${capital(metricBy(criterion, view.kind).name)} on each site's own test examples. `}
         {shows('alone') && comparisonText(criterion)}
       </p>
       <ul class="plain sites">
@@ -73,8 +73,8 @@ function hasReported({ evaluations }: RealUser, which: 'score' | 'alone'): boole
 /** Explain the comparison. If it is unknown whether more of the criterion is better, no round is the best one. */
 function comparisonText(criterion: string): string {
   const start = "“Together” is the run's model. The small number compares it with the";
-  if (isMoreBetter(criterion) === null) return `${start} latest round that the site has trained alone.`;
-  return `${start} best round that the site has trained alone, which favours training alone.`;
+  if (isMoreBetter(criterion) === null) return `${start} latest round of the site's local-only baseline.`;
+  return `${start} best round of the site's local-only baseline, which favours that baseline.`;
 }
 
 interface SiteProps {
@@ -156,7 +156,7 @@ function sizesText(
   const heldOut = joined?.held_out ?? (evaluates ? evaluation?.examples : undefined);
   const sizes = [];
   if (examples) sizes.push(quantity(examples, wordingOf(has).examples));
-  if (heldOut) sizes.push(`${counted(heldOut)} held out`);
+  if (heldOut) sizes.push(`${counted(heldOut)} for testing`);
   return sizes.join(', ');
 }
 
@@ -184,7 +184,7 @@ function SiteScores({ run, site, criterion, until }: SiteProps): JSX.Element | n
         {bestAlone && (
           <Figure
             value={metric.text(aloneValue)}
-            label={`${isMoreBetter(criterion) === null ? '' : 'best '}alone, round ${aloneRound}`}
+            label={`${isMoreBetter(criterion) === null ? '' : 'best '}local-only, round ${aloneRound}`}
           />
         )}
       </dl>
@@ -197,7 +197,7 @@ function SiteScores({ run, site, criterion, until }: SiteProps): JSX.Element | n
         format={metric.text}
         curves={[
           { name: 'together', colour: 'accent', points: together },
-          ...(bestAlone ? [{ name: 'alone', colour: 'second', points: fromBase, dashed: true }] : []),
+          ...(bestAlone ? [{ name: 'local-only', colour: 'second', points: fromBase, dashed: true }] : []),
         ]}
       />
     </>

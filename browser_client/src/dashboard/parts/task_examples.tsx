@@ -61,7 +61,7 @@ export function TaskExamples(props: { run: OpenRun; assignment: Entry; update: U
     <Card title="Examples" id="examples">
       <p class="lead">
         {isPredicted && "Each example shows its label, and below it the model's prediction. "}
-        {isMasked && 'These examples are on the server, so no mask protects them. '}
+        {isMasked && 'These examples are on the server, so secure aggregation does not protect them. '}
         Clients train on {spec.select === 'all' ? 'all labelled examples' : 'the misclassified examples'}
         {hasCopies && ` and on ${spec.augmentations} augmented copies of each`}
         {hasCopies && !isMasked && `. Select “trained ×${1 + spec.augmentations}” to see them`}.

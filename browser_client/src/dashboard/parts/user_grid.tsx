@@ -106,7 +106,7 @@ export function UserGrid({ run, round }: { run: OpenRun; round: RoundView | null
         ))}
         {hostile > 0 && (
           <li style={markedIn('user-hostile')} title="users who attack the run, as its settings ask">
-            {counted(hostile)} hostile
+            {counted(hostile)} Byzantine
           </li>
         )}
       </ul>
@@ -118,7 +118,7 @@ export function UserGrid({ run, round }: { run: OpenRun; round: RoundView | null
 function describe({ user, state, share, client, isHostile }: Cell): string {
   if (user === '') return 'a user without labels';
   let text = userName(user);
-  if (isHostile) text += ' (hostile)';
+  if (isHostile) text += ' (Byzantine)';
   text += `: ${state}`;
   if (state === 'training' && share > 0) text += ` ${percent(share)}`;
   if (client !== '') text += `, ${client}`;

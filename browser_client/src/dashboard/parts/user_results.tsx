@@ -22,8 +22,8 @@ import { Card, ExternalText, Link, ReservedCards } from './elements';
 import { Table } from './tables';
 
 const MEASURED_ON: Readonly<Record<UserSummary['measured_on'], string>> = {
-  'held-back': 'the examples that the run held back from each user',
-  classes: "the held-out examples, weighted by the classes of each user's labels",
+  'held-back': "each user's local test set",
+  classes: "the test examples, weighted by the classes of each user's labels",
 };
 const ROWS: readonly (readonly [keyof Distribution & string, string])[] = [
   ['mean', 'Mean'],
@@ -119,7 +119,7 @@ function Distributions({ summary, measure }: { summary: UserSummary; measure: st
         Measured on {MEASURED_ON[summary.measured_on]}.
         {summary.personal && ' After the run, each user has a personal model.'}
         {wrong > 0 && ` The run made ${percent(wrong)} of their labels wrong on purpose.`}
-        {hostile > 0 && ` ${quantity(hostile, 'hostile users')} left out.`}
+        {hostile > 0 && ` ${quantity(hostile, 'Byzantine users')} left out.`}
         {unmeasured > 0 && ` ${quantity(unmeasured, 'users')} without a result.`}
       </p>
       <Histogram measure={measure} summary={summary} />

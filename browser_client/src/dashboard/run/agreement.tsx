@@ -11,7 +11,7 @@ import { ExternalText } from '../parts/elements';
 
 const TITLES: Readonly<Record<Group, string>> = {
   own: 'Users’ photos',
-  held_out: 'Held-out photos',
+  held_out: 'Test photos',
   seen: 'New photos of the same things',
   unseen: 'Things that no user had',
 };
@@ -32,7 +32,7 @@ export function AgreementFigures({ title, ...props }: Props & { title: string })
     <div id="agreement">
       <h2>{title}</h2>
       {bestRound(props.view)?.round === 0 && (
-        <p>No round beats the base model on the held-out photos that choose the model.</p>
+        <p>No round beats the base model on the test photos that choose the model.</p>
       )}
       {props.gains && <p class="gains">{props.gains}</p>}
       {props.view.has.true_classes ? <TrueAccuracies {...props} /> : <Agreements {...props} />}
@@ -52,7 +52,7 @@ function Agreements({ view, agreement, baseline }: Props): JSX.Element {
         {[...agreement.groups].map(([name, group]) => (
           <GroupFigure key={name} title={TITLES[name]} view={view} group={group} />
         ))}
-        {baseline && <BaselineFigure {...baseline} where=", on all held-out photos" />}
+        {baseline && <BaselineFigure {...baseline} where=", on all test photos" />}
       </div>
     </>
   );
@@ -68,7 +68,7 @@ function TrueAccuracies({ view, agreement: { groups, round }, labeller, baseline
       <p class="lead">
         {evaluator
           ? `Accuracy on the ${quantity(whole.images, 'photos')} that your evaluator ${evaluator} has chosen.`
-          : `True accuracy on ${quantity(whole.images, 'held-out photos')}, whose folders name their classes.`}
+          : `True accuracy on ${quantity(whole.images, 'test photos')}, whose folders name their classes.`}
       </p>
       <div class="groups">
         {!view.has.untrained_base && (

@@ -31,7 +31,7 @@ function limits(comparison: Comparison, classes: readonly ClassCount[]): string[
   if (labeller === null) return [];
   const doubts = [];
   if (hasWeakLabeller(comparison)) {
-    let evidence = `its labels are right for only ${ACCURACY.text(labeller)} of the held-out photos`;
+    let evidence = `its labels are right for only ${ACCURACY.text(labeller)} of the test photos`;
     if (classes.length > 0) {
       const guess = Math.max(...classes.map(({ held_out }) => held_out)) / images;
       evidence += `, and a constant guess for ${ACCURACY.text(guess)}`;
@@ -69,7 +69,7 @@ function untestedClasses(classes: readonly ClassCount[]): string[] {
   const untested = classes.filter(({ labels, held_out }) => labels > 0 && held_out === 0).map(({ name }) => name);
   if (untested.length === 0) return [];
   const names = shortList(untested, NAMED_CLASSES);
-  return [`no held-out photo tests the class ${names}; add a folder with that name to the held-out photos`];
+  return [`no test photo has the class ${names}; add a folder with that name to the test photos`];
 }
 
 function lopsidedLabels(allClasses: readonly ClassCount[]): string[] {
@@ -85,6 +85,6 @@ function lopsidedLabels(allClasses: readonly ClassCount[]): string[] {
   const ofLabels = ACCURACY.text(most.labels / labels);
   const ofHeldOut = ACCURACY.text(most.held_out / heldOut);
   const counted = labels === sum(allClasses.map((count) => count.labels)) ? 'them' : 'those for the tested classes';
-  const evidence = `${most.name} has ${ofLabels} of ${counted}, but ${ofHeldOut} of the held-out photos`;
+  const evidence = `${most.name} has ${ofLabels} of ${counted}, but ${ofHeldOut} of the test photos`;
   return [`the labels are lopsided: ${evidence}; check that class on the review page`];
 }

@@ -45,7 +45,7 @@ function plannedRoundText(view: RunView, round: RoundView): string {
   const name = `round ${round.round}`;
   const hasModel = round.model !== null;
   // The rounds in `taken_out` collect no updates.
-  if (view.visitors?.choice.taken_out.has(round.round) && !hasModel) return 'taking answers out';
+  if (view.visitors?.choice.taken_out.has(round.round) && !hasModel) return 'taking labels out';
   const awaitedSites = shortList(awaitedUsers(view, hasModel ? 'scores' : 'update'), NAMES_IN_A_LINE);
   if (awaitedSites !== '') return `${name} waits for ${hasModel ? 'the scores of ' : ''}${awaitedSites}`;
   if (round.ended_at === null) return wordingOf(view.has).collecting(round, view);

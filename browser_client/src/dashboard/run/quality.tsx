@@ -200,7 +200,7 @@ function whyNoScore({ playback }: OpenRun): string {
   if (!hasEvaluations(has)) {
     // Visitors can report right and wrong only for a classifier, and only if no masks hide their figures.
     const reports = has.classes && has.user_figures ? 'Visitors report how often the model is right. ' : '';
-    return `${reports}For a score of your own, start a run with held-out examples (--held-out).`;
+    return `${reports}For a score of your own, start a run with test examples (--held-out).`;
   }
   if (has.untrained_base && base !== null) return 'The base model has a new head, which can only guess.';
   if (finished_at !== null) return 'The run ended before a model was measured.';

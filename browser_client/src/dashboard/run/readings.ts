@@ -122,10 +122,10 @@ const alwaysText = (name: string): string => `always “${displayName(name)}”`
 
 /** Name the examples on which the model was measured, with their number if they are few. */
 function examplesText({ view, shown, details }: Evidence): string {
-  if (isIndependent(view, shown)) return 'the report half';
+  if (isIndependent(view, shown)) return 'the test split';
   // Without details, the number of examples is unknown and is not shown.
   const count = details === null ? Infinity : sum(changes(details).map(({ examples }) => examples));
-  return `held-out ${thingsOf(view.kind)}${count < FEW_EXAMPLES ? ` (only ${count})` : ''}`;
+  return `test ${thingsOf(view.kind)}${count < FEW_EXAMPLES ? ` (only ${count})` : ''}`;
 }
 
 const examplesOfClasses = (classes: readonly MeasuredClass[]): number =>
@@ -159,7 +159,7 @@ function ofCriterion(evidence: Evidence, criterion: string): Reading[] {
 
   const sites = meanOfSites(evidence, criterion);
   if (sites === null) return [reading(evidence, pooled, baselines)];
-  const alone = { name: 'a site alone', value: sites.alone };
+  const alone = { name: 'local-only', value: sites.alone };
   // One reading is enough if the sites' mean and the pooled value look the same after rounding.
   if (metric.text(sites.together) === metric.text(value)) return [reading(evidence, pooled, [alone, ...baselines])];
   // A pooled AUC or R² is not the mean of those of the sites, so only two means can be compared.
@@ -210,7 +210,7 @@ function ofClasses(evidence: Evidence): Reading[] {
   const rival = isBaseBelowGuess
     ? { name: alwaysText(guess.name), classes: guess.classes }
     : { name: baseName, classes: hasBase(evidence) ? measuredClasses(details, 'base') : [] };
-  const things = `held-out ${thingsOf(view.kind)}`;
+  const things = `test ${thingsOf(view.kind)}`;
   /** Return the mean of a measure over a group of classes, beside the rival's mean over the same classes. */
   const read = (name: string, measure: ClassMeasure, group: readonly MeasuredClass[]): Reading => {
     const indices = new Set(group.map(({ index }) => index));

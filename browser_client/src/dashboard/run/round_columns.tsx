@@ -54,7 +54,7 @@ function* scoreColumns(view: RunView): Generator<RoundColumn> {
   if (showsOwnAccuracy(view)) yield ownAccuracyColumn(view);
   // A run with visitors may have no evaluations at all.
   if (has.regression && hasEvaluations(has)) {
-    const title = 'Mean absolute error on held-out examples, in the unit of the label';
+    const title = 'Mean absolute error on test examples, in the unit of the label';
     yield textColumn({ text: 'Mean error', title }, ({ score }) => errorText(score?.mean_absolute_error));
   }
   if (has.backdoor) {
@@ -106,10 +106,10 @@ function accuracyColumn(view: RunView): RoundColumn {
   const things = thingsOf(view.kind);
   const text = (
     <>
-      <span>Held-out</span> {things}
+      <span>Test</span> {things}
     </>
   );
-  return textColumn({ text, title: `${capital(metric.name)} on held-out ${things}` }, textOf);
+  return textColumn({ text, title: `${capital(metric.name)} on test ${things}` }, textOf);
 }
 
 /** Return the column with the accuracy on the examples that the users train on. */

@@ -85,9 +85,9 @@ function ChoiceNote({ view, chosen }: { view: RunView; chosen: ScoredRound }): J
   const checkedAt = textOf(chosen.halves!.report);
   return (
     <p class="lead" id="choice">
-      {capital(roundName(chosen.round))} is chosen because no model beats its {metric.name} on one half of the held-out{' '}
-      {thingsOf(view.kind)} ({chosenAt}). The other half checks that choice ({checkedAt}). The table counts both halves,
-      so another round can look better.
+      {capital(roundName(chosen.round))} is chosen because no model beats its {metric.name} on the validation split of
+      the test {thingsOf(view.kind)} ({chosenAt}). The test split checks that choice ({checkedAt}). The table counts
+      both splits, so another round can look better.
     </p>
   );
 }

@@ -49,7 +49,7 @@ export function situationOf(view: RunView, presence: Presence, shortfall = ''): 
   if (obstacles.length > 0) return obstructed(obstacles, title);
   // While the server still labels the examples, a missing helper delays nothing.
   if (absentHelpers(view).length > 0 && view.status !== 'labelling') {
-    return { tone: 'waiting', title, text: 'A protected run needs all of its helpers.', step: 'see-helpers' };
+    return { tone: 'waiting', title, text: 'Secure aggregation needs all of its helpers.', step: 'see-helpers' };
   }
   if (view.status === 'waiting') {
     return { tone: 'waiting', title, text: 'The run is ready. Later rounds follow by themselves.', step: 'start' };
@@ -101,7 +101,7 @@ export function heldBackText({ visitors }: RunView): string {
   const { newest, held_back } = visitors.choice;
   switch (held_back.get(newest)) {
     case 'worse':
-      return `Round ${newest} is held back, because it scores too low on the held-out examples.`;
+      return `Round ${newest} is held back, because it scores too low on the test examples.`;
     case 'failed':
       return `Round ${newest} is held back, because it could not be measured.`;
     default:
@@ -140,7 +140,7 @@ function outlook(view: RunView, { now, sites }: Presence): string {
   // Places wait for a visitor to come by, so a long silence is normal for them.
   if (view.has.places && currentRound(view)?.ended_at === null) {
     const answered = [...view.rounds.values()].flatMap(({ counted_at }) => counted_at ?? []).at(-1);
-    return `There is nothing to do.${answered ? ` The last answer came ${ago(answered)}.` : ''}`;
+    return `There is nothing to do.${answered ? ` The last label came ${ago(answered)}.` : ''}`;
   }
   if (now - Date.parse(view.last_at!) > SILENT_MS) {
     return `The last event was ${ago(view.last_at!)}. To see what the run waits for: fedbus watch ${view.run}`;
@@ -176,7 +176,7 @@ function ending(view: RunView, shortfall: string): Situation {
   // A simulation of devices has its own clock, so its duration is not real time.
   sentences.push(`It took ${took}${view.simulated?.devices ? ' of virtual time' : ''}.`);
   if (view.has_stop_rule && view.base_halves !== null) {
-    sentences.push('The result is measured on the report half: the held-out examples that took no part in stopping.');
+    sentences.push('The result is measured on the test split, which took no part in stopping.');
   }
   const title = `The run is complete ${after}`;
   const text = sentences.join(' ');

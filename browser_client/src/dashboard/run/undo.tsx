@@ -77,16 +77,16 @@ export function UseModel(props: { view: RunView; round: number; commands: Comman
 }
 
 const WHY_HELD_BACK = {
-  worse: 'It was held back, because it scores too low on the held-out examples.',
+  worse: 'It was held back, because it scores too low on the test examples.',
   failed: 'It was held back, because its evaluation failed.',
-  unevaluated: 'It has not been measured on the held-out examples yet.',
+  unevaluated: 'It has not been measured on the test examples yet.',
 };
 
 /** Return the reasons against giving pages the model of this round, as sentences. */
 function doubtsAbout(view: RunView, round: number): string[] {
   const heldBack = view.visitors!.choice.held_back.get(round);
   const doubts = heldBack ? [WHY_HELD_BACK[heldBack]] : [];
-  if (modelsWithRemovedAnswers(view).has(round)) doubts.push('It brings back answers that were taken out.');
+  if (modelsWithRemovedAnswers(view).has(round)) doubts.push('It brings back labels that were taken out.');
   return doubts;
 }
 
@@ -123,7 +123,7 @@ export function TakeOut({ part, commands }: { part: Partial<Removal>; commands: 
     <button
       type="button"
       class="mini"
-      title="Make a model without these answers. To get them back, use the model before it."
+      title="Make a model without these labels. To get them back, use the model before it."
       disabled={commands.isBusy}
       onClick={() => void commands.send('removals', part)}
     >

@@ -48,8 +48,8 @@ export function YourPages({ run }: { run: OpenRun }): JSX.Element {
       </p>
       <p class="lead">
         {view.has.held_out
-          ? heldBackText(view) || 'A new model is held back if it is clearly worse on the held-out examples.'
-          : 'Without held-out examples, they get every new model, also a worse one.'}
+          ? heldBackText(view) || 'A new model is held back if it is clearly worse on the test examples.'
+          : 'Without test examples, they get every new model, also a worse one.'}
       </p>
       {isOpen && !commands.isAllowed && targets.size > 0 && (
         <p class="lead">
@@ -72,7 +72,7 @@ export function YourPages({ run }: { run: OpenRun }): JSX.Element {
 /** Say what a model was solved from. `doubted` counts the answers that were left out. */
 function basisText({ answers, trusted, doubted }: HeadCounts): string {
   const andTrusted = trusted > 0 ? ` and ${quantity(trusted, 'trusted examples')}` : '';
-  const basis = `It rests on ${quantity(answers, 'answers')}${andTrusted}.`;
+  const basis = `It rests on ${quantity(answers, 'labels')}${andTrusted}.`;
   if (doubted === 0) return basis;
-  return `${basis} It leaves out ${quantity(doubted, 'answers')} that the trusted examples contradict.`;
+  return `${basis} It leaves out ${quantity(doubted, 'labels')} that the trusted examples contradict.`;
 }

@@ -75,7 +75,8 @@ export function AtSites({ gateway }: { gateway: string }): JSX.Element {
             text={startCommands(connected, form.data, form.column.trim())}
           />
           <small>
-            <code>fedbus run start --help</code> lists all other settings, such as masks and noise.
+            <code>fedbus run start --help</code> lists all other settings, such as secure aggregation and differential
+            privacy.
           </small>
         </Step>
         <Step title="Follow it" state={stateAt(4, currentStep)}>

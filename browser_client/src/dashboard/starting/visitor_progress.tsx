@@ -74,12 +74,12 @@ export function VisitorProgress({ api, run }: { api: GatewayApi; run: string }):
 const BeforeGoingPublic = (): JSX.Element => (
   <Card title="Before your page is public" id="before-public">
     <p>
-      <b>Anybody can teach the model wrong answers.</b> On the run’s page, you can take a visitor’s answers out. To
-      guard a public page, start its run with <code>fedbus run start</code> and these options:
+      <b>Anybody can teach the model wrong labels.</b> On the run’s page, you can take a visitor’s labels out. To guard
+      a public page, start its run with <code>fedbus run start</code> and these options:
     </p>
     <ul>
       <li>
-        <code>--trusted FILE</code> has about five examples of each class. Answers that they contradict are left out.
+        <code>--trusted FILE</code> has about five examples of each class. Labels that they contradict are left out.
       </li>
       <li>
         <code>--held-out FILE</code> has other examples. A model that is clearly worse on them is held back.

@@ -99,7 +99,7 @@ export class Converter {
   #nearestLevels(labels: Labels): number[] {
     const levels = this.classes.map(Number);
     return labels.map((label, position) => {
-      if (!Number.isFinite(label)) refuseLabel(label, position, 'but the model estimates a quantity', 'Give numbers.');
+      if (!Number.isFinite(label)) refuseLabel(label, position, 'but the model predicts a number', 'Give numbers.');
       return nearest(levels, label as number);
     });
   }

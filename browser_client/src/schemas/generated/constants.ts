@@ -49,7 +49,7 @@ export const SHORTCUTS = {
 };
 /** Most repeated examples in one step. */
 export const MAX_JOINED = 20;
-/** The set of files with the frozen layers of a ViT for the page's own kernels. */
+/** The set of files with the backbone of a ViT for the page's own kernels. */
 export const STEP_VIT = 'step-vit';
 /** The role of the file with these layers. */
 export const VIT_PREFIX = 'vit_prefix';
@@ -73,9 +73,9 @@ export const OWN_HELPER = 'own';
 export const LARGEST_USEFUL_EPSILON = 10;
 /** The δ at which clients judge the ε of a run. */
 export const DEFAULT_DELTA = 1e-05;
-/** Noise multiplier of a protected run without a budget. */
+/** Noise multiplier of a run without a budget. */
 export const DEFAULT_NOISE = 0.5;
-/** Fewest users in a sum of a protected run by default. */
+/** Fewest users in a sum of secure aggregation by default. */
 export const DEFAULT_MIN_USERS = 10;
 /** Smallest norm to which clients clip. */
 export const MIN_CLIP_NORM = 0.001;

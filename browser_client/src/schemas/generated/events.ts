@@ -16,15 +16,15 @@ export const SHORTEST_SITE_PAUSE_S = 60;
 export const RECURRING = 3;
 /** The format in which fedbus writes recordings. */
 export const NEWEST_FORMAT = 2;
-/** The sentences about a protected run. */
+/** The sentences about a run's privacy. */
 export const PRIVACY_NOTES = {
-  simulated: 'This run has simulated noise, no protection: its seed determines masks and noise.',
+  simulated: 'This run only simulates privacy, with no protection: its seed determines masks and noise.',
   own: 'Updates are masked in logs and recordings. The operator can unmask them.',
   sums: 'Unless it works together with {helpers}, the operator gets only sums of at least {users} updates.',
   assumed: 'This assumes that the other users are real, and that the clients do what they say.',
   asynchronous: 'The run is asynchronous, so the operator can give each user another model.',
-  dataset: 'The run\'s dataset is on the server. Masks protect only examples that stay on a client.',
-  no_noise: 'The run adds no noise, so it makes no formal promise. A sum can reveal examples.',
+  dataset: 'The run\'s dataset is on the server. Secure aggregation protects only examples that stay on a client.',
+  no_noise: 'The run has no differential privacy, so it makes no formal promise. A sum can reveal examples.',
   weak: 'With a planned ε above 10 at δ = 0.00001, the noise is too weak for a formal promise.',
   epsilon: 'ε limits what the sums reveal about a user, compared with empty updates. Smaller is more private.',
   visitor_epsilon: 'ε limits what the sums reveal about a visitor\'s examples, compared with any other examples. It holds for one browser, which counts its own rounds.',
@@ -32,7 +32,7 @@ export const PRIVACY_NOTES = {
   no_model: 'Helpers have answered for round {round}, which has no model. ε so far leaves that round out.',
   fork: 'ε counts only this run. What the earlier run has revealed adds to it.',
 };
-/** Explains why a protected run shows fewer figures. */
+/** Explains why secure aggregation leaves fewer figures. */
 export const BLANK_METRICS = 'A masked update has no predictions, losses, counts or times, because they would reveal data.';
 /** Replaces a loss that is not finite. */
 export const LARGEST_LOSS = 10_000;
@@ -90,13 +90,13 @@ export const OBSTACLES = {
   few_events: '{column} has fewer than {minimum} events among the complete rows',
   few_rows: 'the complete rows are too few for a minimum of {minimum}, or for so many coefficients',
   outliers: '{column} has fewer than {minimum} numbers that are far beyond all others',
-  misfits: '{column} has cells that do not fit the schema',
+  misfits: '{column} has values that are invalid under the schema',
   small_cells: '{column} has a group of fewer than {minimum} rows',
   rare_words: '{column} has a word with fewer than {minimum} rows',
   close_subsets: 'a set of rows differs by fewer than {minimum} from one of {column}',
   earlier_subsets: 'a set of rows may differ by fewer than {minimum} from one of an earlier study',
   missing_column: 'the column {column} is missing or withheld',
-  unfit: '{column} has values that are undefined, or that do not fit the plan',
+  unfit: '{column} has values that are undefined, or invalid under the analysis plan',
   kept_scores: '--keep-scores rules out validations',
 };
 /** Why cells allow two readings. */
@@ -121,7 +121,7 @@ export const QUESTIONS = {
 export const LEFT_OUT = {
   matrix: 'the confusion matrix, so the run has none, and a classifier no precision, recall or F1',
   auc: 'the outputs for a class, so the run\'s AUC leaves these out, or is missing',
-  auc_of_halves: 'the outputs of each half, so the AUC of a half leaves these out, or is missing',
+  auc_of_halves: 'the outputs of each split, so the AUC of a split leaves these out, or is missing',
   calibration: 'calibration groups, so the plot leaves these out',
 };
 /** The default minimum of rows at a site. */
@@ -130,9 +130,9 @@ export const MIN_COUNT = 10;
 export const DOUBTS = {
   changed_data: 'its data have changed during the run, so the scores of its rounds may not be comparable',
   no_full_class: 'it has too few examples of each class for its --min-count, so its updates are empty',
-  persons: 'the same persons are in its training data and its held-out data, so its scores may be too high',
-  copies: 'its held-out data have copies of training examples, so its scores may be too high',
-  time: 'its held-out examples lie between training examples in time, so its scores may be too high',
+  persons: 'the same persons are in its training data and its test data, so its scores may be too high',
+  copies: 'its test data have copies of training examples, so its scores may be too high',
+  time: 'its test examples lie between training examples in time, so its scores may be too high',
   leak: 'an input gives the label away in its data, so its scores may be too high; its own log names the input',
   other_finding: 'the check of its data has found a reason to doubt its scores, which its own log shows',
   few_rows: 'it has too few usable rows for so many coefficients, so the fit leaves it out',
@@ -164,7 +164,7 @@ export type Progress = Checked<typeof Progress>;
 export const EvaluationFailed = record({ run: text(), round: integer(0), reason: text() });
 export type EvaluationFailed = Checked<typeof EvaluationFailed>;
 
-/** A helper of a protected run has signed its promise. */
+/** A helper of secure aggregation has signed its promise. */
 export const HelperJoined = record({ run: text(), helper: text(), signed: SignedStatement });
 export type HelperJoined = Checked<typeof HelperJoined>;
 
@@ -187,7 +187,7 @@ export type ImagesLabelled = Checked<typeof ImagesLabelled>;
 export const MasksSummed = record({ run: text(), round: integer(0), helper: text() });
 export type MasksSummed = Checked<typeof MasksSummed>;
 
-/** Quality of a model on the held-out examples. */
+/** Quality of a model on the test examples. */
 export const Score = record({
   accuracy: optional(real),
   loss: optional(real),
@@ -203,19 +203,19 @@ export const Score = record({
 });
 export type Score = Checked<typeof Score>;
 
-/** Quality of a model on two fixed halves of the held-out examples, which are the same for all rounds. */
+/** Quality of a model on the validation split and the test split: halves of the test set, the same in all rounds. */
 export const Halves = record({ selection: Score, report: Score });
 export type Halves = Checked<typeof Halves>;
 
-/** How two models do on the held-out photos of things that no user has. */
+/** How two models do on the test photos of things that no user has. */
 export const UnseenCounts = record({ images: integer(1), base: integer(0), updated: integer(0) });
 export type UnseenCounts = Checked<typeof UnseenCounts>;
 
-/** Held-out rows with similar predictions. */
+/** Test rows with similar predictions. */
 export const CalibrationGroup = record({ outcome: integer(0), rows: integer(0), predicted: real, observed: real });
 export type CalibrationGroup = Checked<typeof CalibrationGroup>;
 
-/** The evaluator measured a model on the held-out examples, and compared it with the run's base model. */
+/** The evaluator measured a model on the test examples, and compared it with the run's base model. */
 export const ModelEvaluated = record({
   run: text(),
   round: integer(0),
@@ -234,7 +234,7 @@ export const ModelEvaluated = record({
 });
 export type ModelEvaluated = Checked<typeof ModelEvaluated>;
 
-/** The privacy that a protected run has spent, and what its users have reported together. */
+/** The privacy budget that a run has spent, and what its users have reported together. */
 export const RoundPrivacy = record({
   noise: real,
   clip_norm: real,
@@ -299,7 +299,7 @@ export type RoundExtended = Checked<typeof RoundExtended>;
 export const RoundFailed = record({ run: text(), round: integer(0), reason: text(), code: optional(text()) });
 export type RoundFailed = Checked<typeof RoundFailed>;
 
-/** The dispatcher's decisions on a round of a protected run. */
+/** The dispatcher's decisions on a round with secure aggregation. */
 export const RoundProtection = record({ clip_norm: real, participations: integer(1) });
 export type RoundProtection = Checked<typeof RoundProtection>;
 
@@ -423,7 +423,7 @@ export type Simulated = Checked<typeof Simulated>;
 export const ForkedFrom = record({ run: text() });
 export type ForkedFrom = Checked<typeof ForkedFrom>;
 
-/** How a labeller does on held-out photos whose true classes are known. */
+/** How a labeller does on test photos whose true classes are known. */
 export const LabellerScore = record({
   labeller: text(),
   images: integer(1),
@@ -542,7 +542,7 @@ export type Characteristic = Checked<typeof Characteristic>;
 export const RowsDescription = record({ rows: integer(0), incomplete: integer(0), lines: list(Characteristic) });
 export type RowsDescription = Checked<typeof RowsDescription>;
 
-/** A real user has measured a round's model on its own held-out examples, or there is a reason why it has not. */
+/** A real user has measured a round's model on its own test examples, or there is a reason why it has not. */
 export const UserEvaluated = record({
   run: text(),
   round: integer(0),

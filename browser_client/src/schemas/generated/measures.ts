@@ -22,8 +22,7 @@ export const TRAITS = {
   'image-classification': { classes: true, named_classes: true, regression: false, images: true, subject: '' },
   text: { classes: true, named_classes: false, regression: false, images: false, subject: 'continues texts' },
   code: { classes: false, named_classes: false, regression: false, images: false, subject: 'own code' },
-  regression: { classes: false, named_classes: false, regression: true, images: false,
-    subject: 'estimates a quantity' },
-  study: { classes: false, named_classes: false, regression: false, images: false, subject: 'a plan of analyses' },
+  regression: { classes: false, named_classes: false, regression: true, images: false, subject: 'predicts a number' },
+  study: { classes: false, named_classes: false, regression: false, images: false, subject: 'an analysis plan' },
   survival: { classes: false, named_classes: false, regression: false, images: false, subject: 'survival times' },
 };

@@ -81,7 +81,7 @@ export const ClassScores = record({
 });
 export type ClassScores = Checked<typeof ClassScores>;
 
-/** The label of a held-out example, and the classes that a model prefers to it. */
+/** The label of a test example, and the classes that a model prefers to it. */
 export const Ranked = record({ label: integer(0), rivals: list(integer(0)) });
 export type Ranked = Checked<typeof Ranked>;
 

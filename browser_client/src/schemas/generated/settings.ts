@@ -10,21 +10,21 @@ export const SETTING_HELP = {
   fraction: 'Fraction of the users that each round selects.',
   strategy: 'Aggregation strategy, which combines updates into a model. fedavg averages them. For new classes of texts or photos, class-sums learns much faster.',
   strategy_settings: 'Settings of the strategy. The others keep their defaults.',
-  max_update_norm: 'Largest allowed L2 norm of an update. In a protected run, clients clip to it, and its default is 0.3.',
+  max_update_norm: 'Largest allowed L2 norm of an update. With secure aggregation, clients clip to it, and its default is 0.3.',
   over_norm: 'Treatment of updates above the largest allowed norm: reject, or clip (scale down to that norm).',
   clip_to_median: 'Scale down updates whose L2 norm exceeds this multiple of the round\'s median. Use 1.5 if you do not trust all clients. 0: never.',
-  held_back: 'Fraction of each user\'s examples to measure their accuracy on, instead of training on them.',
-  equal_weights: 'Give every update the same weight, instead of its number of examples. Protected runs always do.',
-  best_by: 'Criterion for the best round and for stopping early: accuracy (R² for a quantity), loss, or the mean over the classes of precision, recall, f1 or auc. Add a class to count only that one, as in recall:fraud. For any mean that own code returns, write max:NAME or min:NAME.',
+  held_back: 'Fraction of each user\'s examples that becomes its local test set, and is not trained on.',
+  equal_weights: 'Give every update the same weight, instead of its number of examples. Secure aggregation always does.',
+  best_by: 'Criterion for the best round and for stopping early: accuracy (R² in a regression), loss, or the mean over the classes of precision, recall, f1 or auc. Add a class to count only that one, as in recall:fraud. For any mean that own code returns, write max:NAME or min:NAME.',
   stop_after: 'Complete the run after this many rounds without a better value of the criterion. 0: never.',
   stop_at: 'Complete the run when the criterion reaches this value, such as 0.8 for an accuracy of 80 %. 0: never.',
   sites: 'Train at these invited sites, which keep their data: all, or names with commas between them.',
   params: 'Values for own code, which gets them as task.params.',
-  skip_alone: 'Sites do not measure what they would reach alone. That halves their work.',
-  row_epsilon: 'Sites add noise to a linear or additive model, and spend this ε of their privacy budget for each row.',
-  share_noise: 'In a masked run, up to so many sites add that noise together.',
-  share_min_count: 'In a masked plan, linear or additive model, this minimum of rows applies to the total. It replaces the own minimum of each site that has agreed to that.',
-  masked: 'Users mask their updates, so that the server gets only their sum. Short for --protect --noise 0 --min-users 3 with the largest --max-update-norm. Visitors need class sums for it, and are at least 10 in a sum.',
+  skip_alone: 'Sites train no local-only baseline. That halves their work.',
+  row_epsilon: 'Differential privacy for a linear or additive model: sites spend this ε of their budget for each row.',
+  share_noise: 'With secure aggregation, up to so many sites add its noise together.',
+  share_min_count: 'With secure aggregation, this minimum of rows applies to the total of an analysis plan or fit. It replaces the own minimum of each site that has agreed to that.',
+  masked: 'Secure aggregation: the server gets only the sum of the updates. Short for --protect --noise 0 --min-users 3 with the largest --max-update-norm. Visitors need class sums for it, and are at least 10 in a sum.',
   'quorum.fraction': 'Fraction of a round\'s users whose updates close it. Below 1, the result depends on timing. A round also waits for every connected site.',
   'quorum.grace_s': 'Seconds to wait for further updates after the quorum.',
   'quorum.deadline_s': 'Seconds after which a round without its quorum is extended, or fails. At sites: after which a round with its quorum leaves an absent site out. With visitors: after which a silent one loses its place at the latest.',
@@ -55,7 +55,7 @@ export const SETTING_HELP = {
   'asynchronous.period_s': 'Train asynchronously: make a new model after this many seconds from the updates so far, or from the next one if there are none. With visitors: close a round then with its quorum, by default 2.',
   'asynchronous.staleness_exponent': 'With a buffer or period: multiply an update that is T models old by (1 + T)^-exponent.',
   'asynchronous.max_staleness': 'With a buffer or period: reject updates that are more models old.',
-  'protection.enabled': 'Clients mask their updates, so that the server gets only the sum of a round, with noise. The other settings of this group imply it.',
+  'protection.enabled': 'Secure aggregation with differential privacy: the server gets only a round\'s noisy sum. The other settings of this group imply it.',
   'protection.helpers': 'Helpers that hold the seeds of the masks (fedbus helper). own is the operator\'s. Updates are hidden from the operator only if somebody else runs one of them.',
   'protection.min_users': 'Fewest users whose sum the helpers reveal.',
   'protection.epsilon': 'Privacy budget ε of each user for the whole run; smaller is more private. It determines the noise, and the run stops when it is spent.',
@@ -205,7 +205,7 @@ export const SETTING_GROUPS = {
 /** The key in a run file, where it differs. */
 export const SETTING_KEYS = { images_per_user: 'examples_per_user', over_norm: 'norm_action',
   'training.select': 'training.train_on' };
-/** The largest norm of an update in a protected run without one. */
+/** The largest norm of an update with secure aggregation by default. */
 export const DEFAULT_CLIP_NORM = 0.3;
 /** The only sources of labels with which a setting has an effect. */
 export const LABELLERS_OF = {

@@ -77,6 +77,6 @@ export const TableSchema = record({
 });
 export type TableSchema = Checked<typeof TableSchema>;
 
-/** The dataset of a run: references to the examples of all users, and to the held-out examples. */
+/** The dataset of a run: references to the examples of all users, and to the test examples. */
 export const RunDataset = record({ truth: optional(Ref), scaling: optional(Scaling), table: optional(TableSchema) });
 export type RunDataset = Checked<typeof RunDataset>;

@@ -155,6 +155,6 @@ class OrtTraining implements Engine {
 
 function openPrefix(ort: typeof Ort, model: Uint8Array): Promise<Ort.InferenceSession> {
   return ort.InferenceSession.create(model, { executionProviders: ['wasm'] }).catch((error: unknown) => {
-    throw new EngineError(`onnxruntime-web cannot open the frozen layers: ${String(error)}`);
+    throw new EngineError(`onnxruntime-web cannot open the backbone: ${String(error)}`);
   });
 }

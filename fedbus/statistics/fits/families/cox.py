@@ -69,11 +69,11 @@ COX = _Cox(
     outcomes={LABEL: lambda times: times < 0, EVENT: None},
     role_of_events=EVENT,
     against_curves=FamilyRefusal(
-        "the additive model predicts classes and quantities, and the schema has survival times",
+        "the additive model predicts classes and continuous outcomes, and the schema has survival times",
         hint="use `sources.model=linear`, which is Cox's model",
     ),
     against_noise=FamilyRefusal(
-        "noise cannot protect survival times, because each row changes the sums of all earlier ones",
+        "survival times cannot have differential privacy, because each row changes the sums of all earlier ones",
         hint="predict whether the event has happened within a fixed time, or choose sites without --epsilon",
     ),
     task_type=SURVIVAL,

@@ -54,7 +54,7 @@ class FamilyRefusal(NamedTuple):
     hint: str
 
 
-_WITHOUT_NOISE = FamilyRefusal("this kind of regression has no fit with noise", "omit `row_epsilon`")
+_WITHOUT_NOISE = FamilyRefusal("this kind of regression has no fit with differential privacy", "omit `row_epsilon`")
 
 
 @dataclass(frozen=True, kw_only=True)

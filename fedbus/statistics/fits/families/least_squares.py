@@ -36,13 +36,15 @@ class _LeastSquares(Family):
         return label.centre + label.spread * model.predictors(rows).ravel()
 
     def titles(self, formula: Formula) -> Titles:
-        return Titles("Linear regression", f"models the quantity {quoted(formula.label.name)}", formula.label.name)
+        return Titles(
+            "Linear regression", f"models the continuous outcome {quoted(formula.label.name)}", formula.label.name
+        )
 
     def method(self, description: Description) -> str:
         return "Ordinary least squares on all complete rows. Intervals and p-values use Student's t distribution."
 
     def label_in_words(self, schema: TableSchema, listed: Callable[[Sequence[str]], str]) -> str:
-        return "a quantity"
+        return "a continuous outcome"
 
     def exported(self, coefficients: Floats, formula: Formula) -> Floats:
         in_own_unit = coefficients * formula.label.spread

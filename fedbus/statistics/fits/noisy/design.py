@@ -78,7 +78,7 @@ class Design(ABC):
         encodings = map(self._encoding, range(len(input_histograms)), formula.inputs, input_histograms)
         self._encodings = [encoding for encoding in encodings if encoding is not None]
         if not self._encodings:
-            raise FitFailedError("no input stands out from the noise; use more rows, or a larger ε")
+            raise FitFailedError("no covariate stands out from the noise; use more rows, or a larger ε")
         self.basis = Basis(has_intercept=True, terms=tuple(encoding.term for encoding in self._encodings))
         failures.check_size(formula, self.basis.width * formula.outputs)
         self._moments = _along_diagonal([encoding.covariance for encoding in self._encodings])
@@ -200,7 +200,7 @@ class _AdditiveDesign(Design):
     reach = 2.5
     interval_prior = 2.0
     method = (
-        "Each number has a smooth curve and a flag for its gaps. A normal prior shrinks all effects, the "
+        "Each number has a smooth curve and a flag for missing values. A normal prior shrinks all effects, the "
         "more so the more noise they have. Intervals are pointwise, and penalised estimates have no p-values."
     )
 

@@ -181,7 +181,7 @@ class NoisyFit(Fit[Rows]):
         return finished(self.exact, design, state, steps.covariance(), self._privacy_in_words())
 
     def _privacy_in_words(self) -> str:
-        who = f"Under masks, any {self.sharing} sites together" if self.sharing > 1 else "Each site"
+        who = f"With secure aggregation, any {self.sharing} sites together" if self.sharing > 1 else "Each site"
         return f"{who} added Gaussian noise for the differential privacy of each row (ε = {self.epsilon:g}, δ = 1e-5)."
 
 

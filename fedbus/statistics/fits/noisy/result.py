@@ -85,7 +85,9 @@ def _method(design: Design, reach: float, privacy: str) -> str:
         model = f"Logistic regression on the training rows, with the reference class {quoted(classes[0])}."
     else:
         model = f"Huber's regression on the training rows, in which a residual counts up to ±{reach:.3g}."
-    return f"{model} {design.method} Rows with unusual inputs weigh less. {privacy} The intervals include the noise."
+    return (
+        f"{model} {design.method} Rows with unusual covariates weigh less. {privacy} The intervals include the noise."
+    )
 
 
 def _lines(formula: Formula, state: NoisyState) -> Iterator[Characteristic]:
@@ -105,7 +107,7 @@ def _notes(design: Design, state: NoisyState) -> Iterator[str]:
     """Yield the report's caveats: the noise, the sites that have missed a round, and the unused columns."""
     yield (
         "All counts have noise, so they do not add up, and small ones are missing. Noise can move a site's score by "
-        "0.1 or more, so do not rank the sites by it. Each site's log has its exact score, and that of its model alone."
+        "0.1 or more, so do not rank the sites by it. Each site's log has its exact score, and its local-only baseline."
     )
     if state.missed:
         yield f"Some or all rounds went on without {some_of(state.missed, _SHOWN_NAMES)}."

@@ -182,8 +182,9 @@ class SiteEffectsAnalysis(Analysis[SiteEffectsEntry, SiteEffectsState]):
     state_type = SiteEffectsState
     reasons = REASONS | {
         "few_able_sites": (
-            f"too few sites can estimate {{subject}} alone: a comparison needs {FEWEST_ABLE_SITES}, and with masks "
-            f"{FEWEST_ABLE_MASKED_SITES}; choose a reference that all sites have, merge levels, or leave terms out"
+            f"too few sites can estimate {{subject}} alone: a comparison needs {FEWEST_ABLE_SITES}, and with secure "
+            f"aggregation {FEWEST_ABLE_MASKED_SITES}; choose a reference that all sites have, merge levels, or leave "
+            "terms out"
         )
     }
 

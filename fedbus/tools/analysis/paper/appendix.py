@@ -49,7 +49,7 @@ def plan_table(study: StudyResult) -> Table:
         Grid(["Variable", "Value"], [Row(name, [value]) for name, value in plan.derived], has_texts=True),
         Grid(["Column", "Read as"], columns, has_texts=True),
     ]
-    return Table("Appendix. The plan", "", grids, f"Sites: {', '.join(plan.sites)}.")
+    return Table("Appendix. The analysis plan", "", grids, f"Sites: {', '.join(plan.sites)}.")
 
 
 def _definition(entry: Entry) -> Iterator[str]:

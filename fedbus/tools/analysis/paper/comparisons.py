@@ -110,7 +110,7 @@ def _site_figure(entry: SiteEffectsEntry, result: SiteEffectsResult, effect: Met
     if effect.sites:
         reading = "A square's area shows its weight among the random effects, and an arrow that the interval goes on"
     else:
-        reading = "Masks hide each site's own estimate, so there are only the pooled effects"
+        reading = "Secure aggregation hides each site's own estimate, so there are only the pooled effects"
     left_out = f"Left out: {', '.join(effect.left_out)}" if effect.left_out else ""
     lead = sentences(f"Model: {title_of(entry)}", subgroup_text(entry), reading)
     return Figure(

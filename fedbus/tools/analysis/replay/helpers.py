@@ -100,9 +100,13 @@ class _HelpersReplay:
             who = "A visitor whose browser keeps to the terms"
             most = min(len(self._summed), terms.max_participations)
         epsilon = terms.epsilon_after(most)
-        spent = "without noise, so there is no ε" if epsilon is None else f"so ε = {epsilon:g} and δ = {terms.delta:g}"
+        spent = (
+            "without differential privacy, so there is no ε"
+            if epsilon is None
+            else f"so ε = {epsilon:g} and δ = {terms.delta:g}"
+        )
         if self._started.simulated is not None:
-            limit = "Simulated noise, no protection."
+            limit = "Simulated privacy, no protection."
         else:
             limit = "The events cannot show that the helpers drew honest noise, or whose keys signed their statements."
         return f"{who} counts in at most {number_of(most, 'sums')}, {spent}. {limit}"
@@ -152,14 +156,14 @@ class _HelpersReplay:
         """Check that a model has the sums of all helpers, and reports the noise and the ε that follow from them."""
         if state.helper_replies is None:
             # This round only removes earlier contributions and has no helpers, so it must not contain any update.
-            return [(f"the updates of round {data.round}, which takes answers out", data.updates, 0)]
+            return [(f"the updates of round {data.round}, which takes labels out", data.updates, 0)]
         terms = self._terms
         where = f"of round {data.round}"
         missing = ", ".join(name for name in terms.helpers if name not in state.helper_replies.sums)
         findings: list[ComparedValues] = [(f"helpers without a sum for the model {where}", missing or None, None)]
         planned = state.plan.protection if state.plan else None
         if data.privacy is None or planned is None:
-            return [*findings, (f"the privacy {where}", None, "that of a protected round")]
+            return [*findings, (f"the privacy {where}", None, "that of a round with secure aggregation")]
         # The plan counts each user's tasks, even those whose updates reached no sum. So the run may report a larger ε
         # than the sums require, but never a smaller one.
         most = max([planned.participations, *self._participations.values()])

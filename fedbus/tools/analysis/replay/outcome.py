@@ -54,7 +54,7 @@ class Replay:
         models: SHA-256 of each round's model according to the replay.
         differences: all differences from the recording, in stream order.
         checked: number of replayed events by agent.
-        privacy: for a run with masked updates, sentences on its recomputed ε and on what a replay cannot check.
+        privacy: with secure aggregation, sentences on the recomputed ε and on what a replay cannot check.
         first_round: the first round whose objects the run keeps. Of earlier ones, only the events are checked.
         own_agents: the names of the own agents that replaced built-in ones. A replay does not run their code.
         warnings: those of the recorded result of a fit or a study. An identical replay does not dispel them.

@@ -223,7 +223,7 @@ class AggregatorReplay:
             compare("the model", data.model.sha256, made.model.sha256)
             compare("the server state", state_digest(data), state_digest(as_in_version_of(data, made)))
             compare("the privacy", data.privacy, made.privacy)
-            compare("the counts of answers", data.head, made.head)
+            compare("the counts of labels", data.head, made.head)
             compare("the negative variances", data.negative_variances, made.negative_variances)
             if not without_waiting(self._driver.agrees_with(data.fit, made.fit)):
                 compare("the result of the fit", data.fit, "other estimates, or another number of sums")

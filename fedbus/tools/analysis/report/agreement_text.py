@@ -15,7 +15,7 @@ from fedbus.tools.analysis.report.label_text import labels_in_a_line, weight_in_
 
 _TITLES: dict[Group, str] = {
     "own": "users' photos",
-    "held_out": "held-out photos",
+    "held_out": "test photos",
     "seen": "new photos of the same things",
     "unseen": "things that no user had",
 }
@@ -32,7 +32,7 @@ def agreement_in_words(report: RunReport) -> list[str]:
         lines = [*_free_results(report), *_gains(report), *_labels(report)]
         return [*lines, ""] if lines else []
     if report.true_classes:
-        heading = f"True accuracy on {agreement.groups['held_out'].images:,} held-out photos:"
+        heading = f"True accuracy on {agreement.groups['held_out'].images:,} test photos:"
         figures = [_true_accuracies(report, agreement), _table(report, _further_groups(agreement))]
     else:
         heading = f"How often the model of round {agreement.round} agrees with the labels:"
@@ -54,10 +54,10 @@ def _free_results(report: RunReport) -> list[str]:
     """Return a line for each result that needs no training, where there is no table of true accuracies."""
     lines = []
     if baseline := report.baseline:
-        figure = f"{report.accuracy_name} {ACCURACY.text(baseline.accuracy)} on all held-out photos"
+        figure = f"{report.accuracy_name} {ACCURACY.text(baseline.accuracy)} on all test photos"
         lines.append(f"{_BASELINE}: {figure}, from {_meaning_of(baseline)}")
     if score := report.labeller_score:
-        figure = f"true accuracy {ACCURACY.text(score.accuracy)} on {score.images:,} held-out photos"
+        figure = f"true accuracy {ACCURACY.text(score.accuracy)} on {score.images:,} test photos"
         lines.append(f"{_title_of(score)}: {figure}")
     return lines
 
@@ -134,15 +134,13 @@ def _change(group: GroupAgreement) -> str:
 def _notes(report: RunReport) -> list[str]:
     notes = []
     if report.best and report.best.round == 0:
-        notes.append("No round beats the base model on the held-out photos that choose the model.")
+        notes.append("No round beats the base model on the test photos that choose the model.")
     if report.untrained_base and not report.true_classes:
         notes.append("To measure model and labeller against the truth, sort some photos into test/CLASS/.")
     score = report.labeller_score
     if score and score.labelled < score.images:
         right = ACCURACY.text(score.labelled_right / score.labelled)
-        notes.append(
-            f"The labeller is sure of {score.labelled:,} of the held-out photos, and right on {right} of those."
-        )
+        notes.append(f"The labeller is sure of {score.labelled:,} of the test photos, and right on {right} of those.")
     if report.labels and report.labels.dropped:
         unlabelled = sum(report.labels.dropped.values())
         effect = "are not trained on" if report.true_classes else "do not count"

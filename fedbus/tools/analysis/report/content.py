@@ -50,8 +50,8 @@ class RealUserReport(Frozen):
     base: Score | None  # The score of the base model, from which the run starts.
     round: int | None = Field(description="the newest round that it has scored")
     together: Score | None = Field(description="score of that round's model")
-    alone_round: int | None = Field(description="its best round alone; the newest if there are only named means")
-    alone: Score | None = Field(description="score of the model that it has trained alone for so many rounds")
+    alone_round: int | None = Field(description="its best local-only round; the newest if there are only named means")
+    alone: Score | None = Field(description="score of its local-only baseline after so many rounds")
     problem: str = Field(description="why it does not take part")
     why_no_scores: str = Field(description="why its newest answer has no scores")
     excused: dict[int, str] = Field(description="why a round went on without it, by round")
@@ -61,8 +61,8 @@ class VisitorsReport(Frozen):
     """The unverified figures of a run's visitors."""
 
     count: int = Field(description="browsers that have sent an update")
-    new_examples: int | None = Field(description="null in a protected run")
-    corrections: int | None = Field(description="new examples that the model got wrong; also null for a quantity")
+    new_examples: int | None = Field(description="null with secure aggregation")
+    corrections: int | None = Field(description="new examples that the model got wrong; also null in a regression")
     pools: list[Pool] = Field(description="scores on examples that the model had not seen")
     shared_round: int = Field(description="the round whose model pages get; 0 is the base model")
     held_back: int | None = Field(default=None, description="the newest round, if it is too much worse for pages")
@@ -112,7 +112,7 @@ class RoundReport(_Figures, _Numbered):
     model_sha256: str | None = None
     failed: str | None = Field(default=None, description="why the round ended without a model")
     code: str | None = optional(None, "error code of the failure, if it has one (see docs/reference/errors.md)")
-    privacy: RoundPrivacy | None = optional(None, "only in protected runs, once the round has its model")
+    privacy: RoundPrivacy | None = optional(None, "only with secure aggregation, once the round has its model")
     scored_by: tuple[str, ...] = optional((), "the real users whose scores are pooled")
     new_examples: int | None = optional(None, "examples that visitors report for the first time")
     corrections: int | None = optional(None, "those of them that the model got wrong")
@@ -124,7 +124,7 @@ class FinalModel(_Figures):
 
     model_sha256: str
     is_independent: bool = optional(
-        False, "true in a run with a stop rule: measured on the half of the held-out examples that took no part in it"
+        False, "true in a run with a stop rule: measured on the test split, which took no part in it"
     )
 
 
@@ -134,8 +134,8 @@ class BestModel(_Figures, _Numbered):
     model_sha256: str
     is_independent: bool = Field(
         default=False,
-        description="true: the round was selected on one half of the held-out examples, and measured on the other; "
-        "false: both on all of them, so that the scores are usually a little too good",
+        description="true: the round was selected on the validation split, and measured on the test split; "
+        "false: both on all test examples, so that the scores are usually a little too good",
     )
 
 
@@ -219,7 +219,7 @@ class RunReport(Frozen):
     reason: str = ""
     warnings: tuple[str, ...] = optional((), "what limits the model, such as its labeller, and findings of the data")
     agreement: Agreement | None = optional(None, "only in completed runs with a labeller and no stop rule: the result")
-    true_classes: bool = optional(False, "only with a labeller: figures on held-out photos are true accuracies")
+    true_classes: bool = optional(False, "only with a labeller: figures on test photos are true accuracies")
     labeller_score: LabellerScore | None = optional(None, "only with true classes: the labeller on the same photos")
     untrained_base: bool = optional(False, "only with a labeller: the base model has a new head, and only guesses")
     baseline: Baseline | None = optional(None, "only with a labeller: the base model among the labels' classes")
@@ -250,15 +250,15 @@ class RunReport(Frozen):
     user_results: UserSummary | None = optional(None, "accuracy for each user")
     time: TimeReport
     cost: CostReport = CostReport()
-    privacy: Privacy | None = optional(None, "only in protected runs")
+    privacy: Privacy | None = optional(None, "only with secure aggregation")
     real_users: tuple[RealUserReport, ...] = optional((), "the users who keep their examples, such as sites")
     base_scored_by: tuple[str, ...] = optional((), "those whose scores of the base model are pooled")
     visitors: VisitorsReport | None = optional(
         None, "only in runs with visitors, whose users are the places of a round"
     )
     fit: FitResult | None = optional(None, "only for a linear or additive model: its estimates and notes")
-    study: StudyResult | None = optional(None, "only for a plan: the result or the refusal of each analysis")
-    is_rehearsal: bool = optional(False, "only for a plan: true if it has run on local files")
+    study: StudyResult | None = optional(None, "only for an analysis plan: the result or the refusal of each analysis")
+    is_rehearsal: bool = optional(False, "only for an analysis plan: true if it has run on local files")
 
     @property
     def metric(self) -> Measure:

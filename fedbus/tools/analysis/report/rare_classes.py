@@ -66,14 +66,14 @@ def _table(view: RunView, shown: list[int], newest_round: int, best_round: int) 
 def _caption(results: ClassResults, shown: list[int], rare: list[int], measure: str) -> str:
     """Return sentences on what the table leaves out, how uncertain it is, and what a constant guess would reach."""
     examples = results.examples
-    sentences = ["Measured on all held-out examples."]
+    sentences = ["Measured on all test examples."]
     if hidden := len(set(rare) - set(shown)):
         sentences.append(f"report.json has {number_of(hidden, 'more classes')} with few examples.")
     fewest = min(shown, key=examples.__getitem__)
     count = examples[fewest]
     if 0 < count < FEW_CLASS_EXAMPLES:
         # In a half of the held-out examples, each example weighs twice as much.
-        on_a_half = ", and about twice that on a half" if count > 1 else ""
+        on_a_half = ", and about twice that on a split" if count > 1 else ""
         basis = number_of(count, "examples", commas=False)
         sentences.append(
             f"The figures of {quoted_name(results.names[fewest])} rest on only {basis}: "

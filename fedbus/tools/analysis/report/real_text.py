@@ -107,12 +107,12 @@ def real_users_table(report: RunReport) -> TextTable:
     which = "best" if measure.is_criterion else "newest"
     caption = ""
     if any(site.base or site.round for site in sites):
-        caption += f"{measure.name} on each site's held-out examples."
+        caption += f"{measure.name} on each site's test examples."
     if newest_round:
         caption += f" Together: the model of round {newest_round}."
     if any(site.alone for site in sites):
-        caption += f" Alone: a model that the site trains by itself, without the server's step, at its {which} round."
-    return TextTable(caption, ("site", "examples", "held out", "base", "together", f"{which} alone"), rows)
+        caption += f" Local-only: the site's own model, trained without the server's step, at its {which} round."
+    return TextTable(caption, ("site", "examples", "test", "base", "together", f"{which} local-only"), rows)
 
 
 def _site_cells(site: RealUserReport) -> list[str]:
@@ -147,8 +147,8 @@ def fitting_sites_table(report: RunReport) -> TextTable:
         # A site that has left has only scored an iteration on the way, and not the result.
         together = None if site.why_no_scores else site.together
         rows.append((*_site_cells(site), cell(together), cell(site.alone)))
-    caption = f"{measure.name} on each site's held-out rows. Alone: the same model from the site's training rows only."
-    return TextTable(caption, ("site", "rows", "held out", "together", "alone"), rows)
+    caption = f"{measure.name} on each site's test rows. Local-only: the same model from its own training rows."
+    return TextTable(caption, ("site", "rows", "test", "together", "local-only"), rows)
 
 
 def absences(report: RunReport) -> Iterator[str]:

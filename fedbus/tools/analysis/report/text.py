@@ -63,7 +63,7 @@ def choice_line(report: RunReport) -> str:
     notes = []
     # After a single round, the other model is the base model, with which the result is compared anyway.
     if report.is_best_outdone and len(report.rounds) > 1:
-        notes.append("half of the held-out examples choose the round, so another one scores better on all of them")
+        notes.append("the validation split chooses the round, so another one scores better on all test examples")
     if _has_several_scorers(report):
         notes.append(_SAME_SITES)
     return "; ".join(notes)
@@ -111,7 +111,7 @@ def _step_back_line(report: RunReport) -> str:
     if verdict_on(metric, values[0], values[newest], report.held_out_images or 0) != "loss":
         return ""
     change = f"{metric.text(values[newest])} instead of {metric.text(values[0])}"
-    return f"on held-out {noun_for_examples(report.kind)}, round {newest} is worse than the base model: {change}"
+    return f"on test {noun_for_examples(report.kind)}, round {newest} is worse than the base model: {change}"
 
 
 def means_in_words(report: RunReport) -> str:
@@ -126,7 +126,7 @@ def means_in_words(report: RunReport) -> str:
     row = next((row for row in report.rounds if row.round == result.round), result.score)
     means = means_text(result.score if result.is_independent else row)
     # "That half" refers to the ``result_line``.
-    where = " on that half" if result.is_independent else ""
+    where = " on the test split" if result.is_independent else ""
     return f"mean over the classes{where}: {means}" if means else ""
 
 
@@ -178,7 +178,7 @@ def best_in_words(report: RunReport) -> str:
     reported = criterion.value(best)
     if report.final.is_independent and reported is not None:
         return f"best: {name_of(best.round)}, {_value_text(report, reported)} on {REPORT_HALF}"
-    quality = f"{_value_text(report, values[best.round])} on held-out {noun_for_examples(report.kind)}"
+    quality = f"{_value_text(report, values[best.round])} on test {noun_for_examples(report.kind)}"
     line = f"best: {name_of(best.round)}, {quality}{choice_note(best.round, report.merits)}"
     return f"{line}; {_SAME_SITES}" if _has_several_scorers(report) else line
 

@@ -15,8 +15,8 @@ from fedbus.data.wording import number_of
 from fedbus.tools.analysis.terminal_tables import ruled_table
 
 _MEASURED_EXAMPLES: dict[MeasuredOn, str] = {
-    "held-back": "the examples that the run held back from each user",
-    "classes": "the held-out examples, weighted by the classes of each user's labels",
+    "held-back": "each user's local test set",
+    "classes": "the test examples, weighted by the classes of each user's labels",
 }
 """The examples on which the accuracy was measured, for the end of a sentence."""
 _ROW_TITLES = {
@@ -50,7 +50,7 @@ def lowest_users_table(summary: UserSummary, measure: str = ACCURACY.name, *, wi
 
 def _users_table(summary: UserSummary, *headings: str, with_base: bool) -> Table:
     """Return an empty table with these first columns, and those of ``_before_and_after``."""
-    alone = [] if summary.alone is None else ["alone"]
+    alone = [] if summary.alone is None else ["local-only"]
     after = f"round {summary.round}"
     scores = ["base", after, "points"] if with_base else [after]
     table = ruled_table((*headings, *scores, *alone), pad_edge=False)
@@ -70,7 +70,7 @@ def users_caption(summary: UserSummary, *, with_base: bool = True) -> str:
     """Return sentences that say what the table counts, and on what the accuracy was measured."""
     counts = [f"{summary.better} score higher", f"{summary.worse} lower, chance included"] if with_base else []
     if summary.hostile:
-        counts.append(f"{number_of(summary.hostile, 'hostile users')} left out")
+        counts.append(f"{number_of(summary.hostile, 'Byzantine users')} left out")
     if summary.unmeasured:
         counts.append(f"{number_of(summary.unmeasured, 'users')} without a result")
     users = number_of(summary.users, "users")
@@ -85,7 +85,7 @@ def users_caption(summary: UserSummary, *, with_base: bool = True) -> str:
     if summary.alone is not None:
         model = "personal" if summary.personal else "shared"
         sentences.append(
-            f"For {number_of(summary.better_than_alone or 0, 'users')}, the {model} model is better than one trained "
-            f"alone on their examples, and for {summary.worse_than_alone} it is worse."
+            f"For {number_of(summary.better_than_alone or 0, 'users')}, the {model} model is better than their "
+            f"local-only baseline, and for {summary.worse_than_alone} it is worse."
         )
     return " ".join(sentences)

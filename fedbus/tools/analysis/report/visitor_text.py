@@ -20,7 +20,7 @@ def visitor_rounds(rounds: Sequence[RoundReport], metric: Measure, places: int) 
     """Return a table of these rounds, without empty columns. ``places`` is the number of visitors that fill a round."""
     optional_columns = {
         "back to": [_model_cell(row.went_back_to) for row in rounds],
-        f"held-out {metric.name}": [metric.text(metric.of(row)) for row in rounds],
+        f"test {metric.name}": [metric.text(metric.of(row)) for row in rounds],
         "visitors": [_places_cell(row, places) for row in rounds],
         "new examples": [_number_cell(row.new_examples) for row in rounds],
         "corrections": [_number_cell(row.corrections) for row in rounds],
@@ -85,7 +85,7 @@ def _shared_text(report: VisitorsReport) -> str:
     """Name the model that visitors get. For a head from class sums, also count its answers."""
     text = f"the model of round {report.shared_round}" if report.shared_round else name_of(0)
     if head := report.head:
-        text += f", from {number_of(head.answers, 'answers', commas=False)}"
+        text += f", from {number_of(head.answers, 'labels', commas=False)}"
         if head.doubted:
             text += f", without {head.doubted} that the trusted examples contradict"
     if report.held_back is not None:

@@ -205,7 +205,7 @@ def _load_model(model: str, labels: Path | None, window: int | None, options: Bu
         return load_language_model(model, tokens=window or DEFAULT_WINDOW)
     if target_scale is not None:
         raise ExportError(
-            f"{model} is a classifier, and the labels are quantities",
+            f"{model} is a classifier, and the labels are regression targets",
             hint="pass a function that returns a fedbus.Model, or leave out --model for a suggested one",
         )
     return load_base(model, classes=classes, seed=options.seed, stage=stage)

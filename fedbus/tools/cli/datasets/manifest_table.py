@@ -27,8 +27,8 @@ _ONNXRUNTIME_BUILDS = {
     ORT_TRAINING: "training build (1.19)",
     STEP: "standard builds (native, WebAssembly, WebGPU)",
     STEP_HALF: "WebGPU in float16",
-    STEP_VIT: "WebAssembly with fedbus's kernels for the frozen layers",
-    STEP_ENCODER: "WebAssembly with fedbus's kernels for the frozen layers",
+    STEP_VIT: "WebAssembly with fedbus's kernels for the backbone",
+    STEP_ENCODER: "WebAssembly with fedbus's kernels for the backbone",
 }
 """Builds of onnxruntime that can train with the artifacts, by engine."""
 _SHOWN_NAMES = 4
@@ -121,7 +121,7 @@ def _describe_batch_norms(manifest: ArtifactManifest) -> str:
 def _labels_row(model: ModelFacts) -> dict[str, str]:
     """Return a row with the classes. Those of a regression model are its ascending levels."""
     if target_scale_in(model):
-        return {"estimates": f"a quantity, for labels from {model.classes[0]} to {model.classes[-1]}"}
+        return {"estimates": f"a number, for labels from {model.classes[0]} to {model.classes[-1]}"}
     return {"classes": f"{len(model.classes)}: {first_of(model.classes, 5)}"}
 
 
@@ -131,7 +131,7 @@ def _reduced_row(manifest: ArtifactManifest) -> dict[str, str]:
     if reduced is None:
         return {}
     same = f"{reduced.same_predictions:.0%} of predictions on random inputs unchanged"
-    return {"frozen layers": f"{reduced.stored}, activations within {reduced.features_error:.1e} of float32, {same}"}
+    return {"backbone": f"{reduced.stored}, activations within {reduced.features_error:.1e} of float32, {same}"}
 
 
 def _describe_agreement(build: BuildInfo) -> str:

@@ -153,4 +153,4 @@ def _sentence(parts: dict[str, float], config: RunConfig, mix: ClientMix) -> str
     later = "later rounds reuse the results"
     if mix.browser and mix.native:
         later = "later rounds may take as long, because browser and native clients share no results"
-    return f"{total}. Round 1 runs the frozen layers for all {noun_for_examples(config.kind)}; {later}"
+    return f"{total}. Round 1 runs the backbone for all {noun_for_examples(config.kind)}; {later}"

@@ -54,7 +54,7 @@ def cross_validate(
 ) -> None:
     """Measure how a model does for new users: divide the users into folds, and hold out each fold in one simulation.
 
-    The folds have the users of --data and of its held-out part. Exit with 1 if a run failed.
+    The folds have the users of --data and of its test part. Exit with 1 if a run failed.
     """
     wanted = measures_of(metric)
     speed = Speed(together, engine, device)

@@ -72,7 +72,7 @@ def fork(
     """Continue a run from one of its rounds with other settings, in a simulation.
 
     Seeds, selected users, learning rate and momentum continue too. So a fork without --set repeats the rest of the run,
-    if its rounds wait for all updates. A fork of a protected run spends a new privacy budget.
+    if its rounds wait for all updates. With differential privacy, a fork spends a new budget.
     """
     fork_name = valid_token(name or new_run_name("fork"))
     choice = round_choice(at, "--at")

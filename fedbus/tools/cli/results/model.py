@@ -29,10 +29,10 @@ from fedbus.tools.run_control.run_models import BEST, RoundChoice
 
 app = typer.Typer(no_args_is_help=True, help="Export trained models, and predict with them.")
 _NOT_RECORDED = (
-    "The held-out examples are not in this recording. To measure the file, export it from the broker, or from a "
+    "The test examples are not in this recording. To measure the file, export it from the broker, or from a "
     "recording with --include all. For images, fedbus evaluate also compares two ONNX files on a prepared dataset."
 )
-_NOT_ON_SERVER = "The server has no held-out examples of this run, so check the file on your own with model predict."
+_NOT_ON_SERVER = "The server has no test examples of this run, so check the file on your own with model predict."
 
 
 @app.command()
@@ -47,7 +47,7 @@ async def export(
         typer.Option(
             "--format",
             help="Format to write. Repeat it for several. int8 is onnx with 8-bit weights, and is scored on the "
-            "held-out examples. Default: onnx, safetensors and raw.",
+            "test examples. Default: onnx, safetensors and raw.",
         ),
     ] = None,
     base: Annotated[

@@ -119,7 +119,7 @@ def _print_fit(saved: SavedReport) -> None:
     print_warnings(on_scores)
     last_round = max(view.rounds)
     if scored := view.evaluations.get(last_round):
-        console.print(f"on {scored.images:,} held-out rows: {measures_text(scored.updated)}", soft_wrap=True)
+        console.print(f"on {scored.images:,} test rows: {measures_text(scored.updated)}", soft_wrap=True)
     if saved.report.real_users:
         print_sites(saved.report, view)
 

@@ -44,7 +44,7 @@ def users(
         bool,
         typer.Option(
             "--alone",
-            help="Also train a model on the examples of each user alone, as often as the user took part in the run. "
+            help="Also train each user's local-only baseline, for as many rounds as the user took part in. "
             "This takes about as long as the run.",
         ),
     ] = False,

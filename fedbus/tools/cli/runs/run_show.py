@@ -146,7 +146,7 @@ def _why_result(summary: ListedRun, result: RunResult) -> str:
         return "the newest so far"
     if summary.best is None or result.round == 0:
         return ""
-    return "chosen on half of the held-out examples" if summary.best.halves else "the best that was trained"
+    return "chosen on the validation split" if summary.best.halves else "the best that was trained"
 
 
 def _setting_rows(started: RunStarted) -> dict[str, str]:

@@ -211,7 +211,7 @@ async def round_start(
         list[str] | None,
         typer.Option(
             metavar="ROUND|VISITOR",
-            help="With class sums of visitors: take out the answers of this round or visitor. Repeat it for several.",
+            help="With class sums of visitors: take out the labels of this round or visitor. Repeat it for several.",
         ),
     ] = None,
 ) -> None:

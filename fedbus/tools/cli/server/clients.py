@@ -75,7 +75,7 @@ def client(
     ] = "",
     logs: Annotated[Path, typer.Option("--logs", help="Folder for the clients' logs.")] = DEFAULT_STORE / "logs",
     require_protection: Annotated[
-        bool, typer.Option("--require-protection", help="Train only for runs that mask updates.")
+        bool, typer.Option("--require-protection", help="Train only for runs with secure aggregation.")
     ] = False,
     helpers: Annotated[
         list[str] | None,

@@ -106,7 +106,7 @@ def examine() -> Iterator[CheckResult]:
     yield dashboard
     yield _checked("default artifacts", lambda: load_manifest(DEFAULT_ARTIFACTS).name)
     yield _checked("sample images", lambda: str(len(load_dataset(DEFAULT_USERS_DATA).images)))
-    yield _checked("held-out images", lambda: str(len(load_dataset(DEFAULT_HELD_OUT_DATA).images)))
+    yield _checked("test images", lambda: str(len(load_dataset(DEFAULT_HELD_OUT_DATA).images)))
     yield _imported("torch", "for building artifacts of other models", install_hint(for_hub=False), needed=False)
     ports = {"dashboard": GatewaySettings().port, "broker": SystemSettings().broker_port}
     # With 0, the system chooses a free port.

@@ -36,7 +36,7 @@ def print_summary(manifest: DatasetManifest, out: Path, *, with_labels: bool = T
     if not with_labels:
         print_line(size)
     elif manifest.continuous_label:
-        print_line(f"{size}, each with a quantity")
+        print_line(f"{size}, each with a regression target")
     elif manifest.classes:
         # A short list of classes reveals misspelt ones.
         named = f": {some_of(manifest.classes)}" if len(manifest.classes) <= SHOWN_NAMES else ""

@@ -45,7 +45,7 @@ def suggest_training(request: Preparation, prepared: PreparedData) -> None:
     if suitable is not None:
         print_line("Then train on them:")
     elif not has_held_out:
-        print_line("To train on these data, hold out examples for the evaluation:")
+        print_line("To train on these data, hold out a test set:")
         print_line(f"  {prepare_command(replace(request, held_out=HELD_OUT_SHARE))}")
     else:
         print_line("To train on these data:")

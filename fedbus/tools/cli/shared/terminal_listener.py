@@ -91,7 +91,7 @@ class TerminalListener(PreparationListener):
             print_warnings(findings)
         has_options = any(finding.options for finding in findings)
         if has_options or notes:
-            self.note(f"To {'settle a warning' if has_options else 'change what is held out'}, {_BY_HAND_ADVICE}")
+            self.note(f"To {'settle a warning' if has_options else 'change the test set'}, {_BY_HAND_ADVICE}")
             self.note(f"  {_command_by_hand(preparation)}")
 
     def run_labeller(self, work: Callable[[Callable[[int, int], None]], Coroutine[Any, Any, T]]) -> T:

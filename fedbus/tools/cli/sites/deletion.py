@@ -38,7 +38,7 @@ STAYS_OF_A_SITE = """
 Not deleted:
   - its runs' models, schemas, pooled sums and pooled scores. Subtracting the other sites'
     figures from them reveals the site's totals. Once you have the new models: fedbus run delete RUN
-  - its refusals and its own estimates (by_site) in the results of plans, until you delete them
+  - its refusals and its own estimates (by_site) in the results of analysis plans, until you delete them
   - its name, and the kinds of its problems, in runs, logs and the audit trail
   - schema files, exports, reports, recordings, backups, and whatever other sites have received"""
 STAYS_OF_A_RUN = """\
@@ -147,7 +147,7 @@ def how_to_repeat(run: RunHistory, invited: Collection[str]) -> str:
     if not has_same_protection(config, run.started.config):
         return f"Its protection differs from that of {first.started.run}. Start a new run, without --from."
     if len(sites) < fewest_users(config):
-        return "Too few of its sites are left for masks. Start a new run, with more sites or without masks."
+        return "Too few of its sites are left for secure aggregation. Start a new run, with more sites or without it."
     words = ["fedbus run start --from", first.started.run]
     # A fit has no interim models to choose from, and always begins anew.
     if contents_of(first.started).interim_models:

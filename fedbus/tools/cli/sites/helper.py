@@ -55,7 +55,7 @@ def helper(
         bool, typer.Option("--print-key", help="Only print NAME:KEY, with which clients pin the helper.")
     ] = False,
 ) -> None:
-    """Run a helper of protected runs until Ctrl-C. It needs only outgoing connections to the gateway.
+    """Run a helper of secure aggregation until Ctrl-C. It needs only outgoing connections to the gateway.
 
     The helper holds the seeds of the clients' masks. Once a round, it reveals their sum with noise.
     """

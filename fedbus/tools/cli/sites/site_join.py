@@ -31,8 +31,8 @@ def join(
         float | None,
         typer.Option(
             "--epsilon",
-            help="Privacy budget of each row for all studies together, such as 3. The site then adds noise to all that "
-            "it sends. Its folder remembers this.",
+            help="Differential privacy: the budget of each row for all studies together, such as 3. The site then adds "
+            "noise to all that it sends. Its folder remembers this.",
         ),
     ] = None,
     share_noise: Annotated[
@@ -42,7 +42,7 @@ def join(
             min=1,
             max=MAX_SITES,
             metavar="SITES",
-            help="Trust up to so many sites to add that noise together, under the masks of --helper.",
+            help="Trust up to so many sites to add that noise together, in secure aggregation with --helper.",
         ),
     ] = 1,
     held_out: Annotated[
@@ -89,7 +89,7 @@ def join(
     keep_scores: Annotated[bool, typer.Option("--keep-scores", help="Send no scores, and only print them.")] = False,
     helpers: Annotated[
         list[str] | None,
-        typer.Option("--helper", metavar="NAME:KEY", help="Take part only in runs that this helper masks."),
+        typer.Option("--helper", metavar="NAME:KEY", help="Take part only in secure aggregation with this helper."),
     ] = None,
     forget: Annotated[
         list[str] | None,
@@ -130,7 +130,7 @@ def join(
     protections = site_start.with_remembered(given, out, data, forget or ())
     budget = site_start.budget_of(out, epsilon, share_noise)
     if budget and code:
-        raise typer.BadParameter("noise cannot protect what --code sends, and this site has a privacy budget")
+        raise typer.BadParameter("this site has a privacy budget, but --code has no differential privacy")
     # With shared noise, this site's part is too small to protect its rows. So masks must hide all but the total.
     if share_noise > 1 and not (budget and protections.policy.pins):
         raise typer.BadParameter("--share-noise needs --epsilon, and --helper NAME:KEY with a helper whom you trust")

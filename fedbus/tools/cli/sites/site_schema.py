@@ -76,7 +76,9 @@ async def schema(
     ] = "",
     predict: Annotated[
         Literal["classes", "quantity"] | None,
-        typer.Option("--predict", help="Whether the label's numbers are classes or a quantity, such as a count."),
+        typer.Option(
+            "--predict", help="Whether the label's numbers are classes or a continuous outcome, such as a count."
+        ),
     ] = None,
     sites: Annotated[
         list[str] | None,
@@ -114,7 +116,7 @@ async def schema(
         remarks.append(f"to settle a conflict: {REPAIR}")
     heading = f"wrote {out} for {listed(offers.summaries, _SHOWN_NAMES)}"
     if written.get("columns") == []:
-        _print([f"{heading}, without any input", *remarks, f"next: add the columns to {out}"])
+        _print([f"{heading}, without any covariate", *remarks, f"next: add the columns to {out}"])
         return
     dataset, _ = read_schema(out)
     lines = [f"{heading}: {dataset.form}", _label_in_words(dataset), *remarks]
@@ -205,7 +207,7 @@ def _label_in_words(dataset: DatasetManifest) -> str:
     if dataset.table and dataset.table.event:
         return f"the label is the time until the event {dataset.table.event}, which has happened where that is 1 or yes"
     if dataset.continuous_label:
-        return "the label is a quantity"
+        return "the label is a continuous outcome"
     words = f"the classes are {listed(dataset.classes, _SHOWN_NAMES)}"
     if dataset.table is None:
         return words

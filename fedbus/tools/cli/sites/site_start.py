@@ -88,7 +88,7 @@ def policy_with(helpers: list[str] | None) -> ClientPolicy:
 def _what_runs_send(setup: SiteSetup) -> str:
     """Return the note of ``--show`` on what the site would send besides its summary."""
     if setup.budget:
-        return "Nothing was sent or spent. All that the site sends in a run has noise too."
+        return "Nothing was sent or spent. All that the site sends in a run has differential privacy too."
     scores = "no scores" if setup.keeps_scores else "sums of its scores"
     return (
         "Nothing was sent. In a run, the site also sends its numbers of examples, an update of the model in each "

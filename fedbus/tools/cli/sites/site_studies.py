@@ -30,8 +30,8 @@ _NOISY_COUNTS = re.compile(r'(?<="magnitudes":)\[[-\d,]*\]')
 """Finds the long lists in a summary with noise, which would fill the screen."""
 _SMALL_CELLS = (
     "A linear model waits for these cells, and an additive model merges them. Sums over a small cell show what its "
-    "rows have in every column of the study; those over a single row show that row. With masks, the coordinator sees "
-    "only the total of all sites."
+    "rows have in every column of the study; those over a single row show that row. With secure aggregation, the "
+    "coordinator sees only the total of all sites."
 )
 _SMALL_CELLS_OF_PLAN = (
     "Sums over a few rows show what these rows have, and so do two sums that are only a few rows apart. A sum over a "
@@ -103,7 +103,7 @@ def _check_small_cells(book: StudyBook, request: Request) -> None:
     if request.has_sent_refusal:
         raise WrongUsageError(_TOO_LATE.format(analyses=request.at_stake), hint=_NEW_RUN.format(name=name))
     if request.small_cells is None:
-        message = f"{name} has no small cells to approve: only a study without noise can have any"
+        message = f"{name} has no small cells to approve: with differential privacy, a study has none"
         raise WrongUsageError(message, hint="leave --small-cells out, or wait until the site has read its data")
     if not book.has_shown_small_cells(request):
         message = f"you have not seen the small cells of {name}, so nothing was approved"

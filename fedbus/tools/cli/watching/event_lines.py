@@ -58,7 +58,7 @@ def log_line(stored: Stored, view: RunView) -> str | None:
         case HelperJoined() as data:
             return f"helper {data.helper} joined, with the key {data.signed.key}"
         case UserJoined(problem="undecided" | "inexact") as data if view.has.study:
-            return f"{data.user} waits for its operator's decision on the plan"
+            return f"{data.user} waits for its operator's decision on the analysis plan"
         case UserJoined() as data:
             examples = (
                 "" if data.examples is None else f" with {number_of(data.examples, 'training examples', commas=False)}"
@@ -143,7 +143,7 @@ def _visitors_model_line(data: ModelPublished, visitors: VisitorsView, *, has_cl
         if has_classes:
             line += f" and {number_of(visitors.corrections[data.round], 'corrections', commas=False)}"
     if data.head:
-        line += f"; it rests on {number_of(data.head.answers, 'answers', commas=False)}"
+        line += f"; it rests on {number_of(data.head.answers, 'labels', commas=False)}"
         if data.head.doubted:
             line += f", without {data.head.doubted:,} that the trusted examples contradict"
     return line
@@ -262,7 +262,7 @@ def _real_user_line(data: UserEvaluated, view: RunView) -> str | None:
     line = f"{model} at {data.user}: {measure.named(measure.of(data.score))}"
     if best := user.best_alone(measure):
         # ``best`` is a round. If it is unknown whether more of the measure is better, it is simply the newest one.
-        label = "alone at best" if measure.is_criterion else "alone"
+        label = "local-only at best" if measure.is_criterion else "local-only"
         line += f", {label} {measure.text(measure.of(user.alone[best]))}"
     return line
 
@@ -272,7 +272,7 @@ def _evaluation_line(data: ModelEvaluated, view: RunView) -> str:
     before = data.updated.metric.of(data.base)
     after = data.updated.metric.of(data.updated)
     metric = view.has.worded(data.updated.metric)
-    examples = f"held-out {noun_of(view)}"
+    examples = f"test {noun_of(view)}"
     # ``users`` lists the sites whose scores were pooled. It is empty if the server has evaluated the model.
     if data.users:
         examples += f" of {number_of(len(data.users), 'sites')}"

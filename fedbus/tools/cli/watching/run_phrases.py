@@ -36,10 +36,10 @@ def best_text(view: RunView, best: ScoredRound) -> str:
     """Return the value of the run's criterion for its best round, and on what it was measured."""
     if view.independent_result:
         # The run has a stop rule. "That half" refers to the result, which the displays show before this text.
-        return f"{criterion_text(best.criterion, best.reported)} on that half"
+        return f"{criterion_text(best.criterion, best.reported)} on the test split"
     # The note explains why another round may score higher on all examples than the selected one.
     note = choice_note(best.round, view.merits)
-    return f"{criterion_text(best.criterion, best.score)} on held-out {noun_of(view)}{note}"
+    return f"{criterion_text(best.criterion, best.score)} on test {noun_of(view)}{note}"
 
 
 def further_of(view: RunView, score: Score) -> Criterion | None:
@@ -57,12 +57,12 @@ def attack_text(started: RunStarted) -> str:
     if started.config.attack is None:
         return ""
     names = first_of(started.attackers, SHOWN_ATTACKERS)
-    return f"{started.config.attack.kind} by {number_of(len(started.attackers), 'hostile users')}: {names}"
+    return f"{started.config.attack.kind} by {number_of(len(started.attackers), 'Byzantine users')}: {names}"
 
 
 def marked_user(view: RunView, user: str) -> str:
     """Return the name of a user, with a mark if the user is hostile."""
-    return f"{user} (hostile)" if view.started is not None and user in view.started.attackers else user
+    return f"{user} (Byzantine)" if view.started is not None and user in view.started.attackers else user
 
 
 def task_type_of(view: RunView) -> str:

@@ -85,13 +85,13 @@ def _held_out_rows(view: RunView, width: int, *, plain: bool) -> Iterator[Render
         # One score makes no curve. It is the base model's, unless trained models have been scored too.
         loss_text = f", {LOSS.named(losses[-1])}" if has_loss else ""
         has_trained_model = max(view.scored) > 0
-        yield labelled_row("held-out" if has_trained_model else "base", metric.named(values[0]), loss_text)
+        yield labelled_row("test set" if has_trained_model else "base", metric.named(values[0]), loss_text)
         return
     if further := further_of(view, last):
         yield from _chart_of(further, scores, width, plain=plain)
     # One very negative R² would flatten the curve.
     heights = [max(0, value) for value in values] if view.has.regression else values
-    label = "held-out" if metric.is_percentage else metric.name
+    label = "test set" if metric.is_percentage else metric.name
     examples = view.scored[max(view.scored)].examples
     curve = sparkline(heights, width, plain=plain, span=least_span(metric, heights[-1], examples))
     yield _chart_row(label, metric, values, curve, _change_clause(view, metric, values, examples))

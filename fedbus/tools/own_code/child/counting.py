@@ -28,7 +28,7 @@ def counted(result: Any) -> tuple[list[Any], list[int]]:
     if not isinstance(result, (tuple, list)) or len(result) not in (2, 3):
         raise WrongResult(
             f"load returned a {type(result).__name__} that is not two things with a length",
-            "return the training examples and the held-out ones, such as two tables or lists",
+            "return the training examples and the test examples, such as two tables or lists",
         )
     training, held_out = result[:2]
     if len(result) == 3:

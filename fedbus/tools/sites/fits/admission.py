@@ -62,7 +62,7 @@ def admission_of(read: ReadRows, fit: TableFit, setup: SiteSetup, run: SiteRun) 
     """
     assert run.dataset.table is not None
     if fit.is_for_estimates and not read.are_exact:
-        message = f"{setup.data} has rounded labels or may have filled gaps, so a linear model would not be exact"
+        message = f"{setup.data} has rounded labels or may have imputed values, so a linear model would not be exact"
         raise SiteProblemError("unfit_data", message, hint="name the table itself, and not the prepared folder")
     is_offered = are_offered(read, fit)
     cells = small_cells(read, is_offered, setup.min_count)

@@ -226,6 +226,6 @@ class FitParticipant(Participant):
             alone = fitted_alone(together, rows.training)
             sums = self.learner.sums_of(alone, rows.held_out)
         except FitFailedError as error:
-            log.info("%s: %s has no model alone: %s", self.run.started.run, self.run.site, error.message)
+            log.info("%s: %s has no local-only baseline: %s", self.run.started.run, self.run.site, error.message)
             return None
         return self._score(UserSums(parts=(sums,))) if sums else None

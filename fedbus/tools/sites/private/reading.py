@@ -138,7 +138,7 @@ def _invalid_in_words(column: Declared, read: ReadColumn) -> str:
         fate = 'count as "other"'
     else:
         is_invalid = read.is_invalid
-        fate = "are left out" if isinstance(column, ClassLabel | ContinuousLabel) else "count as gaps"
+        fate = "are left out" if isinstance(column, ClassLabel | ContinuousLabel) else "count as missing"
     if not is_invalid.any():
         return ""
     return f"{column.name}: values that the study does not expect {fate} ({number_of(int(is_invalid.sum()), 'rows')})"

@@ -19,12 +19,12 @@ def admitted_fit(setup: SiteSetup, run: SiteRun) -> NoisyFit:
     if run.started.config.is_study:
         hint = "ask the coordinator for a run with --model linear or --model additive, and --row-epsilon"
         raise SiteProblemError(
-            "needs_noise", "noise cannot protect a plan, so the site spends nothing on it", hint=hint
+            "needs_noise", "an analysis plan has no differential privacy, so the site spends nothing on it", hint=hint
         )
     fit = noisy_fit_of(run.started.config)
     table = run.dataset.table
     if fit is None or table is None or family_named(table.family).against_noise:
-        message = "noise protects only a linear or additive model of classes or of a quantity, with --row-epsilon"
+        message = "differential privacy needs --row-epsilon, and a linear or additive model of classes or numbers"
         raise SiteProblemError("needs_noise", message, hint="ask the coordinator for such a run")
     budget = setup.budget
     if budget is None:
@@ -46,7 +46,7 @@ def noisy_lines(setup: SiteSetup, run: SiteRun) -> Iterator[str]:
     fit = noisy_fit_of(run.started.config)
     table = run.dataset.table
     if fit is None or table is None:
-        yield "sends: nothing, because the run has no noise, and this site has a privacy budget"
+        yield "sends: nothing, because the run has no differential privacy, and this site has a privacy budget"
         return
     yield f"sends {len(fit.stages)} times: histograms of these columns, or a gradient or a Hessian, each with noise"
     yield "scores: stay at the site" if setup.keeps_scores else "sends once: the last model's scores, with noise"
@@ -54,11 +54,12 @@ def noisy_lines(setup: SiteSetup, run: SiteRun) -> Iterator[str]:
     if fit.sharing > 1:
         # The site's own part has 1 / sharing of the noise's variance, so alone it would cost ``sharing`` times as much.
         yield (
-            f"noise: {fit.sharing} sites add it together, for ε = {fit.epsilon:g}; if the others are made up, or they "
-            f"or the helper cheat, this site's part gives ε = {epsilon_spent(cost * fit.sharing):.1f}"
+            f"differential privacy: {fit.sharing} sites add the noise together, for ε = {fit.epsilon:g}; if the "
+            f"others are made up, or they or the helper cheat, this site's part gives "
+            f"ε = {epsilon_spent(cost * fit.sharing):.1f}"
         )
     else:
-        yield f"noise: this site adds all of it, for ε = {fit.epsilon:g}"
+        yield f"differential privacy: this site adds all the noise, for ε = {fit.epsilon:g}"
     budget = setup.budget
     if budget is None:
         yield "budget: none; without --epsilon, this site also answers without noise, so its rows have no promise"

@@ -174,7 +174,7 @@ class StudyAdmission:
         columns = columns_of(*(expression for expression in derived if not isinstance(expression, ColumnValue)))
         for fact in self.read.facts:
             if fact.kind == "unfit" and fact.column in columns:
-                yield Obstacle("unfit", fact.column, f"{name_in_words(fact.column)} has cells that do not fit")
+                yield Obstacle("unfit", fact.column, f"{name_in_words(fact.column)} has invalid values")
 
     def _small_cells(self, index: int, part: Part[Any]) -> Iterator[Obstacle]:
         counts = part.counts()

@@ -49,7 +49,7 @@ class StudyLearner:
             raise SiteProblemError("inexact", PROBLEMS["inexact"])
         model = checked_study(content)
         if model.plan_json != self._base.plan_json:
-            raise SiteProblemError("unapproved", "a round has another plan", hint="ask the coordinator why")
+            raise SiteProblemError("unapproved", "a round has another analysis plan", hint="ask the coordinator why")
         config = self._run.started.config
         if self._setup.shares_min_count_in(config):
             check_total(self._run, task.spec)

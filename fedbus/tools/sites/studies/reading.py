@@ -74,7 +74,7 @@ def read_frame(setup: SiteSetup, run: SiteRun, plan: StudyPlan) -> ReadFrame:
     """Return the site's rows. Raise SiteProblemError if its data are not tables."""
     with opened_data(setup) as (source, _):
         if not (isinstance(source.data, Table) and isinstance(source.held_out, Table | None)):
-            message = f"a plan needs the cells of a table, and {setup.data} is something else"
+            message = f"an analysis plan needs the cells of a table, and {setup.data} is something else"
             raise SiteProblemError("unfit_data", message, hint="name the table itself, and not a prepared folder")
         files = [source.contents]
         if source.held_out is not None:

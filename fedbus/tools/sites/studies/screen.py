@@ -45,7 +45,7 @@ def checked_study(content: bytes) -> StudyModel:
     try:
         return read_study(content)
     except ValidationError as error:
-        raise unreadable_error("the plan is invalid", error) from None
+        raise unreadable_error("the analysis plan is invalid", error) from None
 
 
 def requested_study(run: SiteRun) -> StudyModel:
@@ -53,7 +53,7 @@ def requested_study(run: SiteRun) -> StudyModel:
     base = checked_study(run.file_of(run.manifest.files[TRAINABLE].ref).read_bytes())
     has_same_sites = base.plan.sites == tuple(run.started.config.sites) and run.site in base.plan.sites
     if not has_same_sites or base.plan.is_masked != bool(contents_of(run.started).helpers):
-        message = "the plan has other sites or masks than its run"
+        message = "the analysis plan differs from its run in sites or secure aggregation"
         raise SiteProblemError("unapproved", message, hint="ask the coordinator why")
     return base
 
@@ -72,7 +72,7 @@ def plan_lines(plan: StudyPlan) -> Iterator[str]:
         names_by_reading[", ".join(_reading_of(column))].append(name_in_words(column.name))
     yield "columns: " + "; ".join(f"{', '.join(names)} ({reading})" for reading, names in names_by_reading.items())
     words = _EntryWords(plan)
-    yield f"rows: all, also the held-out ones{words.where(plan.where)}"
+    yield f"rows: all, also the test rows{words.where(plan.where)}"
     for index, entry in enumerate(plan.entries):
         yield f"{numbered([index])}, {name_in_words(entry.name)}: {words.entry(entry)}{words.where(entry.where)}"
 

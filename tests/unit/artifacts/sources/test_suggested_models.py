@@ -87,7 +87,7 @@ def test_a_model_of_a_regression_target_returns_one_value() -> None:
     assert own.kind == "regression"
     spec = own.describe(1)
     assert isinstance(spec, VectorSpec)
-    with pytest.raises(ExportError, match=r"shape \[2, 3\], but the labels are quantities.*one value: \[2, 1\]"):
+    with pytest.raises(ExportError, match=r"shape \[2, 3\], but the labels are numbers.*one value: \[2, 1\]"):
         check_outputs(own.module, torch.zeros(2, 1), spec)
     check_outputs(torch.nn.Sequential(torch.nn.Linear(1, 1), torch.nn.Flatten(0)), torch.zeros(2, 1), spec)
     with pytest.raises(ExportError, match="only a model of vectors"):

@@ -59,8 +59,8 @@ def test_an_input_that_may_be_an_id_is_a_warning(tmp_path):
 @pytest.mark.parametrize(
     ("missing", "start"),
     [
-        (2, "skipped 2 rows with a gap; --gaps"),
-        (3, "warning: skipped 3 rows with a gap, 5% of all; the class 'stand' loses most, 3 of 4; --gaps"),
+        (2, "skipped 2 rows with a missing value; --gaps"),
+        (3, "warning: skipped 3 rows with a missing value, 5% of all; the class 'stand' loses most, 3 of 4; --gaps"),
     ],
 )
 def test_a_class_that_loses_most_of_its_rows_is_a_warning(missing, start, tmp_path):

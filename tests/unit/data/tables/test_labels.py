@@ -149,7 +149,7 @@ def test_numbers_with_nearly_as_many_values_as_rows_are_a_regression_target(tmp_
     prices = [int(line.split(",")[2]) for line in HOUSES.splitlines()[1:]]
     assert (label.low, label.high) == (min(prices), max(prices))
     assert all(abs(float(name or 0) - price) < 3_000 for name, price in zip(found.labels, prices, strict=True))
-    assert any("the label is price, a quantity from" in note and "--predict classes" in note for note in found.notes)
+    assert any("the label is price, a number from" in note and "--predict classes" in note for note in found.notes)
 
 
 def test_the_caller_may_decide_between_classes_and_a_regression_target(tmp_path: Path) -> None:

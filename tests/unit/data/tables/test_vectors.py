@@ -151,7 +151,7 @@ def test_rows_with_a_missing_value_are_skipped_and_listed_or_filled(tmp_path: Pa
         ("row 3", "no value in column height"),
         ("row 4", "no value in column age"),
     ]
-    lost = "warning: skipped 2 rows with a gap, 50% of all; the class 'b' loses most, 2 of 2"
+    lost = "warning: skipped 2 rows with a missing value, 50% of all; the class 'b' loses most, 2 of 2"
     assert f"{lost}; --gaps fill keeps them, with the mean of the column" in found.notes
     filled = prepared(table, tmp_path, gaps="fill")
     assert filled.users.values.tolist() == [[30, 1.5], [40, 1.75], [50, 2]]
@@ -294,8 +294,11 @@ def test_many_notes_of_one_kind_become_one(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("complete", "start"),
     [
-        (24, "skipped 3 rows with a gap; --gaps fill"),
-        (23, "warning: skipped 3 rows with a gap, 10% of all; the user 'Ulm' loses most, 1 of 1; --gaps fill"),
+        (24, "skipped 3 rows with a missing value; --gaps fill"),
+        (
+            23,
+            "warning: skipped 3 rows with a missing value, 10% of all; the user 'Ulm' loses most, 1 of 1; --gaps fill",
+        ),
     ],
 )
 def test_losing_over_a_tenth_of_the_rows_is_a_warning(complete: int, start: str, tmp_path: Path) -> None:

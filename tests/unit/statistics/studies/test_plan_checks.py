@@ -34,7 +34,7 @@ def with_criterion(expression, wrapped=0):
 
 FAULTS = {
     "nested more than": with_criterion(X.expression, MAX_NESTING),
-    "despite the masks": with_criterion(SiteIndex(), 2),
+    "despite secure aggregation": with_criterion(SiteIndex(), 2),
     "can only be a cluster": with_criterion(variable("id").expression, 2),
     "does not declare the column 'y'": with_regression(offset=variable("y")),
     "does not declare the column 'z'": with_regression(cluster="z"),

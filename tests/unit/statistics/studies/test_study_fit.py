@@ -90,7 +90,7 @@ def test_other_rows_an_absent_site_or_another_plan_never_mix_into_a_result():
         FIT.solve(total_of([changed[0], *sites[1:]], model), model, ())
     with pytest.raises(FitFailedError, match="without bern"):
         FIT.solve(total_of(sites[1:], model), model, ["bern"])
-    with pytest.raises(ValueError, match="another plan"):
+    with pytest.raises(ValueError, match="another analysis plan"):
         FIT.sums(sites[0], model.replace(b"models.line", b"models.other"))
 
 

@@ -69,7 +69,7 @@ def test_a_later_report_removes_only_files_of_earlier_ones(tmp_path):
     paths = write_paper(Paper(awkward_study(is_masked=True), "masked"), tmp_path)
     assert set(tmp_path.iterdir()) == {*paths, own}
     assert tmp_path / "site_effects.csv" not in paths
-    assert re.search("Masks hide.*Random effects.*I² = 42%", text_of(tmp_path / "figure-4.svg"))
+    assert re.search("Secure aggregation hides.*Random effects.*I² = 42%", text_of(tmp_path / "figure-4.svg"))
 
 
 def test_somebodys_own_file_stops_the_report_before_it_writes(tmp_path):

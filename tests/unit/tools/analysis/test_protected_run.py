@@ -46,7 +46,7 @@ def test_a_report_has_epsilon_in_place_of_the_metrics_of_updates() -> None:
     blank = [first["own_accuracy"], first["trained_images"], content["base_own_accuracy"], content["time"]["train"]]
     assert blank == [None] * 4
     headings = [column.header for column in summary_table(report).columns]
-    assert headings == ["round", "accuracy on held-out images", "loss", "ε", "updates", "time"]
+    assert headings == ["round", "accuracy on test images", "loss", "ε", "updates", "time"]
     assert NOTES["no_model"].format(round=2) in " ".join(privacy_in_words(report))
 
 

@@ -112,9 +112,9 @@ def test_the_command_prints_the_accuracy_of_the_file_or_says_why_it_cannot(tmp_p
     compared = json.loads(typed("evaluate", *models, "--data", few_held_out(), "--json").stdout)
     of_run, of_file = (compared[side]["score"]["accuracy"] for side in "ab")
     for text in (printed, (small / "README.md").read_text()):
-        assert f"8-bit weights; accuracy {of_file:.1%} on held-out images, where the run measured {of_run:.1%}" in text
+        assert f"8-bit weights; accuracy {of_file:.1%} on test images, where the run measured {of_run:.1%}" in text
     # One round leaves nothing to select.
-    assert "half" not in (small / "README.md").read_text()
+    assert "split" not in (small / "README.md").read_text()
 
     unmeasured = typed("model", "export", tmp_path / "summary", "--format", "int8", "-o", small)
     assert "not measured" in unmeasured.stdout

@@ -130,7 +130,7 @@ def test_unsupported_formula_is_refused_with_what_to_write(analyst, formula, adv
         ("start > 2020-01-01", "in quotes"),
         ("'age' > 18", "backticks"),
         ("age", "not a condition"),
-        ("site != 'oslo'", "with masks"),
+        ("site != 'oslo'", "with secure aggregation"),
     ],
 )
 def test_unsupported_criterion_is_refused_with_what_to_write(analyst, criterion, advice):

@@ -20,7 +20,7 @@ sex = { categories = "F" }
 formula = "died ~ sex + AGE"
 family = "binomal"
 """
-REPORTED = """the plan has 6 mistakes:
+REPORTED = """the analysis plan has 6 mistakes:
 plan.toml:5: where: arm has no category 'contrl' in [variables] or the summaries; did you mean 'control'?
     arm == 'contrl' | dayz > 3
            ^

@@ -143,7 +143,7 @@ def test_a_new_run_from_the_model_of_a_fork_is_no_fork(run: SimulatedBus, tmp_pa
         (1, {"strategy": "fedavg", "asynchronous": {"buffer": 2}}, r"asynchronous.*forked"),
         (1, {"users": 2}, "users cannot be changed"),
         (1, {"training": 3}, r"training.*table"),
-        (1, {"seed": 1}, r"seed.*hold back"),
+        (1, {"seed": 1}, r"seed.*local test sets"),
         (1, {"held_back": 0.4}, "held_back cannot be changed"),
     ],
 )

@@ -107,7 +107,7 @@ def test_the_error_of_a_site_is_shown_in_full():
         ({"code": "step.py", "initial": "first.npz"}, "no function load"),
         ({"like": "schema.json"}, "reads the data itself"),
         ({"model": "perceptron"}, "two first models"),
-        ({"masked": True, "protection": {"epsilon": 1}}, "without noise"),
+        ({"masked": True, "protection": {"epsilon": 1}}, "without differential privacy"),
         ({"masked": True, "sites": {"lyon": "lyon.csv"}}, "fewer than 3"),
         ({"sites": None}, "a file or folder for each"),
         ({"sites": ["lyon"]}, "the data of each site"),

@@ -116,7 +116,7 @@ def test_a_run_that_needs_predictions_makes_them():
     run = simulated(small(users=1, rounds=1), predictions=False)
     assert run.started.simulated.has_predictions
     assert [len(data.metrics.predictions) for data in events_of(run, UpdateSubmitted)] == [5]
-    assert "protected" in reason_for_predictions(small(training=ON_ALL, protection=ProtectionSpec(epsilon=8)))
+    assert "secure aggregation" in reason_for_predictions(small(training=ON_ALL, protection=ProtectionSpec(epsilon=8)))
 
 
 @pytest.mark.parametrize("changes", [{}, {"clip_to_median": 0.5}, {"strategy": "fedadam"}, {"strategy": "median"}])

@@ -165,7 +165,7 @@ def test_screen_and_audit_hide_no_category_or_missing_value_code(run: SiteRun, c
     asked(replace(run, dataset=run.dataset.model_copy(update={"table": table})))
     studies("heart")
     for text in (capsys.readouterr().out, "\n".join(audit_lines(Path()))):
-        assert all(part in text for part in ("ward47", "Zebulon", "61.25", "masks: none", "up to 2 times"))
+        assert all(part in text for part in ("ward47", "Zebulon", "61.25", "secure aggregation: none", "up to 2 times"))
         assert "\x1b" not in text
         assert "\nnoise: much" not in text
 
@@ -197,7 +197,7 @@ def test_a_site_with_a_budget_refuses_class_sums(run: SiteRun) -> None:
     setup = replace(TERMS.setup, budget=RowBudget(Path(), 3.0))
     with_sums = configured(run, strategy="class-sums", code_digest="")
     for step in (check_noise, open_learner):
-        with pytest.raises(SiteProblemError, match="noise protects only"):
+        with pytest.raises(SiteProblemError, match="differential privacy needs"):
             step(setup, with_sums)
 
 

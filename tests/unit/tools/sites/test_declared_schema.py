@@ -108,7 +108,7 @@ def test_a_count_as_label_gets_a_question(size: int, min_count: int) -> None:
 def test_the_analyst_says_whether_numbers_are_classes() -> None:
     table = rows(200, grade=[0, 1, 2, 3])
     assert "If they are counts or amounts, add --predict quantity" in command("--label grade", table)
-    assert "the label is a quantity" in command("--label grade --predict quantity", table)
+    assert "the label is a continuous outcome" in command("--label grade --predict quantity", table)
     long_tail = rows(300, grade=[0, 1, 2, 3, 4] * 19 + [5] * 2)
     assert merged(long_tail, label="grade", predict="classes").label["classes"] == [*"01234"]
     assert "has no numbers" in refusal(rows(100, ill=["a", "b"]), predict="quantity")

@@ -86,9 +86,9 @@ def test_log_and_readme_say_whether_the_held_out_rows_are_fitted(model, are_fitt
     run = fit(model)
     line = joined_line(events(run, UserJoined)[0], events(run, RunStarted)[0].config)
     assert line.startswith("joined with 200 examples, including") == are_fitted
-    assert line.endswith("held out") != are_fitted
+    assert line.endswith("for testing") != are_fitted
     exported(run)
-    assert ("removed the influence of its held-out rows" in Path("model/README.md").read_text()) == are_fitted
+    assert ("removed the influence of its test rows" in Path("model/README.md").read_text()) == are_fitted
 
 
 @pytest.mark.in_ci("days")
@@ -202,7 +202,9 @@ def test_the_result_accounts_for_rows_without_an_outcome_and_names_the_modelled_
     cases = (pd.concat(tables).dropna().ill == "case").sum()
 
     assert result.title == f"Logistic regression of ill = 'case' against 'control' ({cases} of 831 rows)"
-    assert result.notes == ("Of 900 rows, the fit uses 831, and leaves out 69 rows with a gap (age: 60, ill: 9).",)
+    assert result.notes == (
+        "Of 900 rows, the fit uses 831, and leaves out 69 rows with a missing value (age: 60, ill: 9).",
+    )
 
 
 def test_cells_that_do_not_fit_stop_the_fit_until_the_analyst_chooses():
@@ -212,11 +214,11 @@ def test_cells_that_do_not_fit_stop_the_fit_until_the_analyst_chooses():
     agreed(tables)
 
     for way in ({}, APPROVED, SHARED):
-        assert "- 'dose' has cells that do not fit the schema at site0 (30 rows), site1\n" in refusal(**way)
+        assert "- 'dose' has values that are invalid under the schema at site0 (30 rows), site1\n" in refusal(**way)
     edit("dose", misfits="missing")
     run = fit()
     assert_as_pooled(exported(run), [rows.assign(dose=pd.to_numeric(rows.dose, "coerce")) for rows in tables], "ill")
-    assert "count as gaps: 'dose' (over 30 rows at 2 sites)." in str(run.report().fit.notes)
+    assert "count as missing: 'dose' (over 30 rows at 2 sites)." in str(run.report().fit.notes)
 
 
 def test_warnings_come_first_wherever_the_numbers_go(caplog):

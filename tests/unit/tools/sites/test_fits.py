@@ -92,7 +92,7 @@ def test_a_linear_model_equals_statsmodels_on_the_pooled_rows(label, capsys, mon
     assert [it.description.rows for it in events(plain, UserEvaluated) if it.alone] == [186, 280, 373]
     assert not any(it.description for it in events(masked, UserEvaluated))
     report = command("report run.jsonl.gz -o report")
-    assert "Of 900 rows, the fit uses 839, and leaves out 61 rows with a gap (age: 61)" in report
+    assert "Of 900 rows, the fit uses 839, and leaves out 61 rows with a missing value (age: 61)" in report
     assert "west vs east" in report
     assert not re.search("rules|warning", report)
 

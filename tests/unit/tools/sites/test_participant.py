@@ -146,7 +146,7 @@ def test_training_alone_changes_no_state_of_the_real_training(study, tmp_path, c
     _, *answers = events(run, UserEvaluated)
     assert [answer.score.loss for answer in answers] == [1, 3, 6]
     assert [answer.alone and answer.alone.loss for answer in answers] == ([1, 3, 6] if trains_alone else [None] * 3)
-    assert caplog.text.count("lyon does not train alone") == (not trains_alone)
+    assert caplog.text.count("lyon trains no local-only baseline") == (not trains_alone)
 
 
 def test_a_site_that_is_asked_for_an_earlier_round_forgets_the_later_ones(study, caplog):

@@ -197,9 +197,9 @@ def test_the_screen_ignores_the_texts_of_the_coordinator(rows, site):
 def test_a_coordinator_cannot_depart_from_the_plan(rows, site):
     asked = PlannedSite(site(rows), models(OLD))
     for change in ({"is_masked": True}, {"sites": ("lyon", "oslo")}):
-        with pytest.raises(SiteProblemError, match="other sites or masks"):
+        with pytest.raises(SiteProblemError, match="in sites or secure aggregation"):
             PlannedSite(asked.setup, asked.base.plan.model_copy(update=change))
-    with pytest.raises(SiteProblemError, match="another plan"):
+    with pytest.raises(SiteProblemError, match="another analysis plan"):
         asked.sums(first_model(plan_of(models(OLDER), asked.setup.data)))
     for step in range(MAX_STUDY_ROUNDS):
         asked.answered(stamps=float(step))

@@ -221,7 +221,7 @@ def test_several_rows_for_each_patient_reach_the_coordinator_as_a_code() -> None
         "def train(parameters, task): return parameters + 1\n"
     )
     run = fedbus.simulate(sites={"lyon": "lyon.csv"}, like=SCHEMA, code="study.py", rounds=1)
-    assert "lyon: the same persons are in its training data and its held-out data" in " ".join(run.report().warnings)
+    assert "lyon: the same persons are in its training data and its test data" in " ".join(run.report().warnings)
 
 
 def test_the_coordinator_keeps_doubts_and_sees_changes_at_sites_of_earlier_versions() -> None:

@@ -44,7 +44,7 @@ def test_the_round_is_selected_on_one_half_and_reported_on_the_other() -> None:
 
 
 def test_a_note_explains_why_another_round_has_a_higher_accuracy_than_the_best_one() -> None:
-    assert choice_note(1, {0: 0.5, 1: 0.7, 2: 0.71}) == ", chosen on half of them"
+    assert choice_note(1, {0: 0.5, 1: 0.7, 2: 0.71}) == ", chosen on their validation split"
     assert choice_note(1, {0: 0.5, 1: 0.7, 2: 0.7}) == ""
 
 

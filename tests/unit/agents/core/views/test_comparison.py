@@ -53,7 +53,7 @@ def test_training_is_compared_with_the_best_free_result(case: str, said: str) ->
     [
         ("weak labeller", ["49.3%", "rose has 73.3%"], True),
         ("weak labeller passed", ["has passed a weak labeller"], True),
-        ("renamed class", ["no held-out photo tests the class lily"], False),
+        ("renamed class", ["no test photo has the class lily"], False),
         ("weak backbone", [SIGLIP], True),
         ("scarce classes", ["kind 4 and 1 more", "kind 6 (4);"], False),
         ("restricting earns all", [], False),

@@ -51,10 +51,8 @@ def test_texts_about_a_run_of_a_regression_target_have_its_metrics() -> None:
         view.fold(event)
         update_summaries(runs, event)
         lines.append(log_line(event, view) or "")
-    assert lines[1] == "base model: R² 0.000 on 10 held-out examples"
-    assert lines[-1].startswith(
-        "round 1: R² 0.500 on held-out examples (no clear change), mean error 225, loss 0.500, "
-    )
+    assert lines[1] == "base model: R² 0.000 on 10 test examples"
+    assert lines[-1].startswith("round 1: R² 0.500 on test examples (no clear change), mean error 225, loss 0.500, ")
     assert (runs[RUN].quality, result_note(runs[RUN])) == ("R² 0.500", "round 1, no clear change")
     assert [list_heading(kinds) for kinds in ((), ("vectors",), ("vectors", "regression"))] == [
         *("accuracy", "accuracy", "score")

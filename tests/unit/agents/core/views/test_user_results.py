@@ -130,7 +130,7 @@ def test_held_out_examples_are_used_if_few_users_were_measured_twice():
 
 @pytest.mark.parametrize(
     ("changes", "reason"),
-    [({"kind": "regression"}, "estimates a quantity"), ({}, r"no model.*evaluated")],
+    [({"kind": "regression"}, "predicts a number"), ({}, r"no model.*evaluated")],
 )
 def test_a_run_without_results_has_a_reason(changes: dict[str, Any], reason: str):
     with pytest.raises(NoUserResultsError, match=reason):

@@ -114,7 +114,7 @@ def test_the_result_of_a_run_with_a_stop_rule_is_that_of_the_report_half(recorde
     assert (report.rounds[0].of_class, report.best.of_class) == (0.75, 0.5)
     result = results_in_words(report)[-1]
     assert result.startswith("result: round 1, recall of fraud [card] 50.0%, accuracy")
-    assert "on the half" in result
+    assert "on the test split" in result
     assert result in log_line(events[-1], view)
 
 

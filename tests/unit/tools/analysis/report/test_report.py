@@ -177,7 +177,7 @@ def test_a_last_model_that_is_worse_than_the_base_model_is_named():
     *others, last = report.rounds
     rounds = (*others, last.model_copy(update={"accuracy": 0.25}))
     worse = report.model_copy(update={"rounds": rounds, "result": report.result.model_copy(update={"round": 1})})
-    line = f"on held-out images, round {last.round} is worse than the base model: 25.0% instead of 61.0%"
+    line = f"on test images, round {last.round} is worse than the base model: 25.0% instead of 61.0%"
     assert results_in_words(worse)[-1] == line
 
 
@@ -195,6 +195,6 @@ def test_the_table_has_a_row_for_the_base_model_and_each_round():
     best = report_of().best
     assert best is not None
     (marked,) = [line for line in text.splitlines() if "best" in line]
-    assert best_in_words(report_of()) == f"best: round {best.round}, {best.accuracy:.1%} on held-out images"
+    assert best_in_words(report_of()) == f"best: round {best.round}, {best.accuracy:.1%} on test images"
     assert f"best {best.accuracy:.1%}" in marked
     assert marked.split()[0] == (str(best.round) if best.round else "base")

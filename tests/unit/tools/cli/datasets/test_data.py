@@ -89,7 +89,7 @@ def test_images_with_the_classes_of_the_default_model_keep_its_format(tmp_path: 
 def test_a_folder_for_validation_is_held_out_if_there_is_no_test_part(tmp_path: Path) -> None:
     for seed, part in enumerate(("train", "val")):
         save(picture(seed), tmp_path / part / "spoon" / "1.jpg")
-    assert "its validation part is held out" in run("prepare", tmp_path, "-o", tmp_path / "out").stdout
+    assert "its validation part for testing" in run("prepare", tmp_path, "-o", tmp_path / "out").stdout
     sources = [load_dataset(tmp_path / "out" / name).manifest.entries[0].source for name in ("users", "held_out")]
     assert sources == ["train/spoon/1.jpg", "val/spoon/1.jpg"]
 

@@ -25,7 +25,7 @@ def test_the_option_takes_a_kind_and_settings() -> None:
 def test_hostile_users_are_marked() -> None:
     attacked = config(users=9).model_copy(update={"attack": AttackSpec(kind="sign-flip")})
     started = run_started(attacked).model_copy(update={"attackers": tuple(f"u{index}" for index in range(6))})
-    assert attack_text(started) == "sign-flip by 6 hostile users: u0, u1, u2, u3, u4, …"
+    assert attack_text(started) == "sign-flip by 6 Byzantine users: u0, u1, u2, u3, u4, …"
     assert attack_text(run_started(config())) == ""
     stream, view = Stream(), RunView(RUN)
     lines = []
@@ -33,8 +33,8 @@ def test_hostile_users_are_marked() -> None:
         stored = stream.add(data)
         view.fold(stored)
         lines.append(log_line(stored, view))
-    assert lines[0] == "run run: 9 users, 1 round, seed 0; sign-flip by 6 hostile users: u0, u1, u2, u3, u4, …"
-    for user, name in (("u0", "u0 (hostile)"), ("u8", "u8")):
+    assert lines[0] == "run run: 9 users, 1 round, seed 0; sign-flip by 6 Byzantine users: u0, u1, u2, u3, u4, …"
+    for user, name in (("u0", "u0 (Byzantine)"), ("u8", "u8")):
         stored = stream.add(submitted(user))
         view.fold(stored)
         assert f": {name} by " in (detailed_line(stored, view) or "")

@@ -29,12 +29,12 @@ UNTIL = START + timedelta(minutes=2)
 LINES = """\
 run {run}: 4 users, 2 rounds, seed 0
 labelled 20 images of 4 users, 0 dropped
-base model: accuracy 67.8% on 2000 held-out images
+base model: accuracy 67.8% on 2000 test images
 base model: accuracy 40.0% on own images
-round 1: accuracy 72.5% on held-out images (+4.7 points), loss 0.911, 3 of 4 updates, 7.0 s
+round 1: accuracy 72.5% on test images (+4.7 points), loss 0.911, 3 of 4 updates, 7.0 s
 round 1: accuracy 80.0% on own images (+40.0 points)
-round 2: accuracy 74.2% on held-out images (+6.4 points), loss 0.857, 3 of 4 updates, 1.0 s
-run completed; result: round 2, accuracy 74.2% on held-out images, +6.4 points from the base model's 67.8%
+round 2: accuracy 74.2% on test images (+6.4 points), loss 0.857, 3 of 4 updates, 1.0 s
+run completed; result: round 2, accuracy 74.2% on test images, +6.4 points from the base model's 67.8%
 """
 
 
@@ -78,7 +78,7 @@ def test_a_log_has_two_lines_a_round() -> None:
     lines = [line for line in lines_about(stream.events, RunView(RUN)) if "rejected (nonfinite)" not in line]
     assert len(lines) == 24
     assert lines[4] == (
-        "round 1: accuracy 73.0% on held-out images (+12.0 points), loss 0.881, 2 of 3 updates, 1 rejected, 3.2 s"
+        "round 1: accuracy 73.0% on test images (+12.0 points), loss 0.881, 2 of 3 updates, 1 rejected, 3.2 s"
     )
 
 

@@ -97,7 +97,7 @@ def test_ranges_have_short_names_that_differ(levels: tuple[str, ...], names: tup
 
 
 def test_a_classifier_is_no_model_of_a_regression_target() -> None:
-    with pytest.raises(UserDatasetError, match="quantity"):
+    with pytest.raises(UserDatasetError, match="predict a number"):
         open_task_type("regression", TABLE)
     with pytest.raises(ValueError, match="ascending"):
         VectorSpec.model_validate(PRICES.model_dump() | {"classes": ("3", "2")})
