@@ -79,7 +79,7 @@ class Round:
 
 
 @dataclass(frozen=True)
-class Plan:
+class Recipe:
     """Settings of a run. Round r, counted from 1, has the learning rate learning_rate * decay ** (r - 1).
 
     An update's weight in the mean is the user's number of images. With `weigh_by` "trained", it is the number of images
@@ -99,7 +99,7 @@ def run(
     table: NDArray[np.float32],
     users: Sequence[User],
     held_out: tuple[NDArray[np.uint8], NDArray[np.int64]],
-    plan: Plan,
+    recipe: Recipe,
 ) -> Iterator[Round]:
     """Yield the base model's accuracy as round 0, and then the results of each round.
 
@@ -111,15 +111,15 @@ def run(
     model = initial
     engine.load_parameters(model)
     yield Round(0, accuracy(engine, pixels, truth), 0, 0.0)
-    for number in range(1, plan.rounds + 1):
+    for number in range(1, recipe.rounds + 1):
         started = time.perf_counter()
-        engine.set_learning_rate(plan.learning_rate * plan.decay ** (number - 1))
+        engine.set_learning_rate(recipe.learning_rate * recipe.decay ** (number - 1))
         total = np.zeros(len(model))
         weights = 0.0
         mismatches = 0
         for user, own_pixels in zip(users, user_pixels, strict=True):
-            trained = train_mismatches(engine, model, user, own_pixels, table, seed_for(plan.seed, user.name, number))
-            weight = len(user.images) if plan.weigh_by == "examples" else trained
+            trained = train_mismatches(engine, model, user, own_pixels, table, seed_for(recipe.seed, user.name, number))
+            weight = len(user.images) if recipe.weigh_by == "examples" else trained
             total += weight * (engine.parameters().astype(np.float64) - model)
             weights += weight
             mismatches += trained
@@ -173,12 +173,12 @@ def main() -> None:
     manifest = load_manifest(DEFAULT_DIRECTORY)
     engine: Engine = (TorchEngine if arguments.engine == "torch" else NativeEngine)(manifest, DEFAULT_DIRECTORY)
     initial = np.fromfile(DEFAULT_DIRECTORY / manifest.files["trainable"].path, dtype="<f4")
-    plan = Plan(arguments.rounds, arguments.seed, arguments.learning_rate, arguments.decay, arguments.weigh_by)
+    recipe = Recipe(arguments.rounds, arguments.seed, arguments.learning_rate, arguments.decay, arguments.weigh_by)
     table = pixel_table(manifest.images.mean, manifest.images.std)
     rounds = []
     users = load_users(arguments.users, 20, arguments.seed)
     held_out = load_held_out(arguments.held_out)
-    for row in run(engine, initial, table, users, held_out, plan):
+    for row in run(engine, initial, table, users, held_out, recipe):
         rounds.append(row)
         if not arguments.json:
             print(

@@ -24,11 +24,11 @@ from fedbus.run_settings import Settings, log_doubts, prepared_run, request_of, 
 from fedbus.tools.analysis.result_table import ResultTable, as_frame
 from fedbus.tools.analysis.text_tables import as_html, as_latex, as_markdown
 from fedbus.tools.experiments import comparison as comparisons
-from fedbus.tools.experiments.cross_validation import DEFAULT_FOLDS, plan_folds, runs_of
+from fedbus.tools.experiments.cross_validation import DEFAULT_FOLDS, make_folds, runs_of
 from fedbus.tools.experiments.execution import simulate_runs
+from fedbus.tools.experiments.experiment_run import ExperimentRun, Speed
 from fedbus.tools.experiments.fold_results import FoldResults
 from fedbus.tools.experiments.measures import FINAL, Metrics, measures_of
-from fedbus.tools.experiments.planned_run import PlannedRun, Speed
 from fedbus.tools.experiments.plotted import Plotted, of_sweep
 from fedbus.tools.experiments.recordings import RunRecordings
 from fedbus.tools.experiments.result_files import write_tables
@@ -96,15 +96,13 @@ class Sweep(_Experiment):
     """
 
     def __init__(self, results: SweepResults, problems: Mapping[str, str], metric: Metrics = None) -> None:
-        planned = results.sweep
+        grid = results.sweep
         # `_showing` reads `_results`, so that is set twice.
         self._results = results
         self._results = self._showing(metric)
-        scores = [results.finished(entry) for entry in planned.entries]
+        scores = [results.finished(entry) for entry in grid.entries]
         # The figure has a panel for each column of the sweep's table.
-        self._plotted = of_sweep(
-            [dimension.name for dimension in planned.dimensions], planned.columns, planned.entries, scores
-        )
+        self._plotted = of_sweep([dimension.name for dimension in grid.dimensions], grid.columns, grid.entries, scores)
         self.digest = results.digest
         self.problems = dict(problems)
 
@@ -272,14 +270,14 @@ def sweep(
     # These arguments replace the keys of the same name in a sweep file, unless they are None or False.
     changes = {"metric": metric, CENTRAL: central}
     if isinstance(config, str | os.PathLike):
-        planned = read_sweep_file(Path(config), short=short, preparer=preparer, changes=changes)
+        grid = read_sweep_file(Path(config), short=short, preparer=preparer, changes=changes)
     else:
         content = _shared(settings, data, model) if config is None else _with_names(config)
-        planned = sweep_of(with_changes(content, changes), Path(), short=short, preparer=preparer)
+        grid = sweep_of(with_changes(content, changes), Path(), short=short, preparer=preparer)
     # Choose the measure that ranks the settings. This also refuses one that the runs will lack, before they start.
-    measure = choose_measure(planned.measures, [planned.runs], watch or _ignore)
-    progress = simulate_all(planned.runs_by_seed, out, workers, watch, cluster=cluster)
-    return Sweep(SweepResults(planned, progress.scores, measure), progress.problems_by_name)
+    measure = choose_measure(grid.measures, [grid.runs], watch or _ignore)
+    progress = simulate_all(grid.runs_by_seed, out, workers, watch, cluster=cluster)
+    return Sweep(SweepResults(grid, progress.scores, measure), progress.problems_by_name)
 
 
 def compare(
@@ -332,7 +330,7 @@ def compare(
     options = _shared(settings, data, model)
     methods = (_changes(a), _changes(b))
     first = options.pop("seed", None)
-    planned = comparisons.plan_comparison(
+    pending = comparisons.make_comparison(
         methods,
         options,
         seeds=seeds,
@@ -342,8 +340,8 @@ def compare(
         listener=PreparationListener(watch or _ignore),
     )
     # A method can name a finished sweep. Its runs are then read from ``earlier_folders``, and not simulated again.
-    progress = simulate_all(planned.runs, out, workers, watch, planned.earlier_folders, cluster)
-    result = replace(planned, scores=progress.scores, detect=detect)
+    progress = simulate_all(pending.runs, out, workers, watch, pending.earlier_folders, cluster)
+    result = replace(pending, scores=progress.scores, detect=detect)
     if not result.pairs:
         raise _without_result(result.why_no_pairs, progress.problems.values())
     return Comparison(result, progress.problems_by_name)
@@ -391,15 +389,15 @@ def cross_validate(
     # These arguments say how to simulate, such as on which device. They are no settings of a run.
     speed = Speed(**{name: chosen.pop(name) for name in Speed._fields if name in chosen})
     with prepared_run(config, chosen, data, model) as file, temporary_folder("folds") as folder:
-        planned = plan_folds(file, folds, folder, speed=speed, central=central)
+        made_folds = make_folds(file, folds, folder, speed=speed, central=central)
         # Refuse a metric that the runs will lack before any time is spent on them.
-        choose_measure(wanted or [FINAL], [runs_of(planned)], watch or _ignore)
-        progress = simulate_all(runs_of(planned), out, workers, watch, cluster=cluster)
-    return CrossValidation(FoldResults(planned, progress.scores, wanted), progress.problems_by_name)
+        choose_measure(wanted or [FINAL], [runs_of(made_folds)], watch or _ignore)
+        progress = simulate_all(runs_of(made_folds), out, workers, watch, cluster=cluster)
+    return CrossValidation(FoldResults(made_folds, progress.scores, wanted), progress.problems_by_name)
 
 
 def simulate_all(
-    runs: Sequence[PlannedRun],
+    runs: Sequence[ExperimentRun],
     out: str | os.PathLike[str] | None,
     workers: int | None,
     watch: Watch | None,

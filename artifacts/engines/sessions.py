@@ -55,7 +55,7 @@ def session_options(threads: int) -> Any:
 def open_derived(graph: bytes, threads: int) -> InferenceSession:
     """Open a graph that an engine has derived from one of the artifacts'."""
     options = session_options(threads)
-    # Without a fixed plan, a value gets memory that was just freed, and is still in the processor's cache.
+    # Without a fixed layout, a value gets memory that was just freed, and is still in the processor's cache.
     options.enable_mem_pattern = False
     return InferenceSession(graph, options)
 

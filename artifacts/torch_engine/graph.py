@@ -2,7 +2,8 @@
 
 Reading a value back from a GPU makes the program wait for it. So shapes and other small constants stay on the CPU. The
 first call with inputs of some shapes computes everything that follows from shapes and constants, and records the
-remaining operators as the *plan* for those shapes. Later calls only run the plan, whose constants are on the device.
+remaining operators as the *program* for those shapes. Later calls only run the program, whose constants are on the
+device.
 
 Throughout, `fixed` contains the tensors that do not depend on the examples, and `values` those that do, by name. To
 *fold* an operator is to compute it in advance, because all its inputs are fixed.
@@ -71,7 +72,7 @@ class _Operator(NamedTuple):
 
 
 class _BoundOperator(NamedTuple):
-    """One step of a plan.
+    """One step of a program.
 
     Attributes:
         constants: all arguments in order, with None for those that are variable or omitted.
@@ -115,40 +116,40 @@ class Graph:
                 if name not in outputs:
                     self._last_use[name] = node
         self._fixed = {name: value for name, value in fixed.items() if name in self._last_use}
-        self._plans: dict[tuple[torch.Size, ...], list[_BoundOperator]] = {}
+        self._programs: dict[tuple[torch.Size, ...], list[_BoundOperator]] = {}
 
     def __call__(self, inputs: Mapping[str, Tensor]) -> list[Tensor]:
         """Return the outputs. The inputs are on the device, and have the same order in each call."""
         values = dict(inputs)
         shapes = tuple(value.shape for value in inputs.values())
-        if shapes in self._plans:
-            for call in self._plans[shapes]:
+        if shapes in self._programs:
+            for call in self._programs[shapes]:
                 call.run(values)
                 for name in call.finished:
                     del values[name]
         else:
-            self._plans[shapes] = self._run_first(values)
+            self._programs[shapes] = self._run_first(values)
         return [values[name] for name in self._outputs]
 
     def _run_first(self, values: dict[str, Tensor]) -> list[_BoundOperator]:
         """Add the outputs to the values, and return the calls that compute them for other inputs of these shapes."""
         fixed = dict(self._fixed)
-        plan: list[_BoundOperator] = []
+        program: list[_BoundOperator] = []
         for node in self._nodes:
             if node.kind == "Shape" and node.input[0] in values:
-                # A plan serves only inputs of these shapes, so the shape of any value is a constant.
+                # A program serves only inputs of these shapes, so the shape of any value is a constant.
                 fixed[node.output[0]] = node.function(values[node.input[0]])
             # Fold what can be folded, except an Expand of floats. Its result is a view that takes no memory, but as a
-            # constant it would be copied to the device in full, once for each plan.
+            # constant it would be copied to the device in full, once for each program.
             elif _expands_floats(node, fixed) or not self._fold(node, fixed):
-                plan.append(self._bind(node, fixed, on_device=True))
-                plan[-1].run(values)
+                program.append(self._bind(node, fixed, on_device=True))
+                program[-1].run(values)
             for name in node.input:
                 if self._last_use.get(name) is node and name in values:
                     del values[name]
-                    if plan:
-                        plan[-1].finished.append(name)
-        return plan
+                    if program:
+                        program[-1].finished.append(name)
+        return program
 
     def _fold(self, node: _Operator, fixed: dict[str, Tensor]) -> bool:
         """Compute an operator now if all its inputs are fixed, and add its results to them. Return whether it did."""

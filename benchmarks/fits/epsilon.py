@@ -10,7 +10,7 @@ import subprocess
 from benchmarks.common import write
 from benchmarks.peers.environments import environment, python_of
 from fedbus.agents.core.privacy.row_budget import NOISE_DELTA, SUMMARY_SHARE, cost_of, deviation_for, epsilon_affordable
-from fedbus.statistics.fits.noisy_plan import SHARES
+from fedbus.statistics.fits.noisy_schedule import SHARES
 
 
 def costs_of(epsilon: float) -> list[float]:

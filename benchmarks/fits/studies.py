@@ -11,7 +11,7 @@ import fedbus
 from benchmarks.peers.environments import environment, python_of
 from fedbus.agents.core.schemas.events import ModelPublished
 from fedbus.agents.core.schemas.fits import FitResult
-from fedbus.simulation import Simulation
+from fedbus.simulated_run import Simulation
 from fedbus.statistics.fits.model import TableModel, read_model
 from fedbus.tools.sites.common_schema import merged_schema
 from fedbus.tools.sites.learner import SiteSetup

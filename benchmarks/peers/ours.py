@@ -89,7 +89,7 @@ def main() -> None:
     """Run the workload and write its rounds."""
     folder, out = map(Path, sys.argv[1:])
     settings = json.loads((folder / SETTINGS).read_text())
-    work = empty if Task(folder).plan.trains == "nothing" else run
+    work = empty if Task(folder).recipe.trains == "nothing" else run
     out.write_text(asyncio.run(work(settings)).model_dump_json())
 
 

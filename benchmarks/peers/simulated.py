@@ -11,7 +11,7 @@ from pathlib import Path
 
 import fedbus
 from benchmarks.peers.ours import rounds_of
-from benchmarks.peers.task import SETTINGS, Plan
+from benchmarks.peers.task import SETTINGS, Recipe
 from fedbus.tools.simulation.custom_training import UserTask
 from fedbus.tools.simulation.round_data import Vector
 
@@ -25,8 +25,8 @@ def main() -> None:
     """Run the workload and write its rounds."""
     folder, out = map(Path, sys.argv[1:3])
     settings = json.loads((folder / SETTINGS).read_text())
-    plan = Plan.model_validate_json((folder / "plan.json").read_text())
-    train = unchanged if plan.trains == "nothing" else None
+    recipe = Recipe.model_validate_json((folder / "recipe.json").read_text())
+    train = unchanged if recipe.trains == "nothing" else None
     engine = sys.argv[3] if len(sys.argv) > 3 and train is None else None
     # The other frameworks also predict a user's images only to find the misclassified ones.
     run = fedbus.simulate(settings, together=True, predictions=False, train=train, engine=engine)

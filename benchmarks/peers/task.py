@@ -25,7 +25,7 @@ SETTINGS = "settings.json"
 """File with the workload as settings of a fedbus run."""
 
 
-class Plan(BaseModel):
+class Recipe(BaseModel):
     """The settings of a workload, which all frameworks follow.
 
     ``learning_rates``, ``cohorts`` and ``seeds`` have one entry per round. A cohort lists the users of its round, and
@@ -56,31 +56,31 @@ class Task:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
-        self.plan = Plan.model_validate_json((folder / "plan.json").read_text())
+        self.recipe = Recipe.model_validate_json((folder / "recipe.json").read_text())
 
     @cached_property
     def initial(self) -> Vector:
         """The trainable parameters that the first round starts from."""
         with np.load(self._folder / "weights.npz") as weights:
-            return np.concatenate([weights[name].ravel() for name in self.plan.trained])
+            return np.concatenate([weights[name].ravel() for name in self.recipe.trained])
 
     def client(self) -> Client:
         """Return a client that trains users and evaluates models."""
-        return Client(self._folder, self.plan)
+        return Client(self._folder, self.recipe)
 
 
 class Client:
     """Trains users and evaluates models. Model and data stay in memory between calls."""
 
-    def __init__(self, folder: Path, plan: Plan) -> None:
+    def __init__(self, folder: Path, recipe: Recipe) -> None:
         self._folder = folder
-        self._plan = plan
+        self._recipe = recipe
         self._arrays: dict[str, NDArray[Any]] = {}
 
     def train(self, model: Vector, round: int, place: int) -> Vector:
         """Train the user at index ``place`` of the round's cohort. Return the new parameters."""
-        plan = self._plan
-        if plan.trains == "nothing":
+        recipe = self._recipe
+        if recipe.trains == "nothing":
             return model
         import torch
 
@@ -88,13 +88,13 @@ class Client:
 
         # Each core trains another user at the same time.
         torch.set_num_threads(1)
-        number = plan.cohorts[round - 1][place]
-        seed = plan.seeds[round - 1][place]
+        number = recipe.cohorts[round - 1][place]
+        seed = recipe.seeds[round - 1][place]
         user = User(str(number), self._array("images")[number], self._array("labels")[number])
         pixels = self._pixels(user.images)
-        self.engine.set_learning_rate(plan.learning_rates[round - 1])
-        if plan.trains == "all":
-            train_all(self.engine, model, user, pixels, plan.batch_size, seed)
+        self.engine.set_learning_rate(recipe.learning_rates[round - 1])
+        if recipe.trains == "all":
+            train_all(self.engine, model, user, pixels, recipe.batch_size, seed)
         else:
             train_mismatches(self.engine, model, user, pixels, self._table, seed)
         return self.engine.parameters()
@@ -129,7 +129,7 @@ class Client:
     def _table(self) -> Vector:
         from fedbus.artifacts.pixels import pixel_table
 
-        return pixel_table(self._plan.mean, self._plan.std)
+        return pixel_table(self._recipe.mean, self._recipe.std)
 
     @cached_property
     def engine(self) -> ModuleEngine:
@@ -139,13 +139,13 @@ class Client:
         from benchmarks.peers.models import MODELS
         from benchmarks.torch_client import ModuleEngine
 
-        module = MODELS[self._plan.model]()
+        module = MODELS[self._recipe.model]()
         with np.load(self._folder / "weights.npz") as weights:
             module.load_state_dict({name: torch.from_numpy(weights[name]) for name in weights.files})
         for name, parameter in module.named_parameters():
-            parameter.requires_grad_(name in self._plan.trained)
-        trained = [module.get_parameter(name) for name in self._plan.trained]
-        return ModuleEngine(module, trained, label_smoothing=self._plan.label_smoothing)
+            parameter.requires_grad_(name in self._recipe.trained)
+        trained = [module.get_parameter(name) for name in self._recipe.trained]
+        return ModuleEngine(module, trained, label_smoothing=self._recipe.label_smoothing)
 
 
 class Progress:

@@ -13,7 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from benchmarks.peers import pictures
-from benchmarks.peers.task import SETTINGS, Plan
+from benchmarks.peers.task import SETTINGS, Recipe
 from benchmarks.torch_client import seed_for
 from fedbus.agents.core.labels.simulated import simulated_labels
 from fedbus.agents.core.rounds.task_specs import learning_rate_of
@@ -134,7 +134,7 @@ def prepare(workload: Workload, folder: Path) -> None:
         np.save(folder / f"{name}.npy", values)
     np.savez(folder / "weights.npz", allow_pickle=False, **weights(read.manifest, sources.artifacts))
     cohorts = [cohort(config, number) for number in range(1, config.rounds + 1)]
-    plan = Plan(
+    recipe = Recipe(
         model=workload.model,
         trained=[tensor.name for tensor in read.manifest.trainable],
         mean=model.mean,
@@ -150,7 +150,7 @@ def prepare(workload: Workload, folder: Path) -> None:
             for number, users in enumerate(cohorts, 1)
         ],
     )
-    (folder / "plan.json").write_text(plan.model_dump_json())
+    (folder / "recipe.json").write_text(recipe.model_dump_json())
 
 
 def cohort(config: RunConfig, number: int) -> list[int]:

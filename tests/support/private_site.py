@@ -20,7 +20,7 @@ from fedbus.data.tables.schema import ClassLabel, NumberColumn, SchemaFile
 from fedbus.statistics.fits.formula import formula_of
 from fedbus.statistics.fits.model import TableModel
 from fedbus.statistics.fits.noisy.fit import state_of
-from fedbus.statistics.fits.noisy_plan import ROUNDS
+from fedbus.statistics.fits.noisy_schedule import ROUNDS
 from fedbus.statistics.fits.noisy_state import Features, NoisyPredictor, NoisyState
 from fedbus.tools.run_control.fit_start import write_fit
 from fedbus.tools.run_control.run_file import resolve_choices

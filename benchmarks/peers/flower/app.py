@@ -37,7 +37,7 @@ def train(message: Message, context: Context) -> Message:
     return Message(content=content, reply_to=message)
 
 
-class PlannedUsers(FedAvg):
+class GivenUsers(FedAvg):
     """Federated averaging of the users that the workload selects for each round. A node of Flower trains each."""
 
     def __init__(self, folder: Path, task: Task) -> None:
@@ -50,7 +50,7 @@ class PlannedUsers(FedAvg):
         self, server_round: int, arrays: ArrayRecord, config: ConfigRecord, grid: Grid
     ) -> Iterable[Message]:
         """Return a message for each user of the round. ``place`` is the user's index in the round."""
-        users = range(len(self._task.plan.cohorts[server_round - 1]))
+        users = range(len(self._task.recipe.cohorts[server_round - 1]))
         return [
             Message(
                 content=RecordDict({
@@ -73,7 +73,7 @@ def serve(grid: Grid, folder: Path, out: Path) -> None:
         (model,) = arrays.to_numpy_ndarrays()
         return MetricRecord({"accuracy": progress.evaluated(model)})
 
-    PlannedUsers(folder, task).start(
-        grid, ArrayRecord([task.initial]), num_rounds=task.plan.rounds, evaluate_fn=evaluate
+    GivenUsers(folder, task).start(
+        grid, ArrayRecord([task.initial]), num_rounds=task.recipe.rounds, evaluate_fn=evaluate
     )
     progress.write()

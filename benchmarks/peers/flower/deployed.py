@@ -44,7 +44,7 @@ def main(grid: Grid, context: Context) -> None:
     model = task.initial
     progress.evaluated(model)
     # A cohort lists the users of a round. `places` are the indices of a node's users in it.
-    for number, cohort in enumerate(task.plan.cohorts, 1):
+    for number, cohort in enumerate(task.recipe.cohorts, 1):
         messages = [
             Message(
                 content=RecordDict({

@@ -30,7 +30,7 @@ if __name__ == "__main__":
     run_simulation(
         server_app,
         client_app,
-        num_supernodes=Task(Path(sys.argv[1])).plan.users,
+        num_supernodes=Task(Path(sys.argv[1])).recipe.users,
         # One core per client, so two clients train at the same time, each on one thread.
         backend_config={
             "init_args": {"address": sys.argv[3]}

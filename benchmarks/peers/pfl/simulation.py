@@ -57,7 +57,7 @@ def simulate(task_folder: Path, out: Path) -> None:
     task = Task(task_folder)
     client = task.client()
     progress = Progress(task, out) if os.environ["RANK"] == "0" else None
-    trains = task.plan.trains != "nothing"
+    trains = task.recipe.trains != "nothing"
 
     class Averaging(FederatedAveraging):
         """Federated averaging that trains users in the same way as the other frameworks."""
@@ -86,13 +86,13 @@ def simulate(task_folder: Path, out: Path) -> None:
     module.loss = module.metrics = None
     trained = [parameter for parameter in module.parameters() if parameter.requires_grad]
     model = Model(module, torch.optim.SGD, torch.optim.SGD(trained, lr=1.0))
-    cohort = len(task.plan.cohorts[0])
+    cohort = len(task.recipe.cohorts[0])
     data = FederatedDataset(lambda place: Dataset((np.array([place]),), user_id=str(place)), _in_turn(cohort))
     backend = SimulatedBackend(training_data=data, val_data=data, postprocessors=[WeightByUser()])
     if progress:
         progress.evaluated(task.initial)
     Averaging().run(
-        NNAlgorithmParams(task.plan.rounds, evaluation_frequency=1, train_cohort_size=cohort, val_cohort_size=0),
+        NNAlgorithmParams(task.recipe.rounds, evaluation_frequency=1, train_cohort_size=cohort, val_cohort_size=0),
         backend,
         model,
         NNTrainHyperParams(local_num_epochs=1, local_learning_rate=1.0, local_batch_size=None),

@@ -34,7 +34,7 @@ const OF_USERS = {
   /** Say whose the examples are, after a noun such as "Images". */
   whose: (users: number) => `of ${quantity(users, 'users')}`,
   /** Summarise the event that starts the run. */
-  plan: ({ users, config }: Started) => `${quantity(users, 'users')}, ${quantity(config.rounds, 'rounds')}`,
+  outline: ({ users, config }: Started) => `${quantity(users, 'users')}, ${quantity(config.rounds, 'rounds')}`,
   /** Say what the run does while a round accepts updates. */
   collecting(round: RoundView, view: RunView) {
     const limit = view.has_stop_rule ? 'at most ' : '';
@@ -76,7 +76,7 @@ const OF_VISITORS: Wording = {
   participants: (places) => `${quantity(places, 'visitors')} a round`,
   learnsFrom: () => 'visitors',
   whose: () => 'that visitors keep',
-  plan: ({ users }) => `rounds of ${quantity(users, 'visitors')}`,
+  outline: ({ users }) => `rounds of ${quantity(users, 'visitors')}`,
   collecting: (round) =>
     `learning from visitors: round ${round.round} has ${countedUpdates(round)} of ${quantity(round.users, 'updates')}`,
   exported: () => 'model that pages get',
@@ -86,7 +86,7 @@ const OF_VISITORS: Wording = {
 const OF_FITS: Partial<Wording> = {
   examples: 'rows',
   scoredAtHint: 'Sites in the pooled score',
-  plan: ({ users, config }) => `${quantity(users, 'users')}, ${config.fit} model`,
+  outline: ({ users, config }) => `${quantity(users, 'users')}, ${config.fit} model`,
   collecting: ({ round }) => `collecting the sums of round ${round}`,
   processed: () => 'rows',
   modelTitle: () => 'The fitted model',
@@ -102,7 +102,7 @@ const OF_STUDIES: Wording = {
   openRound: 'collecting sums',
   siteAtWork: 'computing sums',
   patience: 'A round waits for every site, because a study leaves none out.',
-  plan: ({ users }) => `${quantity(users, 'sites')}, an analysis plan`,
+  outline: ({ users }) => `${quantity(users, 'sites')}, an analysis plan`,
 };
 
 /**

@@ -33,7 +33,7 @@ export type Locks = Pick<LockManager, 'request' | 'query'>;
  * The earlier model of the same run is deleted first, because its round is over. The oldest objects follow until the
  * limits are met. Objects in `needed` are never deleted.
  */
-export function planEviction<T extends CachedObject>(
+export function chooseEviction<T extends CachedObject>(
   cached: readonly T[],
   incoming: CachedObject,
   needed: ReadonlySet<string>,
@@ -132,7 +132,7 @@ export class ObjectCache {
     if (cached.some((entry) => entry.url === url)) return true;
     const needed = await this.#needed();
     const limit = byteLimit(await this.estimate(), sizeOf(cached), this.maxBytes);
-    const { evicted, fits } = planEviction(cached, object, needed, limit);
+    const { evicted, fits } = chooseEviction(cached, object, needed, limit);
     for (const entry of evicted) await this.store.delete(entry.url);
     if (!fits) return false;
     const headers = { 'content-length': String(bytes.length), 'content-type': 'application/octet-stream' };

@@ -1,4 +1,4 @@
-/** Plans the memory for training a model from its manifest, so that too large a model is never downloaded. */
+/** Estimates the memory for training a model from its manifest, so that too large a model is never downloaded. */
 import type { Manifest } from '../schemas/generated/manifest';
 import type { Ref } from '../schemas/generated/protocol';
 

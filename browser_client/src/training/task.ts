@@ -161,7 +161,7 @@ export async function runTask(
   await reporter.report();
   reporter.note({ phase: 'train' });
 
-  // 2. Plan the steps. Ditto (with a strength above 0) goes through them a second time, for the user's personal model.
+  // 2. Lay out the steps. Ditto (with a strength above 0) goes through them a second time, for the user's personal model.
   const epochs = task.epochs ?? spec.epochs;
   const passes = spec.ditto > 0 ? 2 * epochs : epochs;
   const areStepsReused = passes > 1;
@@ -179,13 +179,13 @@ export async function runTask(
   // to `CorrectedSteps`, can join consecutive repetitions. `trainSummed` takes them in a step with the weight of all.
   const mayJoin = SHORTCUTS[spec.corrections].joins_repetitions && hasPlainSteps;
   const joinsRepetitions = mayJoin && engine.trainSummed !== undefined;
-  const planned = joinsRepetitions ? withJoinedRepetitions(steps.epochs(epochs)) : steps.epochs(epochs);
+  const batches = joinsRepetitions ? withJoinedRepetitions(steps.epochs(epochs)) : steps.epochs(epochs);
 
   // 3. Train.
   const trainer = corrected ?? engine;
   const losses: number[] = [];
   let trained = 0;
-  for await (const { examples: countedExamples, features, targets } of planned) {
+  for await (const { examples: countedExamples, features, targets } of batches) {
     // A repetition is recognised only by its count of 0 examples.
     const isJoined = joinsRepetitions && countedExamples === 0;
     const loss = isJoined ? await engine.trainSummed!(features, targets) : await trainer.trainStep(features, targets);

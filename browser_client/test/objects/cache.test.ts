@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { byteLimit, type CachedObject, MAX_BYTES, MAX_OBJECTS, planEviction } from '../../src/objects/cache';
+import { byteLimit, type CachedObject, MAX_BYTES, MAX_OBJECTS, chooseEviction } from '../../src/objects/cache';
 import { memoryCache, MemoryLocks, MemoryStore } from '../fakes';
 
 const FOLDER = 'http://gateway/objects/';
@@ -11,43 +11,43 @@ const object = (sha256: string, size: number, modelOf: string | null = null): Ca
 const digests = (objects: readonly CachedObject[]): string[] => objects.map(({ sha256 }) => sha256);
 
 describe('the cache evicts', () => {
-  const plan = (
+  const choose = (
     cached: readonly CachedObject[],
     incoming: CachedObject,
     needed: readonly string[] = [],
     maxBytes = 100,
   ): [string[], boolean] => {
-    const { evicted, fits } = planEviction(cached, incoming, new Set(needed), maxBytes);
+    const { evicted, fits } = chooseEviction(cached, incoming, new Set(needed), maxBytes);
     return [digests(evicted), fits];
   };
 
   test('nothing while there is room', () => {
-    expect(plan([object('a', 50), object('b', 30)], object('c', 20))).toEqual([[], true]);
+    expect(choose([object('a', 50), object('b', 30)], object('c', 20))).toEqual([[], true]);
   });
 
   test('the earlier model of the same run first, even while there is room', () => {
     const cached = [object('a', 10), object('model-1', 10, 'run'), object('other', 10, 'other run')];
-    expect(plan(cached, object('model-2', 10, 'run'))).toEqual([['model-1'], true]);
-    expect(plan(cached, object('model-2', 85, 'run'))).toEqual([['model-1', 'a'], true]);
+    expect(choose(cached, object('model-2', 10, 'run'))).toEqual([['model-1'], true]);
+    expect(choose(cached, object('model-2', 85, 'run'))).toEqual([['model-1', 'a'], true]);
   });
 
   test('the oldest objects next, and no more than necessary', () => {
-    expect(plan([object('a', 40), object('b', 40), object('c', 20)], object('d', 50))).toEqual([['a', 'b'], true]);
+    expect(choose([object('a', 40), object('b', 40), object('c', 20)], object('d', 50))).toEqual([['a', 'b'], true]);
   });
 
   test('nothing that a tab needs, and does not store a new object without room', () => {
     const cached = [object('weights', 60), object('model-1', 10, 'run'), object('c', 20)];
-    expect(plan(cached, object('d', 30), ['weights', 'model-1'])).toEqual([['c'], true]);
-    expect(plan(cached, object('model-2', 40, 'run'), ['weights', 'model-1'])).toEqual([[], false]);
+    expect(choose(cached, object('d', 30), ['weights', 'model-1'])).toEqual([['c'], true]);
+    expect(choose(cached, object('model-2', 40, 'run'), ['weights', 'model-1'])).toEqual([[], false]);
   });
 
   test('objects above a reduced limit, even if the new object does not fit', () => {
-    expect(plan([object('a', 40), object('b', 40)], object('c', 60), [], 50)).toEqual([['a'], false]);
+    expect(choose([object('a', 40), object('b', 40)], object('c', 60), [], 50)).toEqual([['a'], false]);
   });
 
   test('the oldest of too many objects, however small they are', () => {
     const cached = Array.from({ length: MAX_OBJECTS }, (_, number) => object(`${number}`, 0));
-    expect(plan(cached, object('new', 0))).toEqual([['0'], true]);
+    expect(choose(cached, object('new', 0))).toEqual([['0'], true]);
   });
 });
 

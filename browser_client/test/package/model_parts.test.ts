@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { classesOf } from '../../src/package/worker/classes';
 import { Converter } from '../../src/package/worker/examples';
 import { fit } from '../../src/package/worker/fit';
-import { type FitRequest, planFit } from '../../src/package/worker/fit_plan';
+import { type FitRequest, scheduleFit } from '../../src/package/worker/fit_schedule';
 import type { Loaded } from '../../src/package/worker/load';
 import type { Call } from '../../src/package/worker/messages';
 import { checkOptionNames } from '../../src/package/worker/options';
@@ -14,21 +14,21 @@ import { writeWeights } from '../../src/training/safetensors';
 
 const PERCEPTRON = parseManifest(readFileSync(new URL('../../../artifacts/perceptron/manifest.json', import.meta.url)));
 
-describe('the plan of a training', () => {
-  const plan = (options: Partial<FitRequest>, count = 10, earlier = 0): ReturnType<typeof planFit> =>
-    planFit({ training: { examples: Array<string>(count).fill(''), labels: [] }, ...options }, 0.03, earlier);
+describe('the schedule of a training', () => {
+  const schedule = (options: Partial<FitRequest>, count = 10, earlier = 0): ReturnType<typeof scheduleFit> =>
+    scheduleFit({ training: { examples: Array<string>(count).fill(''), labels: [] }, ...options }, 0.03, earlier);
 
   test('each epoch has every example that is not held out, in a new order', () => {
-    const { batches, heldOut } = plan({ validation: 0.3, batchSize: 4 });
+    const { batches, heldOut } = schedule({ validation: 0.3, batchSize: 4 });
     expect(batches(0).map(({ length }) => length)).toEqual([4, 3]);
     expect([...batches(1).flat(), ...heldOut].sort()).toEqual([...Array(10).keys()]);
     expect(batches(1)).not.toEqual(batches(0));
   });
 
   test('a later call holds out the same examples, and continues the orders unless it has a seed', () => {
-    const [first, later] = [plan({ validation: 0.2 }), plan({ validation: 0.2 }, 10, 3)];
+    const [first, later] = [schedule({ validation: 0.2 }), schedule({ validation: 0.2 }, 10, 3)];
     expect([later.heldOut, later.batches(0)]).toEqual([first.heldOut, first.batches(3)]);
-    expect(plan({ seed: 5 }, 10, 3).batches(0)).toEqual(plan({ seed: 5 }).batches(0));
+    expect(schedule({ seed: 5 }, 10, 3).batches(0)).toEqual(schedule({ seed: 5 }).batches(0));
   });
 
   test.each([
@@ -44,8 +44,8 @@ describe('the plan of a training', () => {
     ['validation', 0.94, 0.95],
     ['shuffle', false, 'false'],
   ])('%s may be %s, but not %s', (name, accepted, refused) => {
-    expect(plan({ [name]: accepted }).trained).not.toEqual([]);
-    expect(() => plan({ [name]: refused })).toThrow(name);
+    expect(schedule({ [name]: accepted }).trained).not.toEqual([]);
+    expect(() => schedule({ [name]: refused })).toThrow(name);
   });
 });
 

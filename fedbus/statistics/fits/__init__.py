@@ -22,5 +22,5 @@ The files by subject:
 - Solving: ``linear.py``, ``additive.py``, ``newton.py``, ``knots.py``, ``smoothing.py``, ``algebra.py``.
 - The result: ``effects.py``, ``notes.py``, ``failures.py``, and for a site's scores ``local.py``.
 - A minimum of rows for the total: ``shared_minimum.py``, ``total_counts.py``, ``merging_additive.py``.
-- Differential privacy: ``noisy/``, ``noisy_plan.py``, ``noisy_state.py``.
+- Differential privacy: ``noisy/``, ``noisy_schedule.py``, ``noisy_state.py``.
 """

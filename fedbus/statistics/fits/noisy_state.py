@@ -20,7 +20,7 @@ from pydantic import AfterValidator, Field, NonNegativeInt, model_validator
 from fedbus.agents.core.schemas.fits import MAX_COEFFICIENTS
 from fedbus.bus.schemas.values import Frozen
 from fedbus.statistics.fits.formula import Formula
-from fedbus.statistics.fits.noisy_plan import COUNT_ROUNDS, ROUNDS
+from fedbus.statistics.fits.noisy_schedule import COUNT_ROUNDS, ROUNDS
 
 LARGEST_NUMBER = 1e40
 """Limit of knots and centres. It is above the largest float32, and so above every cell that a table can have."""

@@ -1,11 +1,11 @@
 """Simulate many runs with different settings and seeds, and compare their results.
 
 An experiment is a sweep (``sweep_file``), a comparison of two methods (``comparison``) or a cross-validation
-(``cross_validation``). Each plans its runs (``planned_run``), simulates those that have no recording yet
-(``execution``), and reads their scores from the recordings (``scores``), for tables and figures. Open ``planned_run``
-first.
+(``cross_validation``). Each resolves its runs (``experiment_run``), simulates those that have no recording yet
+(``execution``), and reads their scores from the recordings (``scores``), for tables and figures. Open
+``experiment_run`` first.
 
-- Planning: ``dimensions``, ``sweep_plan``, ``sides`` and ``central``.
+- Setting up: ``dimensions``, ``sweep_grid``, ``sides`` and ``central``.
 - Simulating: ``runner``, ``local_runner``, ``cluster_runner`` and ``recordings``.
 - Numbers: ``measures``, ``run_scores``, ``results``, ``fold_results`` and ``paired``.
 - Output: ``results_text``, ``result_files``, ``figure`` and ``dashboard``.

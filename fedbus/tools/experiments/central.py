@@ -29,7 +29,7 @@ from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER
 from fedbus.data.user_dataset import MEDIA_TYPE, decode_examples
-from fedbus.tools.experiments.planned_run import PlannedRun, with_digest
+from fedbus.tools.experiments.experiment_run import ExperimentRun, with_digest
 from fedbus.tools.run_control.parsing import RunFileError
 from fedbus.tools.run_control.run_sources import objects_of
 from fedbus.tools.simulation.arrivals import InOrder
@@ -45,7 +45,7 @@ _FEDERATED_SETTINGS: dict[str, Any] = {
 """Settings that only federated training has, in the form of pydantic's ``exclude``. A baseline has their defaults."""
 
 
-def central_run(run: PlannedRun, label: str = CENTRAL) -> PlannedRun:
+def central_run(run: ExperimentRun, label: str = CENTRAL) -> ExperimentRun:
     """Return the baseline of a run.
 
     Runs that differ only in federated settings get baselines with the same digest, so one simulation serves them all.
@@ -64,7 +64,9 @@ def central_run(run: PlannedRun, label: str = CENTRAL) -> PlannedRun:
     return with_digest(replace(run, label=label, config=config, devices="", speed=speed, is_central=True))
 
 
-def simulate_central(name: str, run: PlannedRun, options: SimulationOptions) -> tuple[SimulatedBus, Sequence[Stored]]:
+def simulate_central(
+    name: str, run: ExperimentRun, options: SimulationOptions
+) -> tuple[SimulatedBus, Sequence[Stored]]:
     """Simulate a baseline, and return the simulation with the events from which to measure each user's accuracy.
 
     These events have the users of the federated run and the models of the baseline.

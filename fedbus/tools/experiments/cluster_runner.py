@@ -24,7 +24,7 @@ from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.schemas.payload import Payload
-from fedbus.tools.experiments.planned_run import PlannedRun
+from fedbus.tools.experiments.experiment_run import ExperimentRun
 from fedbus.tools.experiments.recordings import run_name
 from fedbus.tools.experiments.runner import STOP_CHECK_S, Step, problem_of, record
 from fedbus.tools.experiments.user_scores import users_file
@@ -47,13 +47,13 @@ class ClusterRunner:
         self._cluster = cluster
         self._paths: dict[str, Path] = {}
         """The file for the recording of each run that is on the cluster, by the run's digest."""
-        self._news = queue.SimpleQueue[tuple[PlannedRun, _News]]()
+        self._news = queue.SimpleQueue[tuple[ExperimentRun, _News]]()
 
     def share(self, waiting: int) -> int:
         """Return the number of workers for the next run: 1 if a slot is free, and 0 if the run has to wait."""
         return 1 if len(self._paths) < self._cluster.slots else 0
 
-    def start(self, run: PlannedRun, path: Path, workers: int) -> None:
+    def start(self, run: ExperimentRun, path: Path, workers: int) -> None:
         """Submit a run with its files, its strategy and its labels. ``steps`` writes its recording to ``path``."""
         bundles = Bundles()
         files: dict[str, Path] = {}
@@ -83,7 +83,7 @@ class ClusterRunner:
         # ``report`` gets each score while the job runs, and the job's future when it has ended.
         self._cluster.submit(job, bundles, run.speed.device, report).add_done_callback(report)
 
-    def steps(self) -> Iterator[tuple[PlannedRun, Step | str]]:
+    def steps(self) -> Iterator[tuple[ExperimentRun, Step | str]]:
         """Wait briefly, and yield a run with its news, if there is any."""
         with contextlib.suppress(queue.Empty):
             run, news = self._news.get(timeout=STOP_CHECK_S)
@@ -93,7 +93,7 @@ class ClusterRunner:
                 yield run, news
 
 
-def _labels_of(run: PlannedRun) -> list[Payload]:
+def _labels_of(run: ExperimentRun) -> list[Payload]:
     """Label a run's examples on this machine, and return the events that follow the run's start.
 
     A labeller needs this machine's files or API key, and the cache here ensures that each photo is paid for only once.
@@ -108,7 +108,11 @@ def _labels_of(run: PlannedRun) -> list[Payload]:
 
 
 def _simulate(
-    run: PlannedRun, name: str, options: SimulationOptions, strategy: type[AnyStrategy], report: Callable[[Step], None]
+    run: ExperimentRun,
+    name: str,
+    options: SimulationOptions,
+    strategy: type[AnyStrategy],
+    report: Callable[[Step], None],
 ) -> dict[str, bytes]:
     """Simulate a run on a worker, and return its files. Raise WorkerFailedError if it fails."""
     # This registers the class under the name that the run's settings use.

@@ -21,10 +21,10 @@ from fedbus.agents.core.schemas.setting_tables import Settings
 from fedbus.data.wording import number_of
 from fedbus.tools.analysis.text_tables import NONE
 from fedbus.tools.experiments.captions import notes_on, stall_notes
+from fedbus.tools.experiments.experiment_run import ExperimentRun
 from fedbus.tools.experiments.measures import BEST, FINAL, POINTS, USERS, RunMeasure, Unit
 from fedbus.tools.experiments.paired import PairedDifference, paired_difference
 from fedbus.tools.experiments.paired_text import column_texts, interval_text, verdict_text
-from fedbus.tools.experiments.planned_run import PlannedRun
 from fedbus.tools.experiments.plotted import Method
 from fedbus.tools.experiments.run_scores import RunScores, comparable, values_of
 from fedbus.tools.experiments.shown import choose_measure, for_rare_class
@@ -106,7 +106,7 @@ class MethodComparison:
         return [side.earlier for side in (self.first, self.second) if side.earlier]
 
     @property
-    def runs(self) -> list[PlannedRun]:
+    def runs(self) -> list[ExperimentRun]:
         """The runs to simulate. Both methods take turns, so that an early end leaves complete pairs."""
         turns = itertools.zip_longest(*(side.runs for side in self.sides))
         return [run for run in itertools.chain.from_iterable(turns) if run is not None]
@@ -295,7 +295,7 @@ class MethodComparison:
         return texts
 
 
-def plan_comparison(
+def make_comparison(
     methods: tuple[str | Settings, str | Settings],
     options: Settings,
     *,

@@ -1,4 +1,4 @@
-"""Plan a cross-validation over users, which shows how well a model works for users who did not train it.
+"""Set up a cross-validation over users, which shows how well a model works for users who did not train it.
 
 The folds divide the dataset's owners, who are also the run's simulated users if its partition is ``BY_USER``. Each fold
 gets its own copy of the datasets, standardised without the held-out users.
@@ -26,7 +26,7 @@ from fedbus.data.owner_groups import Counts, Owner, counts_of, folds_of, total_o
 from fedbus.data.tables.imputed_values import imputed_values, with_imputed_of
 from fedbus.data.wording import some_of
 from fedbus.tools.experiments.central import central_run
-from fedbus.tools.experiments.planned_run import PlannedRun, Speed, checked_run
+from fedbus.tools.experiments.experiment_run import ExperimentRun, Speed, checked_run
 from fedbus.tools.run_control.data_defaults import BY_USER
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_sources import RunSources
@@ -43,9 +43,9 @@ _SAME_SCALING = 0.01
 class Fold(NamedTuple):
     """A run, the owners that it holds out, and if wanted its central baseline."""
 
-    run: PlannedRun
+    run: ExperimentRun
     held_out: tuple[str, ...]
-    central: PlannedRun | None = None
+    central: ExperimentRun | None = None
 
     @property
     def name(self) -> str:
@@ -53,17 +53,17 @@ class Fold(NamedTuple):
         return self.held_out[0] if len(self.held_out) == 1 else self.run.label
 
     @property
-    def runs(self) -> list[PlannedRun]:
+    def runs(self) -> list[ExperimentRun]:
         """The run, and its baseline if it has one."""
         return [self.run, self.central] if self.central else [self.run]
 
 
-def runs_of(folds: Sequence[Fold]) -> list[PlannedRun]:
+def runs_of(folds: Sequence[Fold]) -> list[ExperimentRun]:
     """Return the runs of these folds, and their baselines."""
     return [run for fold in folds for run in fold.runs]
 
 
-def plan_folds(
+def make_folds(
     file: PreparedRun,
     folds: int | str,
     folder: Path,
@@ -100,7 +100,7 @@ def plan_folds(
         baseline = central_run(run, f"{CENTRAL}, {run.label}") if central else None
         return Fold(run, tuple(sorted(map(str, group))), baseline)
 
-    planned = []
+    made_folds = []
     code = sources.code
     if code and code.data:
         # The run has its own training code, and `code.data` has a path for each user that only this code can read. So
@@ -110,8 +110,8 @@ def plan_folds(
         for number, group in enumerate(groups, 1):
             # The `unseen` users evaluate instead of training.
             fold_code = replace(code, unseen=tuple(sorted(map(str, group))))
-            planned.append(fold_of(number, group, replace(sources, code=fold_code), users=config.users - len(group)))
-        return planned
+            made_folds.append(fold_of(number, group, replace(sources, code=fold_code), users=config.users - len(group)))
+        return made_folds
 
     dataset = load_dataset(sources.users)
     examples, needs_rescaling = _all_examples(dataset, sources)
@@ -142,9 +142,9 @@ def plan_folds(
         # With BY_USER, each owner becomes one user of the run, so the run's size depends on the fold.
         changes = _size_settings(config, original_sizes, sizes) if sources.partition == BY_USER else {}
         # With held_out=None, the run finds its held-out dataset beside that of the users.
-        planned.append(fold_of(number, group, replace(sources, users=fold_folder / USERS, held_out=None), **changes))
+        made_folds.append(fold_of(number, group, replace(sources, users=fold_folder / USERS, held_out=None), **changes))
         progress(number, len(groups))
-    return planned
+    return made_folds
 
 
 def _check_disk(folder: Path, folds: int, examples: Examples) -> None:

@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterator, Sequence
 
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.tools.experiments.cluster_runner import ClusterRunner
+from fedbus.tools.experiments.experiment_run import ExperimentRun
 from fedbus.tools.experiments.local_runner import LocalRunner
-from fedbus.tools.experiments.planned_run import PlannedRun
 from fedbus.tools.experiments.recordings import RunRecordings
 from fedbus.tools.experiments.run_claims import Claims
 from fedbus.tools.experiments.run_progress import (
@@ -26,7 +26,7 @@ from fedbus.tools.simulation.simulate import check_workers
 
 
 def simulate_runs(
-    runs: Sequence[PlannedRun],
+    runs: Sequence[ExperimentRun],
     recordings: RunRecordings,
     workers: int | None = None,
     *,
@@ -48,8 +48,8 @@ def simulate_runs(
         ClusterError: the cluster cannot be used.
     """
     check_workers(workers)
-    waiting = deque[PlannedRun]()
-    by_digest: dict[str, PlannedRun] = {}
+    waiting = deque[ExperimentRun]()
+    by_digest: dict[str, ExperimentRun] = {}
     for run in runs:
         by_digest.setdefault(run.digest, run)
     for run in by_digest.values():
@@ -103,7 +103,7 @@ def simulate_runs(
                     yield RunAdvanced(run, round_number, score)
 
 
-def _done(run: PlannedRun, recordings: RunRecordings, problem: str, seconds: float) -> RunDone:
+def _done(run: ExperimentRun, recordings: RunRecordings, problem: str, seconds: float) -> RunDone:
     """Return the outcome of a run that has ended. If ``problem`` is empty, read the scores from its new recording."""
     scores = None
     if not problem:

@@ -17,7 +17,7 @@ from multiprocessing.process import BaseProcess
 from pathlib import Path
 
 from fedbus.bus.process.free_memory import available_memory
-from fedbus.tools.experiments.planned_run import PlannedRun
+from fedbus.tools.experiments.experiment_run import ExperimentRun
 from fedbus.tools.experiments.runner import STOP_CHECK_S, Step, record
 from fedbus.tools.experiments.subprocesses import END_S, end_child, start_child
 from fedbus.tools.simulation.simulate import SimulationOptions
@@ -29,7 +29,7 @@ MEMORY_MARGIN = 1.25
 
 @dataclass
 class _Running:
-    run: PlannedRun
+    run: ExperimentRun
     process: BaseProcess
     workers: int
 
@@ -66,14 +66,14 @@ class LocalRunner:
             fitting -= len(self._running)
         return share_of(free, waiting, fitting)
 
-    def start(self, run: PlannedRun, path: Path, workers: int) -> None:
+    def start(self, run: ExperimentRun, path: Path, workers: int) -> None:
         """Start a run with so many workers."""
         receiver, sender = multiprocessing.Pipe(duplex=False)
         process = start_child(_run_in_process, sender, run, path, workers)
         sender.close()
         self._running[receiver] = _Running(run, process, workers)
 
-    def steps(self) -> Iterator[tuple[PlannedRun, Step | str]]:
+    def steps(self) -> Iterator[tuple[ExperimentRun, Step | str]]:
         """Wait for the next messages of the processes, at most ``STOP_CHECK_S``, and yield each with its run."""
         for connection in wait(list(self._running), STOP_CHECK_S):
             assert isinstance(connection, Connection)
@@ -112,7 +112,7 @@ def _reason(process: BaseProcess) -> str:
     return f"its process ended with exit code {process.exitcode}"
 
 
-def _run_in_process(connection: Connection, run: PlannedRun, path: Path, workers: int) -> None:
+def _run_in_process(connection: Connection, run: ExperimentRun, path: Path, workers: int) -> None:
     """Simulate a run. Send (round, score, peak bytes) for each model, and at last why the run failed, or ""."""
     use_one_thread()
     options = SimulationOptions(workers)

@@ -27,7 +27,7 @@ from fedbus.tools.experiments.run_scores import RunScores
 from fedbus.tools.experiments.scores import read_scores
 from fedbus.tools.experiments.sides import EXPERIMENTS
 from fedbus.tools.experiments.state_file import STATE, EntryState, read_state
-from fedbus.tools.experiments.sweep_plan import SweepEntry
+from fedbus.tools.experiments.sweep_grid import SweepEntry
 
 METHODS = "methods.json"
 """File in which the last comparison or cross-validation of a folder lists its recordings."""

@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 
 from fedbus.bus.errors import MalformedRecordingError
-from fedbus.tools.experiments.planned_run import PlannedRun
+from fedbus.tools.experiments.experiment_run import ExperimentRun
 from fedbus.tools.experiments.run_scores import RunScores
 from fedbus.tools.experiments.scores import read_scores
 from fedbus.tools.experiments.user_scores import users_file
@@ -37,7 +37,7 @@ class RunRecordings:
                 digest = path.name.removesuffix(ENDING)[-DIGITS:]
                 self._by_digest[digest] = path
 
-    def find(self, run: PlannedRun) -> Path | None:
+    def find(self, run: ExperimentRun) -> Path | None:
         """Return the recording of this run, or None."""
         path = self._by_digest.get(run.digest[:DIGITS], self.path_of(run))
         # If users hold back examples to measure their own accuracy, the results are in a file beside the recording.
@@ -45,7 +45,7 @@ class RunRecordings:
         is_complete = not run.config.held_back or users_file(path).is_file()
         return path if is_complete and path.is_file() else None
 
-    def scores(self, run: PlannedRun) -> RunScores | None:
+    def scores(self, run: ExperimentRun) -> RunScores | None:
         """Return the scores of this run, or None if it has no recording or a damaged one."""
         path = self.find(run)
         try:
@@ -53,11 +53,11 @@ class RunRecordings:
         except MalformedRecordingError:
             return None
 
-    def path_of(self, run: PlannedRun) -> Path:
+    def path_of(self, run: ExperimentRun) -> Path:
         """Return the file for a new recording of this run."""
         return self.folder / f"{run_name(run)}{ENDING}"
 
-    def add(self, run: PlannedRun) -> None:
+    def add(self, run: ExperimentRun) -> None:
         """Use the newest recording of this run from now on, which this process or another one has written."""
         if paths := _by_age(self.folder, run.digest[:DIGITS]):
             self._by_digest[run.digest[:DIGITS]] = paths[-1]
@@ -72,7 +72,7 @@ def _by_age(folder: Path, digest: str = "") -> list[Path]:
     return sorted(paths, key=lambda path: (path.stat().st_mtime_ns, path))
 
 
-def run_name(run: PlannedRun) -> str:
+def run_name(run: ExperimentRun) -> str:
     """Return a valid name for the run, which ends in its digest."""
     text = re.sub(r"[^a-z0-9]+", "-", run.name.lower()).strip("-")
     label = text[: MAX_NAME - DIGITS - 1].rstrip("-") or "run"

@@ -29,7 +29,7 @@ from fedbus.tools.experiments.measures import (
 from fedbus.tools.experiments.run_scores import RunScores, common_metric, comparable, values_of
 from fedbus.tools.experiments.shown import deciding_measure, for_rare_class, further_measures
 from fedbus.tools.experiments.spread import spread_of
-from fedbus.tools.experiments.sweep_plan import SweepEntry, SweepPlan
+from fedbus.tools.experiments.sweep_grid import SweepEntry, SweepGrid
 
 
 @dataclass(frozen=True)
@@ -41,7 +41,7 @@ class SweepResults:
         lead: the measure that decides which settings are the best.
     """
 
-    sweep: SweepPlan
+    sweep: SweepGrid
     scores: Mapping[str, RunScores]
     lead: RunMeasure = FINAL
 

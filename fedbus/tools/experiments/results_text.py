@@ -19,7 +19,7 @@ from fedbus.tools.experiments.measures import (
 )
 from fedbus.tools.experiments.run_scores import RunScores, values_of
 from fedbus.tools.experiments.spread import spread_of
-from fedbus.tools.experiments.sweep_plan import SweepEntry, SweepPlan, as_central, shared_labels
+from fedbus.tools.experiments.sweep_grid import SweepEntry, SweepGrid, as_central, shared_labels
 
 if TYPE_CHECKING:
     from fedbus.tools.experiments.results import SweepResults
@@ -107,7 +107,7 @@ def column_name(dimensions: Sequence[str], wanted: Sequence[str], labels: Sequen
     return ", ".join(in_words(name, labels[dimensions.index(name)]) for name in wanted)
 
 
-def _rows(sweep: SweepPlan) -> list[_Row]:
+def _rows(sweep: SweepGrid) -> list[_Row]:
     """Return the rows of the federated entries, and then those of their central baselines."""
     names = [dimension.name for dimension in sweep.dimensions]
     positions = [names.index(name) for name in sweep.rows]
@@ -121,7 +121,7 @@ def _rows(sweep: SweepPlan) -> list[_Row]:
     return federated + _central_rows(sweep, federated)
 
 
-def _central_rows(sweep: SweepPlan, federated: Sequence[_Row]) -> list[_Row]:
+def _central_rows(sweep: SweepGrid, federated: Sequence[_Row]) -> list[_Row]:
     """Return the rows of the baselines. Federated rows with the same baselines in all columns share one."""
     entries_by_baselines: dict[tuple[int, ...], list[SweepEntry]] = {}
     for row in federated:
@@ -141,18 +141,18 @@ def cell_text(results: SweepResults, entry: SweepEntry, measure: RunMeasure) -> 
     return spread_text(results.finished(entry), measure, results.metric, len(entry.runs), "seeds")
 
 
-def spread_text(runs: Sequence[RunScores], measure: RunMeasure, metric: Measure, planned: int, repeats: str) -> str:
-    """Format the mean and the standard deviation of the finished runs among ``planned`` seeds or folds."""
+def spread_text(runs: Sequence[RunScores], measure: RunMeasure, metric: Measure, expected: int, repeats: str) -> str:
+    """Format the mean and the standard deviation of the finished runs among ``expected`` seeds or folds."""
     values = values_of(runs, measure)
     spread = spread_of(values)
     if spread is None:
         return NONE
     if never := values.count(math.inf):
-        return f"never in {never} of {spread.seeds} {repeats}" if planned > 1 else "never"
+        return f"never in {never} of {spread.seeds} {repeats}" if expected > 1 else "never"
     numbers = [spread.mean] if spread.deviation is None else [spread.mean, spread.deviation]
     text = " ± ".join(measure.number_texts(numbers, metric))
-    if spread.seeds < planned:
-        text += f" ({spread.seeds} of {planned} {repeats})"
+    if spread.seeds < expected:
+        text += f" ({spread.seeds} of {expected} {repeats})"
     return text
 
 

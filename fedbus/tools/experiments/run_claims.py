@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from fedbus.bus.process.file_locks import try_lock, unlock_byte
-from fedbus.tools.experiments.planned_run import PlannedRun
+from fedbus.tools.experiments.experiment_run import ExperimentRun
 from fedbus.tools.experiments.recordings import DIGITS
 
 CLAIMS = ".claims"
@@ -28,10 +28,10 @@ class Claims:
     def __exit__(self, *_: object) -> None:
         self._file.close()
 
-    def take(self, run: PlannedRun) -> bool:
+    def take(self, run: ExperimentRun) -> bool:
         """Claim a run, and return False if another process has it. Without file locks, every claim succeeds."""
         return try_lock(self._file.fileno(), byte=int(run.digest[:DIGITS], 16))
 
-    def release(self, run: PlannedRun) -> None:
+    def release(self, run: ExperimentRun) -> None:
         """Let other processes claim a run."""
         unlock_byte(self._file.fileno(), int(run.digest[:DIGITS], 16))

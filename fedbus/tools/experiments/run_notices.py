@@ -16,10 +16,10 @@ from fedbus.tools.run_control.data_notices import data_notices
 from fedbus.tools.run_control.manifest_cache import manifest_in
 
 if TYPE_CHECKING:
-    from fedbus.tools.experiments.planned_run import PlannedRun
+    from fedbus.tools.experiments.experiment_run import ExperimentRun
 
 
-def notices_of(runs: Sequence[PlannedRun]) -> list[Notice]:
+def notices_of(runs: Sequence[ExperimentRun]) -> list[Notice]:
     """Return the notices that all runs or all protected runs share, and the other warnings with the runs' labels."""
     runs_by_label = {run.label: run for run in runs}
     # A model without an ONNX graph, such as one of the user's own code, has no known size yet. It counts as 0.
@@ -34,7 +34,7 @@ def notices_of(runs: Sequence[PlannedRun]) -> list[Notice]:
     return [*_merged(of_data), *_merged(of_protection)]
 
 
-def findings_of(runs: Sequence[PlannedRun]) -> list[str]:
+def findings_of(runs: Sequence[ExperimentRun]) -> list[str]:
     """Return the findings in the data that make scores doubtful, such as a leaked label.
 
     Each is listed once, with the labels of its runs unless all runs have it.

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from fedbus.tools.analysis.report.rounds_text import duration
+from fedbus.tools.experiments.experiment_run import ExperimentRun
 from fedbus.tools.experiments.measures import FINAL
-from fedbus.tools.experiments.planned_run import PlannedRun
 from fedbus.tools.experiments.run_scores import RunScores
 from fedbus.tools.experiments.shown import deciding_measure
 
@@ -16,14 +16,14 @@ from fedbus.tools.experiments.shown import deciding_measure
 class RunBegan:
     """A run begins."""
 
-    run: PlannedRun
+    run: ExperimentRun
 
 
 @dataclass(frozen=True)
 class RunAdvanced:
     """The latest model of a run, with its accuracy or R². The base model has no score at first."""
 
-    run: PlannedRun
+    run: ExperimentRun
     round: int = 0
     score: float | None = None
 
@@ -38,7 +38,7 @@ class RunDone:
         seconds: how long it took; 0 if an earlier experiment had simulated it.
     """
 
-    run: PlannedRun
+    run: ExperimentRun
     scores: RunScores | None
     problem: str = ""
     seconds: float = 0.0
@@ -48,7 +48,7 @@ class RunDone:
 class RunElsewhere:
     """Another process with the same output folder is simulating this run. Only the first such run yields this step."""
 
-    run: PlannedRun
+    run: ExperimentRun
 
 
 RunProgress = RunBegan | RunAdvanced | RunDone | RunElsewhere
@@ -65,7 +65,7 @@ class ExperimentProgress:
         problems: why runs failed, by digest.
     """
 
-    runs: Sequence[PlannedRun]
+    runs: Sequence[ExperimentRun]
     running: dict[str, RunAdvanced] = field(default_factory=dict)
     scores: dict[str, RunScores] = field(default_factory=dict)
     problems: dict[str, str] = field(default_factory=dict)
@@ -156,7 +156,7 @@ def _result_text(scores: RunScores) -> str:
     return ", ".join(parts)
 
 
-def _work_of(run: PlannedRun) -> float:
+def _work_of(run: ExperimentRun) -> float:
     """Return how much a run trains: examples, over all rounds and epochs."""
     config = run.config
     return config.rounds * config.users * config.fraction * config.images_per_user * config.training.epochs

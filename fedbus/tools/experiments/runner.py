@@ -13,7 +13,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.tools.analysis.summary_recording import record_run
 from fedbus.tools.experiments.central import simulate_central
-from fedbus.tools.experiments.planned_run import STARTS_AT, PlannedRun
+from fedbus.tools.experiments.experiment_run import STARTS_AT, ExperimentRun
 from fedbus.tools.experiments.recordings import run_name
 from fedbus.tools.experiments.user_scores import write_users
 from fedbus.tools.simulation.blocking import run_to_end
@@ -34,17 +34,17 @@ class Runner(Protocol):
     def share(self, waiting: int) -> int:
         """Return how many workers the next run gets while ``waiting`` runs are left to start, or 0 if none is free."""
 
-    def start(self, run: PlannedRun, path: Path, workers: int) -> None:
+    def start(self, run: ExperimentRun, path: Path, workers: int) -> None:
         """Start a run that writes its recording to ``path``."""
 
-    def steps(self) -> Iterator[tuple[PlannedRun, Step | str]]:
+    def steps(self) -> Iterator[tuple[ExperimentRun, Step | str]]:
         """Wait at most ``STOP_CHECK_S``, and yield runs with their new steps.
 
         A text in place of a step means that the run has ended. It says why the run failed, or is empty on success.
         """
 
 
-def record(run: PlannedRun, path: Path, options: SimulationOptions, report: Callable[[Step], object]) -> str:
+def record(run: ExperimentRun, path: Path, options: SimulationOptions, report: Callable[[Step], object]) -> str:
     """Simulate a run, and write its recording without the updates to ``path``. Return why it failed, or an empty text.
 
     ``report`` gets a step after each evaluation.

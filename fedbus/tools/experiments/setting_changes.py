@@ -13,7 +13,7 @@ from typing import Any, get_origin
 from fedbus.agents.core.schemas.fits import FITS
 from fedbus.agents.core.schemas.name_value import parse_setting
 from fedbus.agents.core.schemas.setting_list import all_settings
-from fedbus.tools.experiments.planned_run import DEVICES, Speed
+from fedbus.tools.experiments.experiment_run import DEVICES, Speed
 from fedbus.tools.run_control.parsing import RunFileError
 
 _QUOTED = r""""[^"]*"|'[^']*'"""

@@ -13,13 +13,13 @@ from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.views.classes import rare_classes
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.task_type_names import OWN_CODE
+from fedbus.tools.experiments.experiment_run import ExperimentRun
 from fedbus.tools.experiments.measures import FINAL, USERS, RunMeasure
-from fedbus.tools.experiments.planned_run import PlannedRun
 from fedbus.tools.experiments.run_scores import RunScores
 from fedbus.tools.experiments.scores import MAX_CLASSES
 from fedbus.tools.run_control.parsing import RunFileError
 
-AnyRun = PlannedRun | RunScores
+AnyRun = ExperimentRun | RunScores
 """A run that is still to be simulated, or the scores of a finished one."""
 
 
@@ -29,7 +29,7 @@ def choose_measure(
     """Return the first measure to show. Default: ``users`` if there are personal models and it can be measured.
 
     Args:
-        groups: the planned and finished runs of a sweep, or those of each method of a comparison.
+        groups: the pending and finished runs of a sweep, or those of each method of a comparison.
         report: called with a warning if the measures leave out the users' personal models.
 
     Raises:
@@ -76,7 +76,7 @@ def _problem(criterion: Criterion, run: AnyRun) -> str:
         if run.classes or is_regression:
             problem = criterion.problem_with([*run.classes], is_regression=is_regression)
         return problem or "their recordings lack it: simulate them again, or choose another metric"
-    # The run is only planned, so its code or its model must show which scores it will have.
+    # The run has not begun, so its code or its model must show which scores it will have.
     if run.sources.code and "evaluate" in run.sources.code.source.functions:
         return "own code reports only means: omit the class" if criterion.class_name else ""
     classes = load_manifest(run.sources.artifacts, verify=False).model.classes

@@ -10,7 +10,7 @@ from fedbus.agents.core.schemas.setting_tables import flat
 from fedbus.agents.core.schemas.written_settings import file_names
 from fedbus.data.wording import number_of
 from fedbus.tools.experiments.dimensions import label_of
-from fedbus.tools.experiments.planned_run import PlannedRun, same_evaluation
+from fedbus.tools.experiments.experiment_run import ExperimentRun, same_evaluation
 from fedbus.tools.experiments.run_scores import size_of
 from fedbus.tools.experiments.sides import Side
 from fedbus.tools.run_control.manifest_cache import manifest_in
@@ -55,7 +55,7 @@ def _note_on_sizes(first: Side, second: Side) -> str:
     return "" if size_of_a == size_of_b else f"A has {size_of_a}, and B has {size_of_b}."
 
 
-def _note_on_settings(first: PlannedRun, second: PlannedRun) -> str:
+def _note_on_settings(first: ExperimentRun, second: ExperimentRun) -> str:
     """Name the settings that differ, if there are several, because no single one then explains the result.
 
     That easily happens by accident, since a run file has other defaults than the command line.
@@ -75,7 +75,7 @@ def _note_on_settings(first: PlannedRun, second: PlannedRun) -> str:
     return f"A and B differ in {', '.join(texts)}."
 
 
-def _flat_settings(run: PlannedRun) -> dict[str, object]:
+def _flat_settings(run: ExperimentRun) -> dict[str, object]:
     settings = file_names(run.config.model_dump(mode="json"))
     return dict(flat({**settings, "sources.partition": run.sources.partition}))
 

@@ -20,12 +20,12 @@ from fedbus.bus.recording.files import is_recording_name
 from fedbus.data.wording import first_of
 from fedbus.tools.experiments.central import central_run
 from fedbus.tools.experiments.dimensions import label_of
-from fedbus.tools.experiments.planned_run import PlannedRun
+from fedbus.tools.experiments.experiment_run import ExperimentRun
 from fedbus.tools.experiments.run_scores import RunScores
 from fedbus.tools.experiments.scores import read_scores
 from fedbus.tools.experiments.setting_changes import changes_of
 from fedbus.tools.experiments.state_file import read_state
-from fedbus.tools.experiments.sweep_file import merged, plan_runs, settings_in
+from fedbus.tools.experiments.sweep_file import merged, resolve_runs, settings_in
 from fedbus.tools.run_control.parsing import RunFileError, config_names
 from fedbus.tools.run_control.run_file import read_toml
 from fedbus.tools.starting.preparer import RunPreparer
@@ -58,13 +58,13 @@ class Side:
     """
 
     name: str
-    runs: tuple[PlannedRun, ...] = ()
+    runs: tuple[ExperimentRun, ...] = ()
     finished: Mapping[int, RunScores] = field(default_factory=dict)
     earlier: Path | None = None
 
     @property
-    def all_runs(self) -> list[PlannedRun | RunScores]:
-        """Each planned run, and the scores of each finished one."""
+    def all_runs(self) -> list[ExperimentRun | RunScores]:
+        """Each run to simulate, and the scores of each finished one."""
         return [*self.runs, *self.finished.values()]
 
     def central(self, name: str = CENTRAL) -> Side:
@@ -77,7 +77,7 @@ class Side:
         return Side(name, tuple(central_run(run, name) for run in self.runs), earlier=self.earlier)
 
     def scores_by_seed(self, simulated: Mapping[str, RunScores]) -> dict[int, RunScores]:
-        """Return the scores of all finished runs. ``simulated`` has those of the planned runs, by digest."""
+        """Return the scores of all finished runs. ``simulated`` has those of the runs to simulate, by digest."""
         return {
             **self.finished,
             **{run.config.seed: simulated[run.digest] for run in self.runs if run.digest in simulated},
@@ -113,16 +113,16 @@ def both_sides(
     seeds = seeds_to_compare((scores_of_a, scores_of_b), seeds, options)
     # The paths of a run file start at its own folder. Absolute paths keep their meaning when they are merged into it.
     options = _with_absolute_paths(options, folder)
-    planner = _Planner(seeds, folder, options, preparer or RunPreparer())
+    resolver = _SideResolver(seeds, folder, options, preparer or RunPreparer())
     if first == CENTRAL and second == CENTRAL:
         raise RunFileError("central is the baseline of the other method", hint="compare fedavg with central")
     if first == CENTRAL:
-        b = b or planner.side(second)
+        b = b or resolver.side(second)
         return b.central(), b
-    a = a or planner.side(first)
+    a = a or resolver.side(first)
     if second == CENTRAL:
         return a, a.central()
-    return a, b or planner.side(second)
+    return a, b or resolver.side(second)
 
 
 def are_only_fits(methods: Sequence[str]) -> bool:
@@ -176,8 +176,8 @@ def _finished_side(text: str | Settings) -> Side | None:
 
 
 @dataclass(frozen=True)
-class _Planner:
-    """Plans the runs of the sides that have not finished. ``both_sides`` explains its attributes."""
+class _SideResolver:
+    """Resolves the runs of the sides that have not finished. ``both_sides`` explains its attributes."""
 
     seeds: Sequence[int]
     folder: Path
@@ -206,11 +206,11 @@ class _Planner:
         raise RunFileError(f"{method!r} is not a strategy, a change or a file", hint=f"{suggestion}{FORMS}")
 
     def _changed(self, name: str, changes: Settings) -> Side:
-        """Plan a side whose settings are the shared options with these changes."""
+        """Resolve a side whose settings are the shared options with these changes."""
         if "seed" in changes:
             raise RunFileError("a method has no seed, because both run with the same ones", hint="leave seed out")
         settings = merged(self.options, config_names(nested(changes)))
-        return Side(name, plan_runs(settings, self.seeds, self.folder, name, self.preparer))
+        return Side(name, resolve_runs(settings, self.seeds, self.folder, name, self.preparer))
 
     def _in_file(self, path: Path, entry: str) -> Side:
         """Return the side in a run file, or the one with this name in a sweep file."""
@@ -219,7 +219,7 @@ class _Planner:
         names = [candidate.name for candidate in entries]
         found = entries[_named(names, entry, path)]
         name = f"{path.stem}: {found.name}" if entry else path.stem
-        runs = plan_runs(merged(found.settings, self.options), self.seeds, path.parent, name, self.preparer)
+        runs = resolve_runs(merged(found.settings, self.options), self.seeds, path.parent, name, self.preparer)
         return Side(name, runs, earlier=EXPERIMENTS / path.stem / RUNS)
 
 

@@ -16,14 +16,14 @@ from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.outputs import check_output
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Frozen
+from fedbus.tools.experiments.experiment_run import ExperimentRun
 from fedbus.tools.experiments.measures import BASIC_MEASURES, FINAL, RunMeasure
-from fedbus.tools.experiments.planned_run import PlannedRun
 from fedbus.tools.experiments.recordings import RunRecordings
 from fedbus.tools.experiments.results import SweepResults
 from fedbus.tools.experiments.results_text import cell_text
 from fedbus.tools.experiments.run_progress import ExperimentProgress
 from fedbus.tools.experiments.run_scores import RunScores
-from fedbus.tools.experiments.sweep_plan import SweepPlan
+from fedbus.tools.experiments.sweep_grid import SweepGrid
 from fedbus.tools.run_control.parsing import RunFileError
 
 STATE = "sweep.json"
@@ -98,7 +98,7 @@ class StateWriter:
         measure: reduces a run to the number by which the entries are ranked.
     """
 
-    def __init__(self, folder: Path, sweep: SweepPlan, recordings: RunRecordings, measure: RunMeasure = FINAL) -> None:
+    def __init__(self, folder: Path, sweep: SweepGrid, recordings: RunRecordings, measure: RunMeasure = FINAL) -> None:
         self._folder = folder
         self._sweep = sweep
         self._recordings = recordings
@@ -170,7 +170,7 @@ def read_state(folder: Path) -> SweepState:
 
 
 def _run_state(
-    run: PlannedRun, scores: RunScores | None, progress: ExperimentProgress, recordings: RunRecordings
+    run: ExperimentRun, scores: RunScores | None, progress: ExperimentProgress, recordings: RunRecordings
 ) -> RunState:
     """Return the state of one run. ``scores`` is None unless it is done."""
     seed = run.config.seed

@@ -1,6 +1,6 @@
 """Hash the source code of a strategy, so that an experiment simulates its runs again after the strategy has changed.
 
-The hashes go into the digest of each run (``planned_run.py``). They must describe the code that this process has
+The hashes go into the digest of each run (``experiment_run.py``). They must describe the code that this process has
 loaded, which can be older than the files.
 """
 

@@ -1,4 +1,4 @@
-"""Read a sweep file, and return the plan of its runs.
+"""Read a sweep file, and return the grid of its runs.
 
 A sweep file is a run file (TOML) with further keys. Each list under ``[grid]`` is a dimension, and so are the tables
 ``[[runs]]`` together. ``[short]`` has the changes for a quick trial with ``--short``.
@@ -17,9 +17,9 @@ from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.schemas.setting_tables import Settings, nested, tables_merged
 from fedbus.bus.errors import FedbusError
 from fedbus.tools.experiments.dimensions import Dimension, combinations, dimensions_of, in_words, named_choices
+from fedbus.tools.experiments.experiment_run import ExperimentRun, resolve_run, with_seed
 from fedbus.tools.experiments.measures import measures_of
-from fedbus.tools.experiments.planned_run import PlannedRun, plan_run, with_seed
-from fedbus.tools.experiments.sweep_plan import SweepEntry, SweepPlan, with_central
+from fedbus.tools.experiments.sweep_grid import SweepEntry, SweepGrid, with_central
 from fedbus.tools.run_control.parsing import RunFileError, config_names
 from fedbus.tools.run_control.run_file import read_toml
 from fedbus.tools.starting.preparer import RunPreparer
@@ -46,7 +46,7 @@ def merged(settings: Settings, changes: Settings) -> dict[str, Any]:
 
 
 class NamedSettings(NamedTuple):
-    """An entry of a sweep, before its runs are planned.
+    """An entry of a sweep, before its runs are resolved.
 
     ``labels`` has a text for its value in each dimension. ``name`` joins them, as in "FedProx, fraction 0.5".
     """
@@ -58,7 +58,7 @@ class NamedSettings(NamedTuple):
 
 def read_sweep_file(
     path: Path, *, short: bool = False, preparer: RunPreparer | None = None, changes: Settings | None = None
-) -> SweepPlan:
+) -> SweepGrid:
     """Read a sweep file. Relative paths start at its folder. This raises the same errors as ``sweep_of``.
 
     Args:
@@ -72,7 +72,7 @@ def with_changes(content: Settings, changes: Settings) -> dict[str, Any]:
     return {**content, **{name: value for name, value in changes.items() if value}}
 
 
-def sweep_of(content: Settings, folder: Path, *, short: bool = False, preparer: RunPreparer | None = None) -> SweepPlan:
+def sweep_of(content: Settings, folder: Path, *, short: bool = False, preparer: RunPreparer | None = None) -> SweepGrid:
     """Return the runs that a sweep file describes.
 
     Args:
@@ -86,10 +86,10 @@ def sweep_of(content: Settings, folder: Path, *, short: bool = False, preparer: 
         FedbusError: artifacts or data are missing, or two settings contradict each other.
     """
     preparer = preparer or RunPreparer()
-    dimensions, named, seeds = _planned(content, short=short)
+    dimensions, named, seeds = _expanded(content, short=short)
     entries = []
     for entry in named:
-        runs = plan_runs(entry.settings, seeds, folder, entry.name, preparer)
+        runs = resolve_runs(entry.settings, seeds, folder, entry.name, preparer)
         entries.append(SweepEntry(entry.name, entry.labels, entry.settings, runs))
     names = [dimension.name for dimension in dimensions]
     columns = _names(content, "columns", names)
@@ -98,7 +98,7 @@ def sweep_of(content: Settings, folder: Path, *, short: bool = False, preparer: 
     central = content.get(CENTRAL, False)
     if not isinstance(central, bool):
         raise RunFileError(f"{CENTRAL} is true or false, not {central!r}")
-    sweep = SweepPlan(
+    sweep = SweepGrid(
         dimensions=tuple(dimensions),
         entries=tuple(entries),
         rows=(*rows, *unplaced),
@@ -114,11 +114,11 @@ def settings_in(content: Settings) -> list[NamedSettings]:
     Raises:
         RunFileError: the grid is invalid or too large.
     """
-    _, entries, _ = _planned({**content, "seeds": 1}, short=False)
+    _, entries, _ = _expanded({**content, "seeds": 1}, short=False)
     return entries
 
 
-def _planned(content: Settings, *, short: bool) -> tuple[list[Dimension], list[NamedSettings], tuple[int, ...]]:
+def _expanded(content: Settings, *, short: bool) -> tuple[list[Dimension], list[NamedSettings], tuple[int, ...]]:
     """Return the dimensions of a sweep, the settings of its entries, and its seeds."""
     short_form = _short_form(content) if short else {}
     dimensions = _dimensions(content, short_form)
@@ -191,12 +191,12 @@ def _check_dimension(dimension: Dimension, short_settings: Settings) -> None:
         )
 
 
-def plan_runs(
+def resolve_runs(
     settings: Settings, seeds: Sequence[int], folder: Path, label: str, preparer: RunPreparer
-) -> tuple[PlannedRun, ...]:
-    """Return a run for each seed. This raises the same errors as ``plan_run``, with the label in their message."""
+) -> tuple[ExperimentRun, ...]:
+    """Return a run for each seed. This raises the same errors as ``resolve_run``, with the label in their message."""
     try:
-        first = plan_run({**settings, "seed": seeds[0]}, folder, label, preparer)
+        first = resolve_run({**settings, "seed": seeds[0]}, folder, label, preparer)
         return (first, *(with_seed(first, seed) for seed in seeds[1:]))
     except FedbusError as error:
         if not label:

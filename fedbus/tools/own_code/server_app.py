@@ -34,7 +34,7 @@ _MAX_STEPS = 20
 
 
 @dataclass
-class ServerPlan:
+class ServerSettings:
     """What a ServerApp would do. Each value can be ``COMPUTED``.
 
     Attributes:
@@ -83,12 +83,12 @@ def last_name(node: ast.AST) -> str:
     return node.id if isinstance(node, ast.Name) else ""
 
 
-def read_server(source: Source, params: Mapping[str, Any]) -> ServerPlan:
+def read_server(source: Source, params: Mapping[str, Any]) -> ServerSettings:
     """Return what the app's ServerApp would do if ``params`` overrode its run config."""
     nodes = reached_from(source, source.server_app)
     values = _Values(nodes, {**source.config, **params})
     flower_names, own_names = _strategy_names(nodes)
-    plan = ServerPlan()
+    server = ServerSettings()
     # Three kinds of calls have settings: a strategy's constructor, ``strategy.start(…)``, and ``ServerConfig(…)`` in
     # Flower's older API. Positional arguments of the last two get their names from Flower's signatures.
     for call in (node for node in nodes if isinstance(node, ast.Call)):
@@ -98,9 +98,9 @@ def read_server(source: Source, params: Mapping[str, Any]) -> ServerPlan:
         is_strategy = from_strategies and name[:1].isupper()
         named = {keyword.arg: keyword.value for keyword in call.keywords if keyword.arg}
         if is_strategy:
-            plan.strategies.append(flower_names.get(name, name))
+            server.strategies.append(flower_names.get(name, name))
             if name in own_names:
-                plan.own_strategies.add(name)
+                server.own_strategies.add(name)
         elif name == "start" and (call.args or named):
             named = dict(zip(("grid", "initial_arrays", "num_rounds"), call.args, strict=False)) | named
         elif name == "ServerConfig":
@@ -108,23 +108,23 @@ def read_server(source: Source, params: Mapping[str, Any]) -> ServerPlan:
         else:
             continue
         for argument, node in named.items():
-            _note_argument(plan, argument, values.of(node))
-    if plan.rounds is None or plan.rounds is COMPUTED:
+            _note_argument(server, argument, values.of(node))
+    if server.rounds is None or server.rounds is COMPUTED:
         configured = [value for key, value in values.config.items() if _ROUNDS_KEY.fullmatch(key)]
         if configured:
-            plan.rounds = configured[0]
-    return plan
+            server.rounds = configured[0]
+    return server
 
 
-def _note_argument(plan: ServerPlan, name: str, value: Any) -> None:
+def _note_argument(server: ServerSettings, name: str, value: Any) -> None:
     if value is None:
         return
     if name == "num_rounds":
-        plan.rounds = value
+        server.rounds = value
     elif name in _CONFIGS:
-        plan.configs[_CONFIGS[name]] = value if isinstance(value, dict) else COMPUTED
+        server.configs[_CONFIGS[name]] = value if isinstance(value, dict) else COMPUTED
     else:
-        plan.arguments[name] = value
+        server.arguments[name] = value
 
 
 def _strategy_names(nodes: list[ast.AST]) -> tuple[dict[str, str], set[str]]:

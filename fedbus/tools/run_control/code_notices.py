@@ -16,7 +16,7 @@ from fedbus.agents.core.learning.limits import value_bound
 from fedbus.agents.core.schemas.real_users import MAX_WEIGHT
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.data.wording import number_of
-from fedbus.tools.own_code.server_app import COMPUTED, ServerPlan, read_server
+from fedbus.tools.own_code.server_app import COMPUTED, ServerSettings, read_server
 from fedbus.tools.own_code.source import Source
 
 _COUNTERPARTS = {
@@ -47,39 +47,39 @@ def code_notices(config: RunConfig, source: Source) -> list[str]:
         # A param counts as read if its name follows a quote or a dot, as a key or an attribute does.
         unread = [name for name in config.params if not re.search(rf"""["'.]{re.escape(name)}\b""", text)]
         return [f"{source.name} never names the param {name}, so it may have no effect." for name in unread]
-    plan = read_server(source, config.params)
-    if "proximal_mu" in plan.arguments and plan.configs.get("train") is not COMPUTED:
+    server = read_server(source, config.params)
+    if "proximal_mu" in server.arguments and server.configs.get("train") is not COMPUTED:
         # FedProx adds its argument to the config, under a key that depends on the API.
         key = "proximal-mu" if "proximal-mu" in text else "proximal_mu"
-        plan.configs["train"] = {key: plan.arguments.pop("proximal_mu"), **plan.configs.get("train", {})}
+        server.configs["train"] = {key: server.arguments.pop("proximal_mu"), **server.configs.get("train", {})}
     return [
-        *(_server_notices(config, source, plan) if source.server_app else ()),
-        *_param_notices(config, source, plan, text),
+        *(_server_notices(config, source, server) if source.server_app else ()),
+        *_param_notices(config, source, server, text),
         *_client_notices(config, text),
     ]
 
 
-def _server_notices(config: RunConfig, source: Source, plan: ServerPlan) -> Iterator[str]:
+def _server_notices(config: RunConfig, source: Source, server: ServerSettings) -> Iterator[str]:
     yield f"The ServerApp {source.server_app} does not run. fedbus calls only the ClientApp."
     rounds = number_of(config.rounds, "rounds")
-    if not isinstance(plan.rounds, int):
+    if not isinstance(server.rounds, int):
         yield f"The run has {rounds}, and the sources do not show how many the ServerApp has."
-    elif plan.rounds != config.rounds:
-        yield f"The run has {rounds}, and the ServerApp has {plan.rounds}: set `rounds={plan.rounds}`."
-    yield from _strategy_notices(config, plan)
-    yield from _argument_notices(config, plan)
-    for function, sent in plan.configs.items():
+    elif server.rounds != config.rounds:
+        yield f"The run has {rounds}, and the ServerApp has {server.rounds}: set `rounds={server.rounds}`."
+    yield from _strategy_notices(config, server)
+    yield from _argument_notices(config, server)
+    for function, sent in server.configs.items():
         yield from _config_notices(config.params, function, sent)
 
 
-def _strategy_notices(config: RunConfig, plan: ServerPlan) -> Iterator[str]:
+def _strategy_notices(config: RunConfig, server: ServerSettings) -> Iterator[str]:
     """Compare the run's strategy with those of the ServerApp. Only plain averaging on both sides needs no warning."""
     uses = f"The run uses {config.strategy}"
-    if not plan.strategies:
+    if not server.strategies:
         yield f"{uses}, and the ServerApp has none of Flower's strategies, so it may combine the updates differently."
-    for name in dict.fromkeys(plan.strategies):
+    for name in dict.fromkeys(server.strategies):
         counterpart = _COUNTERPARTS.get(name)
-        if name in plan.own_strategies:
+        if name in server.own_strategies:
             yield (
                 f"{uses}, and the ServerApp has its own strategy {name}; see docs/research/strategies.md to write one."
             )
@@ -94,16 +94,16 @@ def _strategy_notices(config: RunConfig, plan: ServerPlan) -> Iterator[str]:
             )
 
 
-def _argument_notices(config: RunConfig, plan: ServerPlan) -> Iterator[str]:
+def _argument_notices(config: RunConfig, server: ServerSettings) -> Iterator[str]:
     """Compare the run with the arguments of the ServerApp's strategy."""
-    arguments = {name: value for name, value in plan.arguments.items() if not _WITHOUT_EFFECT.fullmatch(name)}
+    arguments = {name: value for name, value in server.arguments.items() if not _WITHOUT_EFFECT.fullmatch(name)}
     fractions = [arguments.pop(name) for name in _TRAINING_FRACTIONS if name in arguments]
     fraction = fractions[0] if fractions else 1.0
     trains = f"The run trains {config.selected_users:,} of {config.users:,} in each round"
     both_train_everybody = fraction == 1 and config.selected_users == config.users
     if not isinstance(fraction, int | float):
         yield f"{trains}, and the ServerApp computes its fraction."
-    elif plan.strategies and not both_train_everybody:
+    elif server.strategies and not both_train_everybody:
         yield f"{trains}, and the ServerApp draws its own sample with the fraction {fraction:g}."
     if arguments.get("fraction_evaluate") == 1:
         # The run evaluates at every client too, so this is no difference.
@@ -132,10 +132,10 @@ def _config_notices(params: Mapping[str, Any], function: str, sent: Any) -> Iter
         yield f"The ServerApp computes {', '.join(computed)} for the config of {function}, and {sends}."
 
 
-def _param_notices(config: RunConfig, source: Source, plan: ServerPlan, text: str) -> Iterator[str]:
+def _param_notices(config: RunConfig, source: Source, server: ServerSettings, text: str) -> Iterator[str]:
     """Name the params that the app does not seem to read. ``text`` is its source code."""
     config_keys = list(source.config)
-    for sent in plan.configs.values():
+    for sent in server.configs.values():
         if sent is not COMPUTED:
             config_keys += map(str, sent)
     for name in config.params:

@@ -22,7 +22,7 @@ from fedbus.statistics.fits.registry import fit_named
 from fedbus.tools.run_control.data_checks import DataMismatchError
 
 
-def planned_fit(name: FitName, dataset: DatasetManifest) -> tuple[Formula, Solved]:
+def formula_and_base(name: FitName, dataset: DatasetManifest) -> tuple[Formula, Solved]:
     """Return the formula of a dataset and its base model. Raise FedbusError if the fit cannot take such data."""
     if dataset.table is None:
         raise DataMismatchError(
@@ -40,9 +40,9 @@ def model_file(content: bytes) -> ArtifactFile:
 
 
 def write_fit(name: FitName, dataset: DatasetManifest, folder: Path) -> FitManifest:
-    """Write the base model into a folder, and return its manifest. Raise as ``planned_fit`` does."""
+    """Write the base model into a folder, and return its manifest. Raise as ``formula_and_base`` does."""
     fit = fit_named(name)
-    formula, base = planned_fit(name, dataset)
+    formula, base = formula_and_base(name, dataset)
     # The rows can add coefficients, such as the knots of curves. So the manifest has those that the schema demands.
     coefficients = fit.fewest_coefficients(formula)
     file = model_file(base.model)

@@ -17,7 +17,7 @@ from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.data.dataset import DatasetManifest
 from fedbus.statistics.fit_settings import FIXED, OF_AVERAGING
 from fedbus.statistics.fits.families import family_of
-from fedbus.tools.run_control.fit_start import planned_fit
+from fedbus.tools.run_control.fit_start import formula_and_base
 from fedbus.tools.starting.request import DEMO, RunRequest
 
 
@@ -90,7 +90,7 @@ def with_task_type(request: RunRequest, dataset: DatasetManifest) -> RunRequest:
         raise WrongUsageError(
             f"there is no fit {draft.written(fields.FIT)!r}", hint=f"set `sources.model` to {' or '.join(FITS)}"
         )
-    formula, _ = planned_fit(name, dataset)
+    formula, _ = formula_and_base(name, dataset)
     family = family_of(formula)
     if draft.is_on(fields.SITES):
         # The criterion selects no round, because the last model of a fit is its result.

@@ -9,7 +9,7 @@ from fedbus.data.errors import PartitionError
 from fedbus.data.examples import Examples
 from fedbus.data.tables.schema import ClassLabel, NumberColumn, Scaling, TableSchema
 from fedbus.run_settings import WrongArgumentError, request_of
-from fedbus.tools.experiments.cross_validation import _standardised_anew, plan_folds
+from fedbus.tools.experiments.cross_validation import _standardised_anew, make_folds
 from fedbus.tools.run_control.data_defaults import users_in
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_sources import RunSources
@@ -39,7 +39,7 @@ def visits(folder, patients=60, **options):
 def test_impossible_folds_are_refused(patients, user, folds, problem, tmp_path):
     sources = RunSources(users=visits(tmp_path, patients, user=user).folder / "users")
     with pytest.raises(PartitionError, match=problem):
-        plan_folds(PreparedRun(run_in_python().config, sources), folds, tmp_path)
+        make_folds(PreparedRun(run_in_python().config, sources), folds, tmp_path)
 
 
 def test_the_folder_of_prepared_data_stands_for_them(tmp_path):
@@ -66,7 +66,7 @@ def test_missing_values_keep_the_value_that_the_model_knows_when_a_fold_is_scale
 @pytest.mark.full
 def test_labels_that_only_the_person_explains_are_guessed(tmp_path):
     data = visits(tmp_path, user="patient")
-    folds = plan_folds(run_in_python(data), 5, tmp_path)
+    folds = make_folds(run_in_python(data), 5, tmp_path)
     assert sorted(user for fold in folds for user in fold.held_out) == sorted(f"p{at}" for at in range(60))
     for run, held_out, _ in folds:
         training = load_dataset(run.sources.users)

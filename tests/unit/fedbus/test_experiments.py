@@ -10,7 +10,7 @@ import pytest
 
 import fedbus
 from fedbus.agents.core.strategies.fedavg import FedAvg
-from fedbus.tools.experiments.planned_run import PlannedRun
+from fedbus.tools.experiments.experiment_run import ExperimentRun
 from fedbus.tools.experiments.run_progress import ExperimentProgress
 from tests.support.small_data import few_held_out
 from tests.unit.tools.experiments.made_up import scores
@@ -48,7 +48,7 @@ def test_a_sweep_and_a_comparison_share_their_runs(tmp_path: Path) -> None:
 
 
 def test_a_comparison_tells_which_seeds_are_missing(monkeypatch: pytest.MonkeyPatch) -> None:
-    def simulated(runs: list[PlannedRun], *_: object) -> ExperimentProgress:
+    def simulated(runs: list[ExperimentRun], *_: object) -> ExperimentProgress:
         progress = ExperimentProgress(runs, problems={runs[-1].digest: "it diverged"})
         progress.scores = {run.digest: scores(0.5, seed=run.config.seed) for run in runs[:-1]}
         return progress

@@ -69,7 +69,7 @@ export function summaryOf(entry: Entry): string {
   const where = ids.join(', ');
   switch (event?.type) {
     case 'fedbus.run.started':
-      return wordingOf(contentsOf(event.data)).plan(event.data);
+      return wordingOf(contentsOf(event.data)).outline(event.data);
     case 'fedbus.update.submitted':
       // A site is both user and client, and is named only once.
       return event.data.client === user ? where : `${where} by ${event.data.client}`;

@@ -7,7 +7,7 @@ import { Features } from '../../training/features';
 import type { FrozenLayers } from '../../training/frozen_layers';
 import { sizeOf } from '../../training/manifest';
 import type { EpochResult, Evaluation } from '../api';
-import { type FitPlan, type FitRequest, isLabelled, planFit } from './fit_plan';
+import { type FitSchedule, type FitRequest, isLabelled, scheduleFit } from './fit_schedule';
 import { atOnce, type Data, dataOf, inPasses, logitsFor } from './forward';
 import type { Loaded } from './load';
 import type { Call } from './messages';
@@ -24,7 +24,7 @@ interface Prepared extends Data {
 export async function fit(model: Loaded, request: FitRequest, call: Call): Promise<EpochResult[]> {
   const { pool, job } = model;
   const { manifest } = job;
-  const plan = planFit(request, manifest.optimizer.learning_rate, model.trainedEpochs);
+  const schedule = scheduleFit(request, manifest.optimizer.learning_rate, model.trainedEpochs);
   const sets = [request.training, request.validation].filter(isLabelled);
   const count = sets.reduce((sum, { examples }) => sum + examples.length, 0);
   const featuresPerExample = sizeOf(manifest.step!.features);
@@ -34,10 +34,10 @@ export async function fit(model: Loaded, request: FitRequest, call: Call): Promi
     throw new InputError('examples', `this model trains on at most ${most} examples at a time`, 'Give them in parts.');
   }
   // Fail before the examples are converted if no engine can train the model, or if memory is too small for it.
-  await pool.choose({ ...job, batch: plan.batchSize });
+  await pool.choose({ ...job, batch: schedule.batchSize });
   const data = [await dataOf(model, request.training, call)];
   if (isLabelled(request.validation)) data.push(await dataOf(model, request.validation, call).catch(aboutValidation));
-  const training = new Training(model, plan, data, call);
+  const training = new Training(model, schedule, data, call);
   await pool.use(job, model.results, (engine, layers) => training.continueWith(engine, layers));
   return training.results;
 }
@@ -60,7 +60,7 @@ class Training {
   /** `data` contains the training examples, followed by the validation examples if the page gave separate ones. */
   constructor(
     private readonly model: Loaded,
-    private readonly plan: FitPlan,
+    private readonly schedule: FitSchedule,
     private readonly data: readonly Data[],
     private readonly call: Call,
   ) {}
@@ -70,13 +70,13 @@ class Training {
    * caches the outputs of the frozen layers, and is null if that is not worthwhile.
    */
   async continueWith(engine: Engine, layers: FrozenLayers | null): Promise<void> {
-    const { model, plan, results } = this;
-    await engine.begin(model.parameters, plan.learningRate);
+    const { model, schedule, results } = this;
+    await engine.begin(model.parameters, schedule.learningRate);
     const [training, separate] = (await this.#prepare(engine, layers)) as [Prepared, Prepared?];
-    // Without separate examples, validate on the training examples that the plan holds out, if any.
+    // Without separate examples, validate on the training examples that the schedule holds out, if any.
     const validationData = separate ?? training;
-    const validationIndices = separate ? [...separate.truths.keys()] : plan.heldOut;
-    for (let epoch = results.length; epoch < plan.epochs; epoch++) {
+    const validationIndices = separate ? [...separate.truths.keys()] : schedule.heldOut;
+    for (let epoch = results.length; epoch < schedule.epochs; epoch++) {
       this.#losses[epoch] ??= await this.#trainEpoch(engine, training, epoch);
       let result: EpochResult = { epoch: epoch + 1, loss: this.#losses[epoch]! };
       if (validationIndices.length > 0) {
@@ -107,8 +107,8 @@ class Training {
 
   /** Train one epoch, and return its mean loss. The model keeps the new parameters, also if the page interrupts. */
   async #trainEpoch(engine: Engine, data: Prepared, epoch: number): Promise<number> {
-    const { model, plan, call } = this;
-    const batches = plan.batches(epoch);
+    const { model, schedule, call } = this;
+    const batches = schedule.batches(epoch);
     let lossSum = 0;
     const keepParameters = async (): Promise<void> => {
       const parameters = await engine.parameters();
@@ -127,10 +127,10 @@ class Training {
       lossSum += loss * indices.length;
       // After this break, `keepParameters` throws, and the model keeps the parameters of the previous epoch.
       if (!Number.isFinite(loss)) break;
-      call.emit('onStep', { step: epoch * batches.length + step + 1, steps: plan.epochs * batches.length, loss });
+      call.emit('onStep', { step: epoch * batches.length + step + 1, steps: schedule.epochs * batches.length, loss });
     }
     await keepParameters();
-    return lossSum / plan.trained.length;
+    return lossSum / schedule.trained.length;
   }
 
   /** Take one optimizer step on the examples at these indices, and return its loss. */

@@ -11,7 +11,7 @@ import { download } from './downloads';
 import { Converter } from './examples';
 import { exportModel } from './export';
 import { fit } from './fit';
-import type { FitRequest } from './fit_plan';
+import type { FitRequest } from './fit_schedule';
 import { dataOf, forward } from './forward';
 import { load, type Loaded, type LoadRequest } from './load';
 import type { Call, Converted, Keepable, Labelled, RunSource, SentExample } from './messages';

@@ -57,7 +57,7 @@ export interface Rows {
   readonly stride: number;
 }
 
-export type Layout = ReturnType<typeof planMemory>['layout'];
+export type Layout = ReturnType<typeof layOutMemory>['layout'];
 
 /**
  * Return the model's dimensions. `width` is the length of a token, `hidden` the padded width of the MLP, `patch` the
@@ -85,7 +85,7 @@ function sizesOf(manifest: Manifest) {
  * Return the sizes and addresses for so many threads, and the `contents` of the file that belong at `weights.address`.
  * `artifacts/building/step/vit.py` describes the file. Throws CheckError if it does not fit the manifest.
  */
-export function planMemory(manifest: Manifest, file: Uint8Array<ArrayBuffer>, threads: number) {
+export function layOutMemory(manifest: Manifest, file: Uint8Array<ArrayBuffer>, threads: number) {
   const sizes = sizesOf(manifest);
   const { width, heads, hidden, tokens, patch, channels } = sizes;
   // The most images in one forward pass.

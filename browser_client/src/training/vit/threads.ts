@@ -11,7 +11,7 @@ import type { Prefix } from '../step_engine';
 import { Encoder, type Pass, type Stage } from './encoder';
 import { loadKernels, newMemory } from './kernels';
 import { correctVariants } from './known_products';
-import { type Layout, planMemory } from './layout';
+import { type Layout, layOutMemory } from './layout';
 import { ProductTimer } from './product_timer';
 
 /** The name of the further threads. They run the script of the worker that opens the model. */
@@ -95,7 +95,7 @@ export function servesAsThread(): boolean {
  * call `servesAsThread`.
  */
 export async function openVit(manifest: Manifest, file: Uint8Array<ArrayBuffer>, threads: number): Promise<Prefix> {
-  const { layout, contents } = planMemory(manifest, file, threads);
+  const { layout, contents } = layOutMemory(manifest, file, threads);
   const memory = newMemory(layout.bytes);
   new Uint8Array(memory.buffer).set(contents, layout.weights.address);
   const kernels = await loadKernels(memory);

@@ -22,7 +22,7 @@ from numpy.typing import NDArray
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.statistics.fits.basis import BLOCK_ROWS
 from fedbus.statistics.fits.formula import Rows
-from fedbus.statistics.fits.noisy_plan import Kind
+from fedbus.statistics.fits.noisy_schedule import Kind
 from fedbus.statistics.fits.noisy_state import Histogram, NoisyPredictor, NoisyState
 
 SIDE_WEIGHT = 0.125

@@ -1,6 +1,6 @@
-"""Lead a fit with noise through a fixed plan of rounds, each of which spends a share of the sites' privacy budget.
+"""Lead a fit with noise through a fixed schedule of rounds, each of which spends a share of the sites' privacy budget.
 
-Each round of the plan is a ``Stage`` of one of three kinds:
+Each round of the schedule is a ``Stage`` of one of three kinds:
 
 1. "counts": the first rounds count each column's values at its knots. The model's features follow from these
    histograms.
@@ -43,7 +43,7 @@ from fedbus.statistics.fits.noisy.bounded_sums import (
 from fedbus.statistics.fits.noisy.design import Design, design_of
 from fedbus.statistics.fits.noisy.result import finished
 from fedbus.statistics.fits.noisy.steps import NoisySteps
-from fedbus.statistics.fits.noisy_plan import COUNT_ROUNDS, ROUNDS, SHARES, Stage
+from fedbus.statistics.fits.noisy_schedule import COUNT_ROUNDS, ROUNDS, SHARES, Stage
 from fedbus.statistics.fits.noisy_state import Curvature, Gradient, NoisyState
 from fedbus.statistics.fits.registry import fit_named
 from fedbus.statistics.fits.table_fit import TableFit
@@ -73,7 +73,7 @@ class NoisyFit(Fit[Rows]):
 
     @property
     def stages(self) -> list[Stage]:
-        """The plan of the rounds."""
+        """The schedule of the rounds."""
         return SHARES[self.exact.name].stages
 
     def noise_in(self, share: float, absent: int = 0) -> float:
@@ -170,7 +170,7 @@ class NoisyFit(Fit[Rows]):
         assert state.predictor is not None
         assert state.curvature is not None
         remaining_gradients = [*takewhile(lambda stage: stage.kind == "gradient", self.stages[state.stage :])]
-        steps = NoisySteps(design, state.curvature, planned=len(state.curvature.gradients) + len(remaining_gradients))
+        steps = NoisySteps(design, state.curvature, expected=len(state.curvature.gradients) + len(remaining_gradients))
         coefficients = steps.next_coefficients() if remaining_gradients else steps.estimate()
         # After a series, the next Hessian is measured near the optimum, where it needs another scale to fill its bound.
         scale = state.predictor.hessian_scale if remaining_gradients else design.second_hessian_scale()

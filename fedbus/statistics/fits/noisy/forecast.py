@@ -10,7 +10,7 @@ import math
 
 from fedbus.statistics.fits.formula import Formula
 from fedbus.statistics.fits.noisy.fit import NoisyFit
-from fedbus.statistics.fits.noisy_plan import SHARES
+from fedbus.statistics.fits.noisy_schedule import SHARES
 
 HELD_OUT_SHARE = 0.2
 """The share of its rows that a site does not train on, and uses to evaluate the model."""

@@ -35,10 +35,11 @@ _SMALLEST_DISPERSION = 1e-3
 class NoisySteps:
     """Computes the next step and the estimate from the newest Hessian and all gradients since then.
 
-    ``design.prior`` gives t for each coefficient. ``planned`` is the number of gradients that will follow this Hessian.
+    ``design.prior`` gives t for each coefficient. ``expected`` is the number of gradients that will follow this
+    Hessian.
     """
 
-    def __init__(self, design: Design, curvature: Curvature, planned: int) -> None:
+    def __init__(self, design: Design, curvature: Curvature, expected: int) -> None:
         self._design = design
         self._curvature = curvature
         self._gradients = curvature.gradients
@@ -51,8 +52,8 @@ class NoisySteps:
         self._noise_variance = dot(noises, noises)
         self._dispersion = self._dispersion_of_rows()
 
-        # The penalty uses the s² that the average will have once all planned gradients have arrived.
-        final_variance = self._noise_variance * len(self._gradients) / planned
+        # The penalty uses the s² that the average will have once all expected gradients have arrived.
+        final_variance = self._noise_variance * len(self._gradients) / expected
         shrinkage = self._dispersion * self._identity + final_variance * inverse(self._hessian)
         self._penalty = shrinkage / np.outer(design.prior(), design.prior())
         damping = np.minimum(_DAMPING * curvature.noise, _MOST_DAMPING * self._hessian.diagonal())

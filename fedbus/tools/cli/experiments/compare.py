@@ -20,9 +20,9 @@ from fedbus.tools.cli.shared.interruption import INTERRUPTED
 from fedbus.tools.cli.shared.options import given_settings, with_settings
 from fedbus.tools.cli.shared.shared_options import ClusterAddress, Device, Engine, Together, Workers
 from fedbus.tools.cli.shared.terminal_listener import TerminalListener
-from fedbus.tools.experiments.comparison import MethodComparison, plan_comparison
+from fedbus.tools.experiments.comparison import MethodComparison, make_comparison
+from fedbus.tools.experiments.experiment_run import Speed
 from fedbus.tools.experiments.measures import measures_of
-from fedbus.tools.experiments.planned_run import Speed
 from fedbus.tools.experiments.plotted import check_methods, write_methods
 from fedbus.tools.experiments.recordings import RunRecordings
 from fedbus.tools.experiments.shown import further_measures
@@ -82,7 +82,7 @@ def compare(
         request, needs_artifacts=not are_only_fits((first, second))
     )
     settings = {**shared_settings, **Speed(together, engine, device).given()}
-    planned = plan_comparison(
+    pending = make_comparison(
         (first, second),
         settings,
         seeds=seeds,
@@ -93,13 +93,13 @@ def compare(
     )
     # Fail before simulating if the results would replace a file that fedbus did not write.
     check_methods(out)
-    for letter, side in (("A", planned.first), ("B", planned.second)):
+    for letter, side in (("A", pending.first), ("B", pending.second)):
         console.print(f"{letter}: {side.name}", soft_wrap=True)
-    recordings = RunRecordings(out / RUNS, *planned.earlier_folders)
+    recordings = RunRecordings(out / RUNS, *pending.earlier_folders)
     state, interrupted = simulate_and_show(
-        planned.runs, recordings, workers, lambda state: _so_far(replace(planned, scores=state.scores)), cluster=cluster
+        pending.runs, recordings, workers, lambda state: _so_far(replace(pending, scores=state.scores)), cluster=cluster
     )
-    result = replace(planned, scores=state.scores)
+    result = replace(pending, scores=state.scores)
     write_methods(out, result.methods, "seeds")
     # ``result`` has the first measure. Without --metric, further tables show the measures by which the runs select
     # their best rounds, and those of a rare class.

@@ -18,10 +18,10 @@ from fedbus.tools.cli.shared.options import with_settings
 from fedbus.tools.cli.shared.progress_bar import progress_bar
 from fedbus.tools.cli.shared.run_options import ConfigFile, prepare_in_terminal, request_of
 from fedbus.tools.cli.shared.shared_options import ClusterAddress, Device, Engine, Together, Workers
-from fedbus.tools.experiments.cross_validation import DEFAULT_FOLDS, EACH_USER, plan_folds, runs_of
+from fedbus.tools.experiments.cross_validation import DEFAULT_FOLDS, EACH_USER, make_folds, runs_of
+from fedbus.tools.experiments.experiment_run import Speed
 from fedbus.tools.experiments.fold_results import FoldResults
 from fedbus.tools.experiments.measures import FINAL, measures_of
-from fedbus.tools.experiments.planned_run import Speed
 from fedbus.tools.experiments.plotted import check_methods, write_methods
 from fedbus.tools.experiments.recordings import RunRecordings
 from fedbus.tools.experiments.result_files import check_tables, write_files
@@ -64,22 +64,22 @@ def cross_validate(
     check_tables(out)
     with temporary_folder("folds") as folder:
         with progress_bar("writing folds") as show:
-            planned = plan_folds(
+            made_folds = make_folds(
                 prepared, folds, folder, devices=devices or "", speed=speed, central=central, progress=show
             )
-        count = sum(len(fold.held_out) for fold in planned)
-        print_progress(f"{len(planned)} folds hold out each of the {count:,} users once")
-        runs = runs_of(planned)
+        count = sum(len(fold.held_out) for fold in made_folds)
+        print_progress(f"{len(made_folds)} folds hold out each of the {count:,} users once")
+        runs = runs_of(made_folds)
         # This only checks that the runs will have the wanted measures.
         choose_measure(wanted or [FINAL], [runs], print_progress)
         state, interrupted = simulate_and_show(
             runs,
             RunRecordings(out / RUNS),
             workers,
-            lambda state: FoldResults(planned, state.scores, wanted).summary,
+            lambda state: FoldResults(made_folds, state.scores, wanted).summary,
             cluster=cluster,
         )
-    results = FoldResults(planned, state.scores, wanted)
+    results = FoldResults(made_folds, state.scores, wanted)
     if state.scores:
         # From this file, ``fedbus plot`` learns which runs belong together.
         write_methods(out, results.methods, "folds")

@@ -19,7 +19,7 @@ from fedbus.tools.cli.shared.run_options import print_notices
 from fedbus.tools.cli.shared.terminal_layout import is_plain
 from fedbus.tools.cli.shared.terminal_text import bar, clock
 from fedbus.tools.experiments.execution import simulate_runs
-from fedbus.tools.experiments.planned_run import PlannedRun
+from fedbus.tools.experiments.experiment_run import ExperimentRun
 from fedbus.tools.experiments.recordings import RunRecordings
 from fedbus.tools.experiments.run_notices import findings_of, notices_of
 from fedbus.tools.experiments.run_progress import ExperimentProgress, RunDone, RunElsewhere, RunProgress
@@ -33,7 +33,7 @@ SHOWN_RUNS = 12
 
 
 def simulate_and_show(
-    runs: Sequence[PlannedRun],
+    runs: Sequence[ExperimentRun],
     recordings: RunRecordings,
     workers: int | None,
     summary: Callable[[ExperimentProgress], str],
@@ -65,7 +65,7 @@ def simulate_and_show(
 class ExperimentDisplay:
     """The progress of runs, for rich to draw. ``simulate_and_show`` explains the arguments."""
 
-    def __init__(self, runs: Sequence[PlannedRun], summary: Callable[[ExperimentProgress], str]) -> None:
+    def __init__(self, runs: Sequence[ExperimentRun], summary: Callable[[ExperimentProgress], str]) -> None:
         self.progress = ExperimentProgress(runs)
         self._summary = summary
         self._began = time.monotonic()

@@ -19,8 +19,8 @@ from fedbus.tools.cli.shared.interruption import INTERRUPTED
 from fedbus.tools.cli.shared.run_options import print_notices
 from fedbus.tools.cli.shared.shared_options import ClusterAddress, Device, Engine, Together, Workers
 from fedbus.tools.cli.shared.terminal_listener import TerminalListener
+from fedbus.tools.experiments.experiment_run import Speed
 from fedbus.tools.experiments.measures import RunMeasure
-from fedbus.tools.experiments.planned_run import Speed
 from fedbus.tools.experiments.plotted import sweep_folder
 from fedbus.tools.experiments.recordings import RunRecordings
 from fedbus.tools.experiments.result_files import check_tables, write_tables
@@ -31,7 +31,7 @@ from fedbus.tools.experiments.shown import choose_measure
 from fedbus.tools.experiments.sides import RUNS
 from fedbus.tools.experiments.state_file import StateWriter
 from fedbus.tools.experiments.sweep_file import read_sweep_file
-from fedbus.tools.experiments.sweep_plan import SweepPlan
+from fedbus.tools.experiments.sweep_grid import SweepGrid
 from fedbus.tools.starting.preparer import RunPreparer
 
 
@@ -65,14 +65,12 @@ def sweep(
     """
     # These options override the file.
     changes = {"metric": metric, CENTRAL: central, **Speed(together, engine, device).given()}
-    planned = read_sweep_file(
-        file, short=short, preparer=RunPreparer(TerminalListener(print_progress)), changes=changes
-    )
-    measure = choose_measure(planned.measures, [planned.runs], print_progress)
+    grid = read_sweep_file(file, short=short, preparer=RunPreparer(TerminalListener(print_progress)), changes=changes)
+    measure = choose_measure(grid.measures, [grid.runs], print_progress)
     folder = out or sweep_folder(file, short=short)
     recordings = RunRecordings(folder / RUNS)
     if dry_run:
-        _list(planned, recordings)
+        _list(grid, recordings)
         return
     # Fail before simulating if the tables would replace files that fedbus did not write.
     check_tables(folder)
@@ -82,7 +80,7 @@ def sweep(
             from fedbus.tools.experiments.dashboard import dashboard_of
 
             errors.print(f"dashboard: {stack.enter_context(dashboard_of(folder))}", soft_wrap=True)
-        code = _simulate(planned, folder, recordings, measure, workers, cluster)
+        code = _simulate(grid, folder, recordings, measure, workers, cluster)
         if dashboard and code != INTERRUPTED and errors.is_terminal:
             errors.print("The dashboard stays open until Ctrl-C.")
             with contextlib.suppress(KeyboardInterrupt):
@@ -91,7 +89,7 @@ def sweep(
 
 
 def _simulate(
-    planned: SweepPlan,
+    grid: SweepGrid,
     folder: Path,
     recordings: RunRecordings,
     measure: RunMeasure,
@@ -99,18 +97,18 @@ def _simulate(
     cluster: str | None,
 ) -> int:
     """Simulate the runs, print and write their results, and return the exit code."""
-    writer = StateWriter(folder, planned, recordings, measure)
+    writer = StateWriter(folder, grid, recordings, measure)
     # The runs of the first seed come first, so that an interrupted sweep has a result for most settings.
     state, interrupted = simulate_and_show(
-        planned.runs_by_seed,
+        grid.runs_by_seed,
         recordings,
         workers,
-        lambda state: SweepResults(planned, state.scores, measure).best_so_far(),
+        lambda state: SweepResults(grid, state.scores, measure).best_so_far(),
         writer.write,
         cluster,
     )
     writer.write(state, is_over=True)
-    results = SweepResults(planned, state.scores, measure)
+    results = SweepResults(grid, state.scores, measure)
     print_table(text_table(results))
     for path in write_tables(results, folder):
         console.print(str(path), soft_wrap=True)
@@ -127,14 +125,14 @@ def _simulate(
     return 1 if state.problems else 0
 
 
-def _list(planned: SweepPlan, recordings: RunRecordings) -> None:
+def _list(grid: SweepGrid, recordings: RunRecordings) -> None:
     """Print the runs for ``--dry-run``, and count the distinct ones that have no recording yet.
 
     Runs with the same digest have the same result, so they are simulated only once.
     """
-    print_notices(notices_of(planned.runs))
-    runs = {run.digest: run for run in planned.runs}
-    for run in planned.runs_by_seed:
+    print_notices(notices_of(grid.runs))
+    runs = {run.digest: run for run in grid.runs}
+    for run in grid.runs_by_seed:
         console.print(f"{run.name}{' (simulated before)' if recordings.find(run) else ''}", soft_wrap=True)
     left = sum(recordings.find(run) is None for run in runs.values())
-    console.print(f"{number_of(len(planned.runs), 'runs')}, {left} to simulate")
+    console.print(f"{number_of(len(grid.runs), 'runs')}, {left} to simulate")

@@ -28,7 +28,7 @@ from fedbus.statistics.fits.local import fitted_alone
 from fedbus.statistics.fits.model import TableModel
 from fedbus.statistics.fits.noisy.fit import state_of
 from fedbus.statistics.fits.noisy.scores import bounded_scores, scores_in
-from fedbus.statistics.fits.noisy_plan import ROUNDS
+from fedbus.statistics.fits.noisy_schedule import ROUNDS
 from fedbus.tools.sites.budget import RowBudget
 from fedbus.tools.sites.fits.learner import checked_model
 from fedbus.tools.sites.fits.rare import with_grouped_numbers

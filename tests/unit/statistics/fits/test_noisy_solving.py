@@ -13,7 +13,7 @@ from fedbus.statistics.fits.formula import Rows
 from fedbus.statistics.fits.interface import FitFailedError, Solved
 from fedbus.statistics.fits.model import read_model
 from fedbus.statistics.fits.noisy.bounded_sums import features_of, outputs_of, probabilities_of
-from fedbus.statistics.fits.noisy_plan import SHARES
+from fedbus.statistics.fits.noisy_schedule import SHARES
 from fedbus.statistics.fits.row_terms import log_probabilities
 
 
@@ -32,7 +32,7 @@ def solved(case: Case, rows: Rows, absent_in: range = range(0)) -> Solved:
 
 
 @pytest.mark.parametrize("model", SHARES)
-def test_a_plan_spends_its_whole_cost(model):
+def test_a_schedule_spends_its_whole_cost(model):
     assert sum(stage.share for stage in SHARES[model].stages) == pytest.approx(1, abs=1e-12)
 
 

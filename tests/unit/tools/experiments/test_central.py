@@ -13,7 +13,7 @@ import fedbus
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.data.user_dataset import decode_examples
 from fedbus.tools.experiments import central
-from fedbus.tools.experiments.planned_run import plan_run
+from fedbus.tools.experiments.experiment_run import resolve_run
 from fedbus.tools.experiments.plotted import read_plotted, write_methods
 from fedbus.tools.experiments.results import SweepResults
 from fedbus.tools.experiments.results_text import text_table
@@ -39,7 +39,7 @@ def trained_on(simulated: SimulatedBus) -> Counter[tuple[bytes, int]]:
 
 
 def test_the_baseline_trains_on_exactly_the_examples_and_labels_of_all_users(monkeypatch: pytest.MonkeyPatch):
-    run, options = plan_run(small(held_back=0.25, labelling={"error_rate": 0.5}), Path()), SimulationOptions(1)
+    run, options = resolve_run(small(held_back=0.25, labelling={"error_rate": 0.5}), Path()), SimulationOptions(1)
     federated = trained_on(simulate("run", run.config, run.sources, options))
     assert 12 < federated.total() < 24
     seen, run_task = Counter(), learner.run_task
@@ -55,11 +55,11 @@ def test_the_baseline_trains_on_exactly_the_examples_and_labels_of_all_users(mon
 
 def test_runs_that_differ_only_in_federated_settings_share_a_baseline():
     def digest(**settings: Any) -> str:
-        return central.central_run(plan_run(small(**settings), Path())).digest
+        return central.central_run(resolve_run(small(**settings), Path())).digest
 
     federated = {"strategy": "median", "fraction": 0.5, "attack": {"kind": "label-flip"}, "devices": "phones"}
     assert digest(**federated, training={"proximal": 0.1}, together=True) == digest()
-    assert len({digest(), digest(training={"epochs": 2}), digest(users=4), plan_run(small(), Path()).digest}) == 4
+    assert len({digest(), digest(training={"epochs": 2}), digest(users=4), resolve_run(small(), Path()).digest}) == 4
 
 
 def test_each_distinct_baseline_has_one_row():
@@ -107,8 +107,8 @@ def test_the_baseline_sends_nothing_and_other_metrics_need_no_simulation(tmp_pat
 
 def test_speed_options_are_part_of_the_digest():
     plain, default, together = (
-        plan_run(small(**speed), Path()) for speed in ({}, {"engine": "onnxruntime"}, {"together": True})
+        resolve_run(small(**speed), Path()) for speed in ({}, {"engine": "onnxruntime"}, {"together": True})
     )
     assert plain.digest == default.digest != together.digest
     with pytest.raises(fedbus.FedbusError, match="no engine 'jax'"):
-        plan_run(small(engine="jax"), Path())
+        resolve_run(small(engine="jax"), Path())

@@ -15,8 +15,8 @@ import pytest
 import fedbus
 from fedbus.bus.process.free_memory import available_memory
 from fedbus.tools.experiments.execution import simulate_runs
+from fedbus.tools.experiments.experiment_run import ExperimentRun
 from fedbus.tools.experiments.local_runner import runs_that_fit, share_of
-from fedbus.tools.experiments.planned_run import PlannedRun
 from fedbus.tools.experiments.recordings import RunRecordings
 from fedbus.tools.experiments.run_claims import Claims
 from fedbus.tools.experiments.run_progress import (
@@ -32,7 +32,7 @@ from fedbus.tools.experiments.user_scores import users_file
 from tests.support.small_data import few_held_out
 
 
-def runs_of(**content: Any) -> list[PlannedRun]:
+def runs_of(**content: Any) -> list[ExperimentRun]:
     small = {"users": 2, "images_per_user": 3, "rounds": 1, "sources": {"held_out": few_held_out()}}
     return sweep_of({**small, **content}, Path()).runs
 

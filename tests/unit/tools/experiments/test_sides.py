@@ -182,14 +182,14 @@ def test_several_settings_that_differ_are_named(tmp_path: Path):
     assert check_sides(*sides("fedavg", "fedadam")) == ""
 
 
-def test_a_finished_run_is_compared_with_the_planned_ones_before_they_start():
-    _, planned = sides("fedavg", "fedavg")
+def test_a_finished_run_is_compared_with_the_pending_ones_before_they_start():
+    _, pending = sides("fedavg", "fedavg")
     finished = Side("a", finished={0: replace(scores(0.5), held_out=2_000, size=(9, 5, 2))})
-    assert check_sides(finished, planned) == (
+    assert check_sides(finished, pending) == (
         "A has 9 users with 5 examples each and 2 rounds, and B has 100 users with 20 examples each and 10 rounds."
     )
     with pytest.raises(RunFileError, match="different examples"):
-        check_sides(Side("a", finished={0: scores(0.5)}), planned)
+        check_sides(Side("a", finished={0: scores(0.5)}), pending)
 
 
 @pytest.mark.parametrize(

@@ -17,9 +17,9 @@ from fedbus.agents.core.strategies import adaptive
 from fedbus.agents.core.strategies.adaptive import FedAdam
 from fedbus.agents.core.strategies.registry import UnknownStrategyError
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
-from fedbus.tools.experiments import planned_run, strategy_source
+from fedbus.tools.experiments import experiment_run, strategy_source
 from fedbus.tools.experiments.sweep_file import MAX_RUNS, read_sweep_file, sweep_of
-from fedbus.tools.experiments.sweep_plan import SweepPlan
+from fedbus.tools.experiments.sweep_grid import SweepGrid
 from fedbus.tools.run_control.parsing import RunFileError
 from fedbus.tools.starting.listener import PreparationListener
 from fedbus.tools.starting.preparer import RunPreparer
@@ -28,16 +28,16 @@ from tests.support.run_options import run_in_file
 BASE: dict[str, Any] = {"users": 4, "images_per_user": 5, "rounds": 2}
 
 
-def planned(**content: Any) -> SweepPlan:
+def sweep_with(**content: Any) -> SweepGrid:
     return sweep_of({**BASE, **content}, Path())
 
 
-def digests(sweep: SweepPlan) -> list[str]:
+def digests(sweep: SweepGrid) -> list[str]:
     return [run.digest for run in sweep.runs]
 
 
 def test_each_entry_of_the_list_is_combined_with_the_grid_and_each_seed():
-    sweep = planned(
+    sweep = sweep_with(
         runs=[{"name": "FedAvg"}, {"name": "FedProx", "training.proximal": 0.1}], grid={"fraction": [0.5, 1.0]}, seeds=2
     )
     assert [entry.name for entry in sweep.entries] == [
@@ -54,8 +54,8 @@ def test_each_entry_of_the_list_is_combined_with_the_grid_and_each_seed():
 
 
 def test_seeds_are_a_list_or_a_number_from_the_first_seed_on():
-    assert [run.config.seed for run in planned(seeds=[3, 8]).runs] == [3, 8]
-    assert [run.config.seed for run in planned(seeds=2, seed=7).runs] == [7, 8]
+    assert [run.config.seed for run in sweep_with(seeds=[3, 8]).runs] == [3, 8]
+    assert [run.config.seed for run in sweep_with(seeds=2, seed=7).runs] == [7, 8]
 
 
 def test_the_short_form_replaces_settings_seeds_and_lists_of_the_grid():
@@ -72,7 +72,7 @@ def test_the_short_form_replaces_settings_seeds_and_lists_of_the_grid():
 
 def test_rows_and_columns_divide_the_dimensions():
     grid = {"fraction": [0.5, 1.0], "rounds": [1, 2], "training.epochs": [1, 2]}
-    sweep = planned(grid=grid, columns="rounds")
+    sweep = sweep_with(grid=grid, columns="rounds")
     assert (sweep.rows, sweep.columns) == (("fraction", "training.epochs"), ("rounds",))
 
 
@@ -95,12 +95,12 @@ def test_rows_and_columns_divide_the_dimensions():
 )
 def test_a_wrong_file_is_refused_before_anything_runs(content: dict[str, Any], problem: str):
     with pytest.raises(RunFileError, match=problem):
-        planned(**content)
+        sweep_with(**content)
 
 
 def test_an_unknown_strategy_is_refused_before_anything_runs():
     with pytest.raises(UnknownStrategyError, match="no strategy"):
-        planned(strategy="fedavgg")
+        sweep_with(strategy="fedavgg")
 
 
 def test_settings_that_the_model_excludes_are_refused_before_anything_runs(tmp_path: Path):
@@ -110,7 +110,7 @@ def test_settings_that_the_model_excludes_are_refused_before_anything_runs(tmp_p
     manifest["optimizer"]["kind"] = "adamw"
     (adam / "manifest.json").write_text(json.dumps(manifest))
     with pytest.raises(RunFileError, match=r"^proximal 0[.]1: .*plain SGD"):
-        planned(sources={"artifacts": str(adam)}, grid={"training.proximal": [0.0, 0.1]})
+        sweep_with(sources={"artifacts": str(adam)}, grid={"training.proximal": [0.0, 0.1]})
 
 
 @pytest.mark.full
@@ -156,8 +156,8 @@ def test_a_grid_can_name_strategies_after_their_settings(content: dict[str, Any]
 def test_settings_for_any_strategy_stay_until_an_entry_replaces_the_strategy():
     runs = [{"name": "a", "strategy": "fedadam"}, {"name": "b", "strategy": "fedyogi"}]
     settings = {"strategy_settings": {"tau": 0.1}}
-    assert [run.config.strategy_settings for run in planned(**settings, runs=runs).runs] == [{"tau": 0.1}] * 2
-    sweep = planned(**settings, strategy="fedadam", runs=runs)
+    assert [run.config.strategy_settings for run in sweep_with(**settings, runs=runs).runs] == [{"tau": 0.1}] * 2
+    sweep = sweep_with(**settings, strategy="fedadam", runs=runs)
     assert [run.config.strategy_settings for run in sweep.runs] == [{"tau": 0.1}, {}]
 
 
@@ -213,19 +213,19 @@ def test_a_run_is_another_one_after_its_file_with_labels_has_changed(tmp_path: P
     found = set()
     for content in ('{"a": 1}', '{"a": 23}'):
         file.write_text(content)
-        found |= {*digests(planned(labelling={"provider": "recorded"}))}
+        found |= {*digests(sweep_with(labelling={"provider": "recorded"}))}
     assert len(found) == 2
 
 
 def test_a_run_is_another_one_with_another_limit_for_unsure_labels(monkeypatch: pytest.MonkeyPatch):
-    before = digests(planned(labelling={"provider": "model:some/classifier"}))
+    before = digests(sweep_with(labelling={"provider": "model:some/classifier"}))
     monkeypatch.setenv("FEDBUS_LABELLER_MIN_PROBABILITY", "0")
-    assert digests(planned(labelling={"provider": "model:some/classifier"})) != before
+    assert digests(sweep_with(labelling={"provider": "model:some/classifier"})) != before
 
 
 def test_a_run_is_another_one_after_its_strategy_has_changed(monkeypatch: pytest.MonkeyPatch):
     def both() -> list[str]:
-        return digests(planned(grid={"strategy": ["fedadam", "fedavg"]}))
+        return digests(sweep_with(grid={"strategy": ["fedadam", "fedavg"]}))
 
     before = both()
     assert both() == before
@@ -242,20 +242,20 @@ def test_a_run_is_another_one_after_its_strategy_has_changed(monkeypatch: pytest
 
 
 def test_all_runs_are_other_ones_after_fedbus_computes_other_results(monkeypatch: pytest.MonkeyPatch):
-    before = digests(planned())
-    monkeypatch.setattr(planned_run, "RESULTS", planned_run.RESULTS + 1)
-    assert digests(planned()) != before
+    before = digests(sweep_with())
+    monkeypatch.setattr(experiment_run, "RESULTS", experiment_run.RESULTS + 1)
+    assert digests(sweep_with()) != before
 
 
 def test_a_run_is_another_one_after_a_default_of_its_strategy_has_changed(monkeypatch: pytest.MonkeyPatch):
-    before = digests(planned(strategy="fedadam"))
+    before = digests(sweep_with(strategy="fedadam"))
     monkeypatch.setattr(FedAdam.model_fields["tau"], "default", 0.5)
     FedAdam.model_rebuild(force=True)
-    after = digests(planned(strategy="fedadam"))
+    after = digests(sweep_with(strategy="fedadam"))
     monkeypatch.undo()
     FedAdam.model_rebuild(force=True)
     assert after != before
-    assert digests(planned(strategy="fedadam")) == before
+    assert digests(sweep_with(strategy="fedadam")) == before
 
 
 def test_a_run_is_another_one_after_a_module_of_its_strategy_has_changed(
@@ -267,9 +267,9 @@ def test_a_run_is_another_one_after_a_module_of_its_strategy_has_changed(
     (tmp_path / "own_parts" / "share.py").write_text("SHARE = 1\n")
     monkeypatch.syspath_prepend(tmp_path)
     monkeypatch.setenv("FEDBUS_STRATEGIES", "own_rule")
-    before = digests(planned(strategy="own_rule:Own"))
+    before = digests(sweep_with(strategy="own_rule:Own"))
     (tmp_path / "own_parts" / "share.py").write_text("SHARE = 2.5\n")
     # This process still has the earlier code.
-    assert digests(planned(strategy="own_rule:Own")) == before
+    assert digests(sweep_with(strategy="own_rule:Own")) == before
     importlib.reload(sys.modules["own_parts.share"])
-    assert digests(planned(strategy="own_rule:Own")) != before
+    assert digests(sweep_with(strategy="own_rule:Own")) != before

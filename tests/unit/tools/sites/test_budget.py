@@ -20,7 +20,7 @@ from fedbus.data.sites.single_cells import cells_of, numbers_of
 from fedbus.data.tables.data_frames import table_of_frame
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.schema import ContinuousLabel, SchemaFile
-from fedbus.statistics.fits.noisy_plan import ROUNDS, SHARES
+from fedbus.statistics.fits.noisy_schedule import ROUNDS, SHARES
 from fedbus.tools.sites.budget import RowBudget
 from fedbus.tools.sites.common_schema import merged_schema
 from fedbus.tools.sites.learner import SiteProblemError, SiteSetup

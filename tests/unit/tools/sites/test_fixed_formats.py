@@ -11,7 +11,7 @@ import pytest
 
 from fedbus.agents.core.privacy.client_rules import ClientPolicy
 from fedbus.data.tables.schema import DateColumn, NumberColumn
-from fedbus.statistics.fits.noisy_plan import ROUNDS
+from fedbus.statistics.fits.noisy_schedule import ROUNDS
 from fedbus.tools.sites.budget import RowBudget
 from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
 from fedbus.tools.sites.opening import first_summary

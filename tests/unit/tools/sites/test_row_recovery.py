@@ -15,7 +15,7 @@ from fedbus.data.sites.reading import open_source
 from fedbus.data.sites.single_cells import cells_of, values_of
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, DateColumn, NumberColumn, YesNoColumn
-from fedbus.statistics.fits.noisy_plan import COUNT_ROUNDS, ROUNDS, SHARES
+from fedbus.statistics.fits.noisy_schedule import COUNT_ROUNDS, ROUNDS, SHARES
 from fedbus.statistics.fits.noisy_state import Features, Histogram
 from fedbus.tools.sites.learner import SiteProblemError
 from fedbus.tools.sites.opening import first_summary

@@ -1,4 +1,4 @@
-"""Hold the planned runs of a sweep, as ``sweep_file.py`` reads them."""
+"""Hold the runs of a sweep, as ``sweep_file.py`` reads them."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.schemas.setting_tables import Settings
 from fedbus.tools.experiments.central import central_run
 from fedbus.tools.experiments.dimensions import Dimension, in_words
+from fedbus.tools.experiments.experiment_run import ExperimentRun
 from fedbus.tools.experiments.measures import RunMeasure
-from fedbus.tools.experiments.planned_run import PlannedRun
 
 
 @dataclass(frozen=True)
@@ -22,13 +22,13 @@ class SweepEntry:
         name: the labels in words, such as "FedProx, fraction 0.5". It can be empty.
         labels: the label of each dimension's value.
         settings: what a run file would have, without the seed.
-        baseline: the index in ``SweepPlan.entries`` of this entry's central baseline, if it has one.
+        baseline: the index in ``SweepGrid.entries`` of this entry's central baseline, if it has one.
     """
 
     name: str
     labels: tuple[str, ...]
     settings: Settings
-    runs: tuple[PlannedRun, ...]
+    runs: tuple[ExperimentRun, ...]
     baseline: int | None = None
 
     @property
@@ -38,7 +38,7 @@ class SweepEntry:
 
 
 @dataclass(frozen=True)
-class SweepPlan:
+class SweepGrid:
     """All runs of a sweep.
 
     Attributes:
@@ -54,18 +54,18 @@ class SweepPlan:
     measures: tuple[RunMeasure, ...] = ()
 
     @property
-    def runs(self) -> list[PlannedRun]:
+    def runs(self) -> list[ExperimentRun]:
         """All runs, in the order of the table."""
         return [run for entry in self.entries for run in entry.runs]
 
     @property
-    def runs_by_seed(self) -> list[PlannedRun]:
+    def runs_by_seed(self) -> list[ExperimentRun]:
         """All runs, first those with the first seed. If the sweep is interrupted early, most settings have a result."""
         runs_of_each_seed = zip(*(entry.runs for entry in self.entries), strict=True)
         return list(itertools.chain.from_iterable(runs_of_each_seed))
 
 
-def with_central(sweep: SweepPlan) -> SweepPlan:
+def with_central(sweep: SweepGrid) -> SweepGrid:
     """Return the sweep with a further entry for each distinct central baseline of its entries.
 
     Raises:
@@ -89,7 +89,7 @@ def with_central(sweep: SweepPlan) -> SweepPlan:
     return replace(sweep, entries=tuple(entries))
 
 
-def shared_labels(sweep: SweepPlan, entries: Sequence[SweepEntry], names: Sequence[str]) -> tuple[str, ...]:
+def shared_labels(sweep: SweepGrid, entries: Sequence[SweepEntry], names: Sequence[str]) -> tuple[str, ...]:
     """Return one text for each named dimension, with the labels that occur among these entries, as in "0.1 / 0.5".
 
     The text is empty if all of the dimension's labels occur, because it would then not distinguish these entries.

@@ -1,6 +1,6 @@
 """Fix what each round of a fit with noise asks for, and which share of the study's budget it costs.
 
-Every sum that a site sends costs privacy budget. So the plan is fixed beforehand, and each site can check a request
+Every sum that a site sends costs privacy budget. So the schedule is fixed beforehand, and each site can check a request
 against it.
 
 The first rounds count a histogram of each column. Newton steps follow, each with a new gradient. The Hessian is
@@ -27,7 +27,7 @@ _LATE_STEPS = 10
 
 
 class Stage(NamedTuple):
-    """A round of the plan."""
+    """A round of the schedule."""
 
     kind: Kind
     share: float

@@ -1,4 +1,4 @@
-/** Turns the options of `Model.fit` into a checked plan, which says which examples train in which step. */
+/** Turns the options of `Model.fit` into a checked schedule, which says which examples train in which step. */
 import { mix } from '../../training/random';
 import { inParts, shuffledBatches } from '../../training/selection';
 import type { Labelled } from './messages';
@@ -16,7 +16,7 @@ export interface FitRequest {
   readonly seed?: number | undefined;
 }
 
-export interface FitPlan {
+export interface FitSchedule {
   readonly epochs: number;
   readonly batchSize: number;
   readonly learningRate: number;
@@ -35,12 +35,12 @@ export const isLabelled = (value: unknown): value is Labelled =>
   ['examples', 'labels'].every((name) => Array.isArray(Object(value)[name]));
 
 /**
- * Plan a call of `fit`. Throws InputError. `modelRate` is the model's default learning rate.
+ * Schedule a call of `fit`. Throws InputError. `modelRate` is the model's default learning rate.
  *
  * `earlierEpochs` counts the epochs of earlier calls. Unless the page gives a seed, it advances the shuffling, so that
  * repeated calls with one epoch each do not all train in the same order.
  */
-export function planFit(request: FitRequest, modelRate: number, earlierEpochs: number): FitPlan {
+export function scheduleFit(request: FitRequest, modelRate: number, earlierEpochs: number): FitSchedule {
   const learningRate = request.learningRate ?? modelRate;
   const shuffle = request.shuffle ?? true;
   if (typeof shuffle !== 'boolean') throw new InputError('options', '`shuffle` must be true or false');

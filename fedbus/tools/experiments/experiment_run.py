@@ -1,4 +1,4 @@
-"""Plan one run of an experiment: its settings, its data, and the digest by which its recording is found again.
+"""Resolve one run of an experiment: its settings, its data, and the digest by which its recording is found again.
 
 The digest includes the source of the strategy, so that a run is simulated again after its strategy has changed.
 """
@@ -79,7 +79,7 @@ class Speed(NamedTuple):
 
 
 @dataclass(frozen=True)
-class PlannedRun:
+class ExperimentRun:
     """A run to simulate.
 
     Attributes:
@@ -103,9 +103,9 @@ class PlannedRun:
         return ", ".join(filter(None, (self.label, f"seed {self.config.seed}")))
 
 
-def plan_run(
+def resolve_run(
     content: Mapping[str, Any], folder: Path, label: str = "", preparer: RunPreparer | None = None
-) -> PlannedRun:
+) -> ExperimentRun:
     """Return the run with these settings, after a check that they are valid.
 
     Args:
@@ -136,10 +136,10 @@ def _path_if_file(folder: Path, name: str) -> str:
     return name
 
 
-def checked_run(label: str, config: RunConfig, sources: RunSources, devices: str, speed: Speed) -> PlannedRun:
+def checked_run(label: str, config: RunConfig, sources: RunSources, devices: str, speed: Speed) -> ExperimentRun:
     """Return the run with this config and these sources. Raise FedbusError if they do not fit each other."""
     check_settings(config)
-    run = with_digest(PlannedRun(label, config, sources, devices, speed.checked(devices)))
+    run = with_digest(ExperimentRun(label, config, sources, devices, speed.checked(devices)))
     if sources.code and run.speed.given():
         raise RunFileError("own code replaces the engine", hint="omit together, engine and device")
     # Fits and own code have no ONNX graph to compare with the data and the settings.
@@ -148,17 +148,17 @@ def checked_run(label: str, config: RunConfig, sources: RunSources, devices: str
     return run
 
 
-def with_seed(run: PlannedRun, seed: int) -> PlannedRun:
+def with_seed(run: ExperimentRun, seed: int) -> ExperimentRun:
     """Return the same run with another valid seed."""
     return with_digest(replace(run, config=run.config.model_copy(update={"seed": seed})))
 
 
-def same_evaluation(first: PlannedRun, second: PlannedRun) -> bool:
+def same_evaluation(first: ExperimentRun, second: ExperimentRun) -> bool:
     """Return whether two runs are evaluated on the same dataset."""
     return _data_of(first.sources)["held_out"] == _data_of(second.sources)["held_out"]
 
 
-def with_digest(run: PlannedRun) -> PlannedRun:
+def with_digest(run: ExperimentRun) -> ExperimentRun:
     """Return the run with the digest of its present settings.
 
     A change to these parts makes users simulate their sweeps again. So add a new part only to the runs that it affects.
