@@ -386,7 +386,7 @@ ONLY = {
     "RunDataset": "scaling table truth",
     "TextClassifierSpec": "tokens vocabulary padding classes",
     "TextSpec": "tokens classes",
-    "TrainingSpec": "personal ditto encoding",
+    "TrainingSpec": "personal ditto encoding epochs augmentations select",
     "UploadEntry": "id name size options",
     "VectorSpec": "values classes quantity",
 }

@@ -362,6 +362,9 @@ export type LabellingSpec = Checked<typeof LabellingSpec>;
 export const TrainingSpec = record({
   personal: withDefault(list(text()), []),
   ditto: withDefault(real, 0),
+  epochs: withDefault(integer(1), 1),
+  augmentations: withDefault(integer(0), 6),
+  select: optional(literal('mismatched', 'all')),
   encoding: withDefault(text(), 'float32'),
 });
 export type TrainingSpec = Checked<typeof TrainingSpec>;
