@@ -1,6 +1,7 @@
 """Compute the key of each example. Equal examples have equal keys.
 
-Any change to this arithmetic would move examples to the other side.
+Never change this arithmetic. The key decides whether a site trains on an example or tests on it (`split.py`). With
+other keys, an upgraded site would score its models on examples that they were trained on.
 
 A key must survive an export in another format or notation, so cells are hashed by their meaning: 1, "1.0" and "yes" are
 equal. A word of `NONE` counts as missing. Sums of keys wrap around.

@@ -93,8 +93,10 @@ def is_flag(values: Floats) -> bool:
 
 
 def _variables(regression: Regression) -> list[PlanVariable]:
-    # Without its levels, an event coded as 1 and 2 is not merely unfit, and gets its own advice.
+    """Return the variables that a row needs, for ``are_complete``."""
     numbers = filter(None, [regression.outcome, regression.event, regression.offset])
+    # ``are_complete`` refuses a value outside a variable's levels as "unfit". So these lose their levels: an event that
+    # is coded as 1 and 2 then reaches the check "not_binary", whose advice is to write `status == 2`.
     variables = [variable.model_copy(update={"levels": ()}) for variable in numbers]
     variables += [variable for term in regression.terms for variable in term.variables]
     if (name := regression.cluster) is not None:
