@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Literal, Unpack
 import numpy as np
 
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
-from fedbus.agents.core.strategies.registry import name_of
+from fedbus.agents.core.strategies.registry import register_strategy
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.data.wording import number_of
 from fedbus.run_failure import RunFailedError
@@ -451,7 +451,7 @@ def _changes(method: Method) -> str | Mapping[str, Any]:
 def _with_names(settings: Any) -> Any:
     """Return the settings with the names of strategies in place of their classes, and without numpy's types."""
     if isinstance(settings, type):
-        return name_of(settings)
+        return register_strategy(settings)
     if isinstance(settings, np.ndarray | np.generic):
         return settings.tolist()
     if isinstance(settings, Mapping):

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Literal
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.events import ModelEvaluated
-from fedbus.agents.core.strategies.registry import name_of
+from fedbus.agents.core.strategies.registry import register_strategy
 from fedbus.agents.core.strategies.strategy import Strategy
 from fedbus.agents.core.views.doubts import earlier_result
 from fedbus.agents.core.views.run import RunView
@@ -154,7 +154,7 @@ class Recording:
             NoSingleUpdatesError: The run has secure aggregation, so only its strategy can be changed.
             FedbusError: The strategy, a setting or a user is unknown.
         """
-        name = name_of(strategy) if isinstance(strategy, type) else strategy
+        name = register_strategy(strategy) if isinstance(strategy, type) else strategy
         what_if = WhatIf(self._recorded)
         # None keeps the recorded run's attack, if it had one, whereas "none" removes it.
         forged: AttackSpec | Literal["none"] | None = None

@@ -23,7 +23,7 @@ from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.fits import FITS
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.sources_spec import SITE_SOURCES
-from fedbus.agents.core.strategies.registry import name_of
+from fedbus.agents.core.strategies.registry import register_strategy
 from fedbus.agents.runtime.bundled_files import artifacts_folder
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus
@@ -107,7 +107,7 @@ def request_of(settings: Mapping[str, Any], data: Data, model: Artifacts) -> Run
     draft = _parse_arguments(settings)
     strategy = draft.written(fields.STRATEGY)
     if isinstance(strategy, type):
-        draft = draft.changed(fields.STRATEGY.to(name_of(strategy)))
+        draft = draft.changed(fields.STRATEGY.to(register_strategy(strategy)))
     if data is not None:
         draft = draft.changed(fields.DATA.to(_path_of(data)))
     if model is not None:

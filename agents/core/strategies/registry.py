@@ -28,7 +28,7 @@ STRATEGIES_VARIABLE = "FEDBUS_STRATEGIES"
 _SOURCES: dict[str, bytes] = {}
 """The source of each user-defined module as it was imported last, to notice that its file has changed."""
 _GIVEN_CLASSES: dict[str, type[AnyStrategy]] = {}
-"""The classes that this program has passed to ``name_of``, by name. Nothing has to be imported for them."""
+"""The classes that this program has passed to ``register_strategy``, by name. Nothing has to be imported for them."""
 _CLIENT_METHODS = {
     "fedprox": "`training.proximal=0.1`",
     "fedper": "`training.personal=NAME`",
@@ -103,8 +103,8 @@ def create_strategy(name: str, settings: Mapping[str, object]) -> AnyStrategy:
         ) from None
 
 
-def name_of(strategy_class: type[AnyStrategy], name: str = "") -> str:
-    """Return the name ``module:Class`` of a class, and let ``create_strategy`` use the class in this process.
+def register_strategy(strategy_class: type[AnyStrategy], name: str = "") -> str:
+    """Let ``create_strategy`` use a class in this process, and return its name ``module:Class``.
 
     ``FEDBUS_STRATEGIES`` need not list it, because the program has its code already. If several classes have the same
     name, such as a cell of a notebook that ran twice, the last one counts. ``name`` is what another process calls it.

@@ -13,10 +13,9 @@ from concurrent.futures import Future
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 from fedbus.agents.core.schemas.results import Simulated
-from fedbus.agents.core.strategies.registry import AnyStrategy, create_strategy, name_of
+from fedbus.agents.core.strategies.registry import AnyStrategy, create_strategy, register_strategy
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
@@ -26,7 +25,7 @@ from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.schemas.payload import Payload
 from fedbus.tools.experiments.experiment_run import ExperimentRun
 from fedbus.tools.experiments.recordings import run_name
-from fedbus.tools.experiments.runner import STOP_CHECK_S, Step, problem_of, record
+from fedbus.tools.experiments.runner import STOP_CHECK_S, Ended, Step, problem_of, record
 from fedbus.tools.experiments.user_scores import users_file
 from fedbus.tools.simulation.arrivals import InOrder
 from fedbus.tools.simulation.blocking import run_to_end
@@ -36,8 +35,8 @@ from fedbus.tools.simulation.devices_by_name import with_files
 from fedbus.tools.simulation.processes import WorkerFailedError
 from fedbus.tools.simulation.simulate import SimulationOptions, start_and_label
 
-_News = Step | str | Future[Any]
-"""A run's latest score, the reason why it could not start, or its ended job."""
+_Job = Future[dict[str, bytes]]
+"""A run on a worker. Its result is the files that it has written, by name."""
 
 
 class ClusterRunner:
@@ -47,7 +46,8 @@ class ClusterRunner:
         self._cluster = cluster
         self._paths: dict[str, Path] = {}
         """The file for the recording of each run that is on the cluster, by the run's digest."""
-        self._news = queue.SimpleQueue[tuple[ExperimentRun, _News]]()
+        self._reports = queue.SimpleQueue[tuple[ExperimentRun, Step | Ended | _Job]]()
+        """What the cluster's thread leaves for ``steps``. A job arrives once it is done."""
 
     def share(self, waiting: int) -> int:
         """Return the number of workers for the next run: 1 if a slot is free, and 0 if the run has to wait."""
@@ -64,8 +64,8 @@ class ClusterRunner:
                 files[name] = bundles.file(Path(name))
             return name
 
-        def report(news: _News) -> None:
-            self._news.put((run, news))
+        def report(news: Step | Ended | _Job) -> None:
+            self._reports.put((run, news))
 
         # The description of the simulated devices can name files.
         with_files(run.devices, pack)
@@ -73,24 +73,24 @@ class ClusterRunner:
         try:
             options = SimulationOptions(workers=1, labels=_labels_of(run), files=files)
         except FedbusError as error:
-            report(problem_of(error))
+            report(Ended(problem_of(error)))
             return
         strategy = type(create_strategy(run.config.strategy, run.config.strategy_settings))
         # If a function has defined the class, pydantic keeps that function's variables, which would be pickled too.
         strategy.__pydantic_parent_namespace__ = None
         self._paths[run.digest] = path
         job = pickled(partial(_simulate, remote_run, path.name, options, strategy), "the strategy")
-        # ``report`` gets each score while the job runs, and the job's future when it has ended.
-        self._cluster.submit(job, bundles, run.speed.device, report).add_done_callback(report)
+        submitted = self._cluster.submit(job, bundles, run.speed.device, watch=lambda fields: report(Step(*fields)))
+        submitted.add_done_callback(report)
 
-    def steps(self) -> Iterator[tuple[ExperimentRun, Step | str]]:
-        """Wait briefly, and yield a run with its news, if there is any."""
+    def steps(self) -> Iterator[tuple[ExperimentRun, Step | Ended]]:
+        """Wait briefly, and yield a run with its next step or its end, if there is one."""
         with contextlib.suppress(queue.Empty):
-            run, news = self._news.get(timeout=STOP_CHECK_S)
-            if isinstance(news, Future):
-                yield run, _write(news, self._paths.pop(run.digest))
+            run, report = self._reports.get(timeout=STOP_CHECK_S)
+            if isinstance(report, Future):
+                yield run, Ended(_write(report, self._paths.pop(run.digest)))
             else:
-                yield run, news
+                yield run, report
 
 
 def _labels_of(run: ExperimentRun) -> list[Payload]:
@@ -112,18 +112,18 @@ def _simulate(
     name: str,
     options: SimulationOptions,
     strategy: type[AnyStrategy],
-    report: Callable[[Step], None],
+    report: Callable[[object], None],
 ) -> dict[str, bytes]:
     """Simulate a run on a worker, and return its files. Raise WorkerFailedError if it fails."""
-    # This registers the class under the name that the run's settings use.
-    name_of(strategy, run.config.strategy)
+    register_strategy(strategy, name=run.config.strategy)
     with temporary_folder("run") as folder:
-        if problem := record(run, folder / name, options, report):
+        # Dask's events carry only plain tuples.
+        if problem := record(run, folder / name, options, lambda step: report(tuple(step))):
             raise WorkerFailedError(problem)
         return {path.name: path.read_bytes() for path in folder.iterdir()}
 
 
-def _write(ended: Future[Any], recording: Path) -> str:
+def _write(ended: _Job, recording: Path) -> str:
     """Write the files of an ended job. Return why the run failed, or an empty text."""
     try:
         files = ended.result()

@@ -20,7 +20,7 @@ from fedbus.tools.experiments.run_progress import (
     RunElsewhere,
     RunProgress,
 )
-from fedbus.tools.experiments.runner import Runner
+from fedbus.tools.experiments.runner import Ended, Runner
 from fedbus.tools.simulation.cluster.connection import connect
 from fedbus.tools.simulation.simulate import check_workers
 
@@ -94,13 +94,12 @@ def simulate_runs(
                 yield RunElsewhere(claimed_elsewhere[0])
             waiting.extend(claimed_elsewhere)
             for run, step in runner.steps():
-                if isinstance(step, str):
-                    done = _done(run, recordings, step, time.monotonic() - began.pop(run.digest))
+                if isinstance(step, Ended):
+                    done = _done(run, recordings, step.problem, time.monotonic() - began.pop(run.digest))
                     claims.release(run)
                     yield done
                 elif run.digest in began:
-                    round_number, score = step
-                    yield RunAdvanced(run, round_number, score)
+                    yield RunAdvanced(run, step.round, step.score)
 
 
 def _done(run: ExperimentRun, recordings: RunRecordings, problem: str, seconds: float) -> RunDone:

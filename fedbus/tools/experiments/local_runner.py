@@ -18,7 +18,7 @@ from pathlib import Path
 
 from fedbus.bus.process.free_memory import available_memory
 from fedbus.tools.experiments.experiment_run import ExperimentRun
-from fedbus.tools.experiments.runner import STOP_CHECK_S, Step, record
+from fedbus.tools.experiments.runner import STOP_CHECK_S, Ended, Step, record
 from fedbus.tools.experiments.subprocesses import END_S, end_child, start_child
 from fedbus.tools.simulation.simulate import SimulationOptions
 from fedbus.tools.simulation.worker_pool import use_one_thread
@@ -73,7 +73,7 @@ class LocalRunner:
         sender.close()
         self._running[receiver] = _Running(run, process, workers)
 
-    def steps(self) -> Iterator[tuple[ExperimentRun, Step | str]]:
+    def steps(self) -> Iterator[tuple[ExperimentRun, Step | Ended]]:
         """Wait for the next messages of the processes, at most ``STOP_CHECK_S``, and yield each with its run."""
         for connection in wait(list(self._running), STOP_CHECK_S):
             assert isinstance(connection, Connection)
@@ -81,11 +81,11 @@ class LocalRunner:
             try:
                 message = connection.recv()
             except EOFError:
-                message = _reason(running.process)
-            if not isinstance(message, str):
-                number, score, memory = message
+                message = Ended(_reason(running.process))
+            if not isinstance(message, Ended):
+                step, memory = message
                 self._largest = max(self._largest, memory)
-                yield running.run, (number, score)
+                yield running.run, step
             else:
                 del self._running[connection]
                 connection.close()
@@ -113,10 +113,11 @@ def _reason(process: BaseProcess) -> str:
 
 
 def _run_in_process(connection: Connection, run: ExperimentRun, path: Path, workers: int) -> None:
-    """Simulate a run. Send (round, score, peak bytes) for each model, and at last why the run failed, or ""."""
+    """Simulate a run. Send each ``Step`` with the peak bytes so far, and at last ``Ended``."""
     use_one_thread()
     options = SimulationOptions(workers)
-    connection.send(record(run, path, options, lambda step: connection.send((*step, _memory(workers)))))
+    problem = record(run, path, options, lambda step: connection.send((step, _memory(workers))))
+    connection.send(Ended(problem))
 
 
 def _memory(workers: int) -> int:

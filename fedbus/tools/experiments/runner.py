@@ -6,7 +6,7 @@ import traceback
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from pathlib import Path
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.bus.errors import FedbusError
@@ -21,8 +21,19 @@ from fedbus.tools.simulation.simulate import SimulationOptions, simulate
 
 STOP_CHECK_S = 0.2
 """Seconds between checks whether to stop, so that Ctrl-C seems immediate."""
-Step = tuple[int, float | None]
-"""The round of a model, and its score."""
+
+
+class Step(NamedTuple):
+    """A run has evaluated the model of a round."""
+
+    round: int
+    score: float | None
+
+
+class Ended(NamedTuple):
+    """A run has ended. ``problem`` says why it failed, and is empty on success."""
+
+    problem: str
 
 
 class Runner(Protocol):
@@ -37,11 +48,8 @@ class Runner(Protocol):
     def start(self, run: ExperimentRun, path: Path, workers: int) -> None:
         """Start a run that writes its recording to ``path``."""
 
-    def steps(self) -> Iterator[tuple[ExperimentRun, Step | str]]:
-        """Wait at most ``STOP_CHECK_S``, and yield runs with their new steps.
-
-        A text in place of a step means that the run has ended. It says why the run failed, or is empty on success.
-        """
+    def steps(self) -> Iterator[tuple[ExperimentRun, Step | Ended]]:
+        """Wait at most ``STOP_CHECK_S``, and yield runs with their new steps, or with their end."""
 
 
 def record(run: ExperimentRun, path: Path, options: SimulationOptions, report: Callable[[Step], object]) -> str:
@@ -54,7 +62,7 @@ def record(run: ExperimentRun, path: Path, options: SimulationOptions, report: C
     def watch(stored: Stored) -> None:
         data = stored.event.data
         if isinstance(data, ModelEvaluated):
-            report((data.round, data.updated.value))
+            report(Step(data.round, data.updated.value))
 
     # Predictions cost time. They are needed for held-back examples, because the dashboard computes the accuracy on
     # these from them.

@@ -11,7 +11,7 @@ from fedbus.agents.core.rounds.model_requirements import check_methods, depends_
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings, check_workable
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec, RunConfig, TrainingSpec
 from fedbus.agents.core.strategies.fednova import FedNova, NormalisedMean
-from fedbus.agents.core.strategies.registry import name_of
+from fedbus.agents.core.strategies.registry import register_strategy
 from fedbus.agents.core.strategies.strategy import Step, Strategy
 from fedbus.agents.core.strategies.whitened import Whitened
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
@@ -95,7 +95,7 @@ class StepWeighted(Strategy[NormalisedMean]):
 )
 def test_visitors_and_own_code_refuse_each_strategy_that_trusts_reported_steps(users: dict, words: str) -> None:
     check_settings(new_config({"select": "all", "augmentations": 0}, strategy="median", **users))
-    for strategy in ("fednova", name_of(StepWeighted)):
+    for strategy in ("fednova", register_strategy(StepWeighted)):
         check_settings(new_config({"select": "all", "augmentations": 0}, strategy=strategy))
         config = new_config({"select": "all", "augmentations": 0}, strategy=strategy, **users)
         with pytest.raises(SettingsConflictError, match=words):
@@ -122,7 +122,7 @@ class OwnWhitened(Whitened):
 def test_the_needs_of_an_own_strategy_refuse_only_new_runs(
     strategy: type[Strategy], training: dict, settings: dict, words: str
 ) -> None:
-    config = new_config(training, strategy=name_of(strategy), **settings)
+    config = new_config(training, strategy=register_strategy(strategy), **settings)
     check_workable(config)
     with pytest.raises(SettingsConflictError, match=words):
         check_settings(config)
@@ -133,7 +133,7 @@ def test_the_needs_of_an_own_strategy_refuse_only_new_runs(
 @pytest.mark.parametrize(("strategy", "words"), [(OwnNova, "plain SGD"), (OwnWhitened, "only a linear head")])
 def test_an_own_strategy_refuses_a_model_that_lacks_what_it_needs(strategy: type[Strategy], words: str) -> None:
     with_adamw = MANIFEST.model_copy(update={"optimizer": MANIFEST.optimizer.model_copy(update={"kind": "adamw"})})
-    config = new_config({}, strategy=name_of(strategy))
+    config = new_config({}, strategy=register_strategy(strategy))
     assert depends_on_model(config)
     with pytest.raises(SettingsConflictError, match=words):
         check_methods(config, with_adamw)

@@ -17,7 +17,7 @@ from fedbus.agents.core.strategies.registry import (
     UnknownStrategyError,
     built_in,
     create_strategy,
-    name_of,
+    register_strategy,
 )
 
 SOURCE = '''
@@ -124,12 +124,12 @@ def test_a_class_that_the_program_has_needs_no_permission(monkeypatch: pytest.Mo
         # A cell of a notebook that runs again defines another class of the same name.
         namespace: dict[str, Any] = {"__name__": "cell"}
         exec(SOURCE.format(name="").replace("default=1", f"default={patience}"), namespace)
-        assert name_of(namespace["Standstill"]) == "cell:Standstill"
+        assert register_strategy(namespace["Standstill"]) == "cell:Standstill"
         assert create_strategy("cell:Standstill", {}).model_dump() == {"patience": patience}
     with pytest.raises(StrategyNotAllowedError):
         create_strategy("cell:WithoutStep", {})
     with pytest.raises(UnknownStrategyError, match=r"cell:WithoutStep.*not a strategy"):
-        name_of(namespace["WithoutStep"])
+        register_strategy(namespace["WithoutStep"])
 
 
 def test_a_misspelt_class_is_rejected_with_the_strategies_of_its_module(user_module: str) -> None:
