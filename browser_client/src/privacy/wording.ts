@@ -44,8 +44,8 @@ export function explain(offer: Offer, policy: Policy, own: string | null): Wordi
         'There is no active run for this tab. If you start now, the tab trains for the next one, on examples from the server.',
         // Check whether the policy would refuse a plain run.
         whyRefused(null, policy) !== null
-          ? 'The tab refuses runs that lack secure aggregation.'
-          : `If that run has no secure aggregation, ${PLAIN_RUN_WARNING}.`,
+          ? 'The tab refuses runs that do not mask updates.'
+          : `If that run does not mask updates, ${PLAIN_RUN_WARNING}.`,
       );
     case 'awaiting':
       return only(

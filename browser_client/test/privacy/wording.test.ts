@@ -83,7 +83,7 @@ test.each(CASES)('the wording for %s', (_, offer, own, present, absent) => {
 
 test('a tab that requires protection does not warn of the next run', () => {
   const { summary } = explain({ state: 'no run' }, { ...NO_DEMANDS, requiresProtection: true }, null);
-  expect(summary.at(-1)).toBe('The tab refuses runs that lack secure aggregation.');
+  expect(summary.at(-1)).toBe('The tab refuses runs that do not mask updates.');
 });
 
 test('each helper is listed with its key, and with who has named it', () => {

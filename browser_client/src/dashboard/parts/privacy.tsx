@@ -16,7 +16,7 @@ import { Table } from './tables';
 /** Format the ε of a protected run, which Python has rounded up. Without noise, it is infinite. */
 export const epsilonText = (epsilon: number | null): string => (epsilon === null ? '∞' : String(epsilon));
 
-/** Mark a protected run. It says "masked" and not "private", because the privacy depends on who runs the helpers. */
+/** Mark a protected run. It does not say "private", because the privacy depends on who runs the helpers. */
 export const MaskedChip = (): JSX.Element => (
   <span title="Clients mask their updates. The page of the run says from whom that hides them.">
     <Chip kind="masked">secure aggregation</Chip>

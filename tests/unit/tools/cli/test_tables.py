@@ -43,13 +43,13 @@ def test_a_path_that_doctor_names_stays_in_one_piece() -> None:
 def test_the_table_of_a_run_fits() -> None:
     stream, _ = a_run(rounds=10)
     lines = printed(summary_table(build_report(RunView.of(stream.events), None)))
-    heading = [word for line in lines[1:4] for word in line.split()]
+    heading = [word for line in lines[1:3] for word in line.split()]
     assert set(heading) == {
         "round",
         "agreement",
         "on",
         "own",
-        "held-out",
+        "test",
         "images",
         "loss",
         "trained",

@@ -202,7 +202,7 @@ SELECTED, REPORTED = (half[0] for half in halves_of(20))
     ("settings", "labels", "message"),
     [
         ({"best_by": "f1:Fraud"}, frauds_at(), r"'Fraud'.*fine, fraud"),
-        ({"best_by": "recall", "kind": REGRESSION}, frauds_at(), r"quantity.*recall"),
+        ({"best_by": "recall", "kind": REGRESSION}, frauds_at(), r"a number.*recall"),
         ({"stop_after": 1}, frauds_at(examples=19), r"20 held-out.* 19"),
         ({"best_by": "recall:fraud"}, frauds_at(examples=19), r"no example.*'fraud'.*held-out"),
         ({"best_by": "recall:fraud"}, frauds_at(REPORTED), r"no example.*'fraud'.*selection half"),
