@@ -110,7 +110,7 @@ async def started_run(bus: Bus, parameters: int, users: int) -> Ref:
             users=users,
         )
     )
-    plan = RoundPlanned.model_validate(
+    planned = RoundPlanned.model_validate(
         {
             "run": "bench",
             "round": 1,
@@ -123,7 +123,7 @@ async def started_run(bus: Bus, parameters: int, users: int) -> Ref:
             "deadline_s": 3600,
         }
     )
-    await bus.publish(plan)
+    await bus.publish(planned)
     await bus.publish_many(
         TaskAssigned(run="bench", round=1, user=name, shard=shard, labels=(0,), spec=shard, seed=1) for name in names
     )

@@ -48,7 +48,7 @@ EXAMPLES = 20
 
 
 class Cost(NamedTuple):
-    """The seconds from a round's plan to its model, and the bytes of its updates, helpers' sums and events."""
+    """The seconds from ``round.planned`` to the model, and the bytes of its updates, helpers' sums and events."""
 
     seconds: float
     size: int

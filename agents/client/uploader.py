@@ -41,7 +41,7 @@ LAST_PAUSE_S = 8.0
 _BEGIN_AGAIN = frozenset({"spool", "busy", "unknown_upload", "upload_number", "bad_offset", "incomplete"})
 """Codes of errors after which a new ``upload.begin`` can succeed. The gateway then names the offset to continue at.
 
-With ``spool``, the gateway's disk is full, and with ``busy``, it has not read the round's plan yet. The other codes
+With ``spool``, the gateway's disk is full, and with ``busy``, it has not read ``round.planned`` yet. The other codes
 mean that both sides disagree about an upload: its number is unknown or in use, or a chunk is misplaced or missing."""
 
 

@@ -159,7 +159,7 @@ class _Check:
             case events.RoundStarted():
                 await self._check_request(data)
             case events.RoundPlanned():
-                await self._check_plan(data)
+                await self._check_planned(data)
             case events.TaskAssigned() | events.TaskDropped():
                 await self._check_task(data)
             case events.UpdateSubmitted() | events.UpdateRejected():
@@ -220,7 +220,7 @@ class _Check:
         if data.without:
             _require(self._config.allows_revisions, "without needs a run with the class sums of visitors")
 
-    async def _check_plan(self, data: events.RoundPlanned) -> None:
+    async def _check_planned(self, data: events.RoundPlanned) -> None:
         await self._earlier(events.RoundStarted, round=data.round)
         users = self._started.users
         _require(data.users <= users, f"it selects {data.users} users, but the run has {users}")
@@ -232,27 +232,27 @@ class _Check:
             await self._check_stored("server_state", data.server_state)
 
     async def _check_task(self, data: events.TaskAssigned | events.TaskDropped) -> None:
-        plan = await self._earlier(events.RoundPlanned, round=data.round)
+        planned = await self._earlier(events.RoundPlanned, round=data.round)
         if not self._config.population.takes_places:
             self._check_user(data.user)
         if isinstance(data, events.TaskAssigned):
-            _require(_is_same(data.spec, plan.spec), "spec is not that of round.planned")
+            _require(_is_same(data.spec, planned.spec), "spec is not that of round.planned")
             if self._run.shards.get(data.user):
                 await self._check_labels(data)
 
     async def _check_closing(self, data: events.RoundClosed) -> None:
-        plan = await self._earlier(events.RoundPlanned, round=data.round)
+        planned = await self._earlier(events.RoundPlanned, round=data.round)
         users = data.accepted + data.missing + data.rejected
         # Returning visitors add places, and an asynchronous round inherits updates.
         has_fixed_tasks = not (self._config.population.takes_places or self._config.asynchronous)
         if has_fixed_tasks:
-            _require(users <= plan.tasks, f"it counts {users} users, but the round has {plan.tasks} tasks")
+            _require(users <= planned.tasks, f"it counts {users} users, but the round has {planned.tasks} tasks")
 
     async def _check_publication(self, data: events.ModelPublished) -> None:
         closed = await self._earlier(events.RoundClosed, round=data.round)
-        plan = await self._earlier(events.RoundPlanned, round=data.round)
+        planned = await self._earlier(events.RoundPlanned, round=data.round)
         _require(data.updates <= closed.accepted, f"it has {data.updates} updates, but {closed.accepted} were accepted")
-        _require(_is_same(data.parent, plan.base_model), "parent is not the base_model of round.planned")
+        _require(_is_same(data.parent, planned.base_model), "parent is not the base_model of round.planned")
         await self._check_model("model", data.model)
         if data.server_state:
             await self._check_stored("server_state", data.server_state)
@@ -330,8 +330,8 @@ class _Check:
         if not (self._config.is_endless and isinstance(data, events.RoundPayload)):
             return False
         stored = await self._history.newest(filter_of(events.RoundPlanned, run=data.run))
-        plan = stored.event.data if stored else None
-        return isinstance(plan, events.RoundPlanned) and plan.round > data.round + KEPT_ROUNDS
+        planned = stored.event.data if stored else None
+        return isinstance(planned, events.RoundPlanned) and planned.round > data.round + KEPT_ROUNDS
 
     async def _count_examples(self, shard: Ref) -> int | None:
         """Return the number of examples in a shard, or None if it cannot be read, as when it stays at an edge."""

@@ -173,12 +173,12 @@ async def _published_round(bus: EventBus, started: RunStarted, user: str | None,
     if number is not None:
         if await bus.find(filter_of(ModelPublished, run=run, round=str(number))) is None:
             raise UpdateUnknownError(f"{run} has no model of round {number}", hint="choose a finished round, from 1")
-        plan = await bus.find(filter_of(RoundPlanned, run=run, round=str(number)))
+        planned = await bus.find(filter_of(RoundPlanned, run=run, round=str(number)))
         start = await bus.find(filter_of(RunStarted, run=run))
         # Only in an asynchronous run does a round depend on earlier events.
-        if plan is not None and start is not None and started.config.asynchronous is None:
+        if planned is not None and start is not None and started.config.asynchronous is None:
             view.fold(start)
-            after = plan.sequence - 1
+            after = planned.sequence - 1
     read = 0
     async with bus.follow(events_of(run), after=after, live=False) as items:
         async for stored in items:
@@ -215,7 +215,8 @@ class _Reader:
     """Reads the objects of a round that has its model.
 
     Attributes:
-        state: the round, with its plan, its published model, and by user the updates in that model (``counted``).
+        state: the round, with its ``round.planned``, its published model, and by user the updates in that model
+            (``counted``).
         update: the audited update.
         simulated: the round's updates, without those from edge sites and those that report own examples.
     """

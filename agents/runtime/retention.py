@@ -26,8 +26,8 @@ from fedbus.bus.schemas.object_references import references
 from fedbus.bus.schemas.payload import Payload
 
 KEPT_ROUNDS = 100
-"""Rounds before the newest plan that keep all their objects. Do not raise this: replays would then expect objects that
-existing recordings lack."""
+"""Rounds before the newest ``round.planned`` that keep all their objects. Do not raise this: replays would then expect
+objects that existing recordings lack."""
 SPARE_ROUNDS = 10
 """Rounds by which deletion lags behind, so that a command can finish reading while the run goes on."""
 

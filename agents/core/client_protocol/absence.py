@@ -57,7 +57,7 @@ class Attendance:
         self._config = started.config
         self.problems: dict[str, Problem | None] = {}
         self._waiting_since: dict[str, float] = {}
-        self._plan: RoundPlanned | None = None
+        self._planned: RoundPlanned | None = None
         self._updates = _Awaited(0)
         self._scores: dict[tuple[int, str], _Awaited] = {}
         """The open evaluations by round and digest of the model, oldest first."""
@@ -79,13 +79,13 @@ class Attendance:
                     self._waiting_since.pop(data.user, None)
             case RoundPlanned():
                 # The round's tasks follow, and name the sites that owe an update.
-                self._plan = data
+                self._planned = data
                 self._updates = _Awaited(data.quorum)
             case TaskAssigned() if data.user in self._config.sites:
                 self._updates.sites.add(data.user)
-            case UpdateSubmitted() if self._plan and data.round == self._plan.round:
+            case UpdateSubmitted() if self._planned and data.round == self._planned.round:
                 self._updates.arrived(data.user)
-            case UpdateRejected(code="refused") if self._plan and data.round == self._plan.round:
+            case UpdateRejected(code="refused") if self._planned and data.round == self._planned.round:
                 # The task is abandoned. The site is no longer awaited, but does not count towards the quorum.
                 self._updates.sites.discard(data.user)
             case ModelPublished():
@@ -112,14 +112,14 @@ class Attendance:
         for (number, model), awaited in self._scores.items():
             for site, problem in self._excused(awaited, self._config.quorum.deadline_s, why_absent, now):
                 yield UserEvaluated(run=self._run, round=number, user=site, model=model, problem=problem)
-        plan = self._plan
-        if plan is not None:
-            for site, problem in self._excused(self._updates, plan.deadline_s, why_absent, now):
+        planned = self._planned
+        if planned is not None:
+            for site, problem in self._excused(self._updates, planned.deadline_s, why_absent, now):
                 # The code "refused" abandons the task. ``attempt`` normally identifies a client's try at the task, and
                 # here marks the event as an excuse.
                 yield UpdateRejected(
                     run=self._run,
-                    round=plan.round,
+                    round=planned.round,
                     user=site,
                     attempt=EXCUSED,
                     code="refused",

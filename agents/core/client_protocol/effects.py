@@ -128,8 +128,9 @@ class PublishProgress:
 class AwaitSequence:
     """Wait, with a timeout, until the gateway has read the stream up to ``sequence``.
 
-    A client can send an update before this gateway has read the plan of its round. After the wait, the core processes
-    the frame again: ``begin`` is the update's first message, and ``data`` has any bytes that came with it.
+    A client can send an update before this gateway has read ``round.planned`` of its round. After the wait, the
+    core processes the frame again: ``begin`` is the update's first message, and ``data`` has any bytes that came with
+    it.
     """
 
     connection: ClientSession

@@ -104,7 +104,7 @@ ERRORS: dict[str, ErrorCode] = {
     "incomplete": ErrorCode("Send the missing chunks, then `upload.commit` again."),
     # The spool is full, or cannot be written.
     "spool": ErrorCode("Wait some seconds, then send `upload.begin` again with another number."),
-    # The gateway has not yet read the plan of the task's round.
+    # The gateway has not yet read ``round.planned`` of the task's round.
     "busy": ErrorCode("Wait some seconds, then send `upload.begin` again with another number.", counts=False),
 }
 

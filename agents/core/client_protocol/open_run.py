@@ -42,7 +42,7 @@ class RoundUpdates:
         rejections: the attempts whose rejection was published, by user.
     """
 
-    plan: RoundPlanned | None = None
+    planned: RoundPlanned | None = None
     over: str = ""
     submitted: set[str] = field(default_factory=set)
     clients: dict[str, set[str]] = field(default_factory=dict)
@@ -71,7 +71,7 @@ class OpenRunState:
         has_methods: whether its tasks need a training method that clients of earlier versions lack.
         needed: the digests of the objects that its clients download.
         artifacts: the manifest of the model's files.
-        planned: the number of its latest round with a plan.
+        planned: the number of its latest planned round.
         joined: the signed statement of each helper that has joined.
     """
 
@@ -118,18 +118,18 @@ class OpenRunState:
                 return self._end_stale(data)
         return None
 
-    def _open_round(self, plan: RoundPlanned) -> None:
-        """Store a round's first plan, its limits for visitors, and the objects that the plan refers to."""
-        round_ = self.rounds[plan.round]
-        round_.plan = round_.plan or plan
+    def _open_round(self, planned: RoundPlanned) -> None:
+        """Store a round's first ``round.planned``, its limits for visitors, and the objects that it refers to."""
+        round_ = self.rounds[planned.round]
+        round_.planned = round_.planned or planned
         if visitors := self.config.visitors:
             # By default, one address supplies less than half of the quorum, so that one person with many browsers
             # cannot dominate the round.
-            minority = max(1, (plan.quorum - 1) // 2)
+            minority = max(1, (planned.quorum - 1) // 2)
             round_.per_address = visitors.per_address or minority
             round_.per_visitor = most_updates_of_visitor(self.config)
-        self.planned = max(self.planned, plan.round)
-        self.needed.update(reference.ref.sha256 for reference in references(plan))
+        self.planned = max(self.planned, planned.round)
+        self.needed.update(reference.ref.sha256 for reference in references(planned))
 
     def _end_round(self, data: RoundClosed | RoundFailed) -> Ended | None:
         """End the round. In an asynchronous run, its tasks stay open, and all of them end with the last round."""
@@ -143,13 +143,14 @@ class OpenRunState:
             self.rounds[number].end("the last round is over")
         return (data.run,)
 
-    def _end_stale(self, plan: RoundPlanned) -> Ended | None:
-        """End the tasks of an asynchronous run whose updates are too old from this plan on."""
+    def _end_stale(self, planned: RoundPlanned) -> Ended | None:
+        """End the tasks of an asynchronous run whose updates are too old from this ``round.planned`` on."""
         if self.config.asynchronous is None:
             return None
-        # With a staleness of at most 2, round 10 accepts the tasks of rounds 8 to 10. So its plan ends round 7.
-        too_old = plan.round - self.config.asynchronous.max_staleness - 1
+        # With a staleness of at most 2, round 10 accepts the tasks of rounds 8 to 10. So its ``round.planned`` ends
+        # round 7.
+        too_old = planned.round - self.config.asynchronous.max_staleness - 1
         if too_old not in self.rounds:
             return None
         self.rounds[too_old].end("the task is too old: the run has newer models")
-        return plan.run, too_old
+        return planned.run, too_old

@@ -47,10 +47,10 @@ class PlaceRules:
     def allows(self, visitor: ClientSession, run: str, number: int | None = None) -> bool:
         """Return whether a visitor may take a place of a round, by default of the run's newest one."""
         round_ = self._runs.visitor_round(run, number)
-        if round_ is None or round_.plan is None or round_.over:
+        if round_ is None or round_.planned is None or round_.over:
             return False
         # A visitor works on one place of a round at a time.
-        held = self._leases.within((run, round_.plan.round))
+        held = self._leases.within((run, round_.planned.round))
         if any(lease.record.client == visitor.client for lease in held):
             return False
         if filled := round_.clients.get(visitor.client):

@@ -10,7 +10,8 @@ The gateway fills it in this order:
 3. Meanwhile, ``recall`` takes the main events of the skipped runs, all of which have finished.
 4. ``finish_recall`` marks the end of that. Before it, ``is_secret`` cannot decide for every object.
 
-Tasks come from the broker by another path, so a task can arrive before the start or the plan of its run has been read.
+Tasks come from the broker by another path, so a task can arrive before the start or ``round.planned`` of its run
+has been read.
 """
 
 from __future__ import annotations
@@ -373,12 +374,12 @@ class Runs:
     def deadline_s(self, key: TaskKey) -> float:
         """Return the length of the task's round in seconds.
 
-        Until its plan is read, that is the run's setting, or the default if the run is unknown.
+        Until its ``round.planned`` is read, that is the run's setting, or the default if the run is unknown.
         """
         name, number, _ = key
-        plan = self._round(name, number).plan
-        if plan is not None:
-            return plan.deadline_s
+        planned = self._round(name, number).planned
+        if planned is not None:
+            return planned.deadline_s
         quorum = self._open[name].config.quorum if name in self._open else QuorumSpec()
         return quorum.deadline_s
 
@@ -404,23 +405,23 @@ class Runs:
 
     def needed(self, task: TaskAssigned) -> list[Ref]:
         """Return the objects that a client downloads for the task, first those that all tasks of the round share."""
-        plan = self._round(task.run, task.round).plan
-        control = plan.server_state if plan and self._open[task.run].config.has_control else None
-        refs = (task.spec, plan.base_model if plan else None, control, task.shard, task.state)
+        planned = self._round(task.run, task.round).planned
+        control = planned.server_state if planned and self._open[task.run].config.has_control else None
+        refs = (task.spec, planned.base_model if planned else None, control, task.shard, task.state)
         return [ref for ref in refs if ref is not None]
 
     def expected(self, task: TaskAssigned) -> Expected | None:
-        """Return the properties that the task's update must have; None if its run is not open or its plan unknown."""
-        if (plan := self._round(task.run, task.round).plan) is None:
+        """Return the properties that the task's update must have; None if its run is not open or its round unknown."""
+        if (planned := self._round(task.run, task.round).planned) is None:
             return None
         run = self._open[task.run]
         return Expected(
             config=run.config,
-            parameters=plan.values,
-            base_model=plan.base_model.sha256,
+            parameters=planned.values,
+            base_model=planned.base_model.sha256,
             classes=run.classes,
             labels=task.labels,
-            largest_value=plan.largest_value,
+            largest_value=planned.largest_value,
             epochs=task.epochs,
         )
 
@@ -433,7 +434,7 @@ def needs_new_clients(config: RunConfig) -> bool:
 def _needed_in_all_rounds(
     started: RunStarted, dataset: RunDataset | None, manifest: ManifestFiles | None
 ) -> Iterator[Ref]:
-    """Yield the objects that clients download in any round. Each round's plan names further ones."""
+    """Yield the objects that clients download in any round. Each ``round.planned`` names further ones."""
     yield from (started.artifacts, started.base_model)
     if dataset:
         yield from (user.shard for user in dataset.users if user.shard)

@@ -1,6 +1,6 @@
 """Follow an update from its first frame to the gateway's reply, which ends the client's lease of the task.
 
-1. ``begin`` finds the lease and checks the size. It may wait until the gateway has read the round's plan.
+1. ``begin`` finds the lease and checks the size. It may wait until the gateway has read ``round.planned``.
 2. If the first frame does not contain the bytes, ``Uploads`` receives them in chunks, and ``complete`` follows.
 3. The gateway *commits* the update: it checks the bytes, stores them and publishes ``update.submitted``.
 4. ``finish_commit`` accepts the update. At any step it may be rejected instead, which ends in ``finish_rejection``.
@@ -107,8 +107,9 @@ class Updates:
         # This attempt replaces any earlier upload for the lease on this connection.
         self._uploads.drop_all(connection, lease)
         if lease.record.sequence > self._runs.sequence:
-            # Tasks come from a separate queue, so the gateway may not have read the round's plan in the event stream
-            # yet. The plan precedes the task's event. Once the gateway has read that far, it calls ``begin`` again.
+            # Tasks come from a separate queue, so the gateway may not have read ``round.planned`` in the event stream
+            # yet. ``round.planned`` precedes the task's event. Once the gateway has read that far, it calls
+            # ``begin`` again.
             connection.busy = True
             self._effects.add(AwaitSequence(connection, lease.record.sequence, message, data))
             return
@@ -140,7 +141,7 @@ class Updates:
             self._commit(upload, message, now)
 
     def _expected(self, lease: Lease) -> Expected:
-        """Return what the round's plan demands of the lease's update. Raise UpdateRefusedError without a plan."""
+        """Return what ``round.planned`` demands of the lease's update. Raise UpdateRefusedError without that event."""
         if (expected := self._runs.expected(lease.record.task)) is None:
             raise UpdateRefusedError("unknown_task", "no such round was planned")
         return expected
@@ -167,7 +168,7 @@ class Updates:
                 self._files_in_commit += 1
 
     def _start(self, upload: Upload, message: UploadCommit | WholeUpdate) -> bool:
-        """Queue the commit. Return False after rejecting the update instead: its task is over, or it has no plan."""
+        """Queue the commit. Return False after rejecting the update instead: its task is over, or not planned."""
         lease = upload.lease
         try:
             if (reason := self._runs.why_over(lease.key, lease.record.sequence)) is not None:

@@ -26,7 +26,7 @@ model's manifest lists the parameters. All numbers are little-endian. There is n
     single update. Size ``8 * (n + 3)``.
 ``sums``
     For statistics over examples that are sent without masks, such as the gradient of a regression: ``n`` int64, each a
-    sum times 2**32. The round's plan has ``n``. Size ``8 * n``.
+    sum times 2**32. ``round.planned`` has ``n``. Size ``8 * n``.
 
 Updates are decoded and validated part by part, so that large ones need little memory.
 

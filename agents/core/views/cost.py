@@ -8,7 +8,8 @@ Papers count the same way. Examples, the one-time download of the artifacts, lat
 the protocol and those of secure aggregation do not count. Neither do states that a researcher's own training code
 defines. The central baseline, which trains on all examples in one place, sends nothing.
 
-A round's seconds run from its plan to its model, so they include neither labelling nor waiting for an evaluation.
+A round's seconds run from its ``round.planned`` to its model, so they include neither labelling nor waiting for an
+evaluation.
 
 Only the events in ``COST_EVENTS`` are needed, and none of them is about a single user.
 """
@@ -57,7 +58,7 @@ class RunCost:
     totals: dict[int, Cost] = field(default_factory=lambda: {0: Cost()})
     is_virtual: bool = False
     _started: RunStarted | None = field(default=None, repr=False)
-    _plans: dict[int, tuple[RoundPlanned, datetime]] = field(default_factory=dict, repr=False)
+    _planned: dict[int, tuple[RoundPlanned, datetime]] = field(default_factory=dict, repr=False)
 
     @classmethod
     def of(cls, events: Iterable[Stored]) -> RunCost:
@@ -78,40 +79,40 @@ class RunCost:
             self._started = data
             self.is_virtual = data.simulated is not None and bool(data.simulated.devices)
         elif isinstance(data, RoundPlanned):
-            self._plans.setdefault(data.round, (data, time))
-        elif isinstance(data, ModelPublished) and data.round in self._plans and data.round not in self.rounds:
+            self._planned.setdefault(data.round, (data, time))
+        elif isinstance(data, ModelPublished) and data.round in self._planned and data.round not in self.rounds:
             self._count(data, time)
 
     def _count(self, published: ModelPublished, published_at: datetime) -> None:
         """Record the cost of the round that has published this model."""
         if (started := self._started) is None:
             return
-        plan, planned_at = self._plans[published.round]
-        up = published.updates * _upload_bytes(started, plan)
-        down = plan.users * _download_bytes(started, plan)
+        planned, planned_at = self._planned[published.round]
+        up = published.updates * _upload_bytes(started, planned)
+        down = planned.users * _download_bytes(started, planned)
         if started.partition == CENTRAL:
             up = down = 0
         seconds = max(0.0, (published_at - planned_at).total_seconds())
         before = self.total
-        self.rounds[plan.round] = Cost(up, down, seconds)
-        self.totals[plan.round] = Cost(before.bytes_up + up, before.bytes_down + down, before.seconds + seconds)
+        self.rounds[planned.round] = Cost(up, down, seconds)
+        self.totals[planned.round] = Cost(before.bytes_up + up, before.bytes_down + down, before.seconds + seconds)
 
 
-def _upload_bytes(started: RunStarted, plan: RoundPlanned) -> int:
+def _upload_bytes(started: RunStarted, planned: RoundPlanned) -> int:
     """Return the bytes that one user sends in a round. Its state is a float32 vector as long as the model."""
-    size = encoded_size(started.config.encoding, plan.values)
+    size = encoded_size(started.config.encoding, planned.values)
     if started.config.keeps_user_state:
-        size += plan.base_model.size
+        size += planned.base_model.size
     return size
 
 
-def _download_bytes(started: RunStarted, plan: RoundPlanned) -> int:
+def _download_bytes(started: RunStarted, planned: RoundPlanned) -> int:
     """Return the bytes that one user receives in a round. A control variate or a state is as large as the model."""
-    has_control_variate = started.config.has_control and plan.server_state is not None
-    has_earlier_round = plan.round > 1 or started.forked_from is not None
+    has_control_variate = started.config.has_control and planned.server_state is not None
+    has_earlier_round = planned.round > 1 or started.forked_from is not None
     vectors = 1
     if has_control_variate:
         vectors += 1
     if started.config.keeps_user_state and has_earlier_round:
         vectors += 1
-    return vectors * plan.base_model.size
+    return vectors * planned.base_model.size

@@ -61,7 +61,7 @@ class ModelChoice:
     Attributes:
         round, weights: the model that pages get.
         newest: the round of the model that training continues from.
-        planned: the latest round with a plan.
+        planned: the latest planned round.
         held_back: why pages have not got a round's model.
         went_back: for each round that starts from a model of the operator's choice, the round of that model.
         taken_out: for each round that is a removal, the rounds and visitors whose answers it takes out.
@@ -98,8 +98,9 @@ class ModelChoice:
                 # The operator asks to go back to a model. That takes effect when this round is planned.
                 self._requested.add(data.round)
             case RoundPlanned() if data.round > max(self.planned, self._ended):
-                # The guard ignores a repeated plan, and the plan of a round that has already ended.
-                self._fold_plan(data)
+                # The guard ignores a repeated ``round.planned``, and ``round.planned`` of a round that has already
+                # ended.
+                self._fold_planned(data)
             case RoundFailed():
                 # The pages keep their model. If a model of this round still arrives, the next case ignores it.
                 self._ended = max(self._ended, data.round)
@@ -142,21 +143,22 @@ class ModelChoice:
             yield number
             number = self.models[number].parent
 
-    def _fold_plan(self, plan: RoundPlanned) -> None:
-        """Note a round's plan. If the operator has chosen its base model, share that model whatever its score is."""
-        self.planned = plan.round
-        if plan.without:
-            self.taken_out[plan.round] = plan.without
-        origin = self.round_of(plan.base_model)
+    def _fold_planned(self, planned: RoundPlanned) -> None:
+        """Note ``round.planned``. If the operator has chosen its base model, share that model whatever its score is."""
+        self.planned = planned.round
+        if planned.without:
+            self.taken_out[planned.round] = planned.without
+        origin = self.round_of(planned.base_model)
         # Naming the newest model is a choice too, because it shares that model even if it was held back.
-        if plan.round in self._requested or origin != self.newest:
-            self.went_back[plan.round] = origin
+        if planned.round in self._requested or origin != self.newest:
+            self.went_back[planned.round] = origin
             self.newest = origin
             self._best = origin
-            self._decided = plan.round - 1
+            self._decided = planned.round - 1
             self._share(origin)
-            # ``origin`` is also 0 for a model that this run has not made, so take the weights from the plan itself.
-            self.weights = plan.base_model
+            # ``origin`` is also 0 for a model that this run has not made, so take the weights from the
+            # ``round.planned`` itself.
+            self.weights = planned.base_model
 
     def _fold_model(self, published: ModelPublished) -> None:
         """Record a new model, and share it unless it has to wait for its score."""

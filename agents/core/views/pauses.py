@@ -25,18 +25,18 @@ RECURRING = 3
 
 class _Update(NamedTuple):
     time_s: float
-    """Seconds since the round's plan."""
+    """Seconds since ``round.planned``."""
     client: str
     computed_s: float
 
 
 def paused_s(round_: RoundView) -> float | None:
-    """Return the seconds between a round's plan and its latest update in which no client worked.
+    """Return the seconds between ``round.planned`` and the round's latest update in which no client worked.
 
     Return None if a long task cannot be told from a pause yet, because masked updates report no times.
     """
     updates = [
-        _Update(_since_plan(round_, task.submitted_at), task.client, task.predict_s + task.train_s)
+        _Update(_since_planned(round_, task.submitted_at), task.client, task.predict_s + task.train_s)
         for task in round_.tasks.values()
         if task.counts
     ]
@@ -81,7 +81,7 @@ def server_s(finished: Sequence[RoundView]) -> float:
     """Return the usual seconds for planning a round and for making its model, given finished rounds, newest first."""
     latest = finished[:RECURRING]
     planning = [seconds_between(round_.started_at, round_.planned_at) or 0.0 for round_ in latest]
-    closing = [_since_plan(round_, round_.published_at) - _collected_s(round_) for round_ in latest]
+    closing = [_since_planned(round_, round_.published_at) - _collected_s(round_) for round_ in latest]
     return _recurring_s(planning) + _recurring_s(closing)
 
 
@@ -94,9 +94,9 @@ def _recurring_s(durations: Sequence[float]) -> float:
 
 def _collected_s(round_: RoundView) -> float:
     # Some simulations have no events about single updates.
-    return _since_plan(round_, round_.counted_at or round_.ended_at)
+    return _since_planned(round_, round_.counted_at or round_.ended_at)
 
 
-def _since_plan(round_: RoundView, moment: datetime | None) -> float:
-    # An asynchronous round also takes updates that came before its plan.
+def _since_planned(round_: RoundView, moment: datetime | None) -> float:
+    # An asynchronous round also takes updates that came before its ``round.planned``.
     return max(0.0, seconds_between(round_.planned_at, moment) or 0.0)

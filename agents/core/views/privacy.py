@@ -74,9 +74,9 @@ def privacy_of(view: RunView) -> Privacy | None:
     rounds = [round_ for _, round_ in sorted(view.rounds.items())]
     # A round gets its ``privacy`` with its model. That ε includes all earlier rounds, so the last one is the total.
     spent = [round_.privacy.epsilon for round_ in rounds if round_.privacy]
-    # With adaptive clipping, each round's plan can have another norm.
-    plans = [round_.rules.plan for round_ in rounds if round_.rules.plan]
-    norms = [plan.protection.clip_norm for plan in plans if plan.protection]
+    # With adaptive clipping, each ``round.planned`` can have another norm.
+    planned_rounds = [round_.rules.plan for round_ in rounds if round_.rules.plan]
+    norms = [planned.protection.clip_norm for planned in planned_rounds if planned.protection]
     assert started.config.clip_norm is not None
     return Privacy(
         epsilon=spent[-1] if spent else terms.epsilon_after(0),

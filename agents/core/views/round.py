@@ -150,12 +150,12 @@ class RoundView:
 
     @property
     def users(self) -> int:
-        """The number of tasks whose updates can count, or 0 before the plan."""
+        """The number of tasks whose updates can count, or 0 before ``round.planned``."""
         return self.rules.plan.tasks if self.rules.plan else 0
 
     @property
     def quorum(self) -> int:
-        """The number of updates that close the round, or 0 before the plan."""
+        """The number of updates that close the round, or 0 before ``round.planned``."""
         return self.rules.plan.quorum if self.rules.plan else 0
 
     @property

@@ -420,7 +420,7 @@ class RunView(RunPhase):
                 return
         assert self._router is not None
         # The router usually delivers the event to its own round. In an asynchronous run, a late update goes to a later
-        # round, and may wait for its plan. That plan is then delivered together with the waiting updates.
+        # round, and may wait for its ``round.planned``. That event is then delivered together with the waiting updates.
         for number, event in self._router.deliveries(stored):
             self._round(number).fold(event)
             if isinstance(event.event.data, UpdateSubmitted):

@@ -54,7 +54,7 @@ class RunPhase:
     _is_requested: bool = field(default=False, repr=False)
     """Whether any round has been requested."""
     _labelled: set[str] | None = field(default_factory=set, repr=False)
-    """The users with labels; None from the first plan on, when labels no longer matter."""
+    """The users with labels; None from the first ``round.planned`` on, when labels no longer matter."""
 
     def _follow(self, stored: Stored) -> None:
         """Apply an event of the run. Repeated events have no effect."""

@@ -132,10 +132,10 @@ class HelperPaths:
 
     async def _values(self, started: RunStarted, number: int) -> int:
         """Return the number of values in each update of a round. For a regression, it changes between rounds."""
-        plan = await self._bus.find(filter_of(RoundPlanned, run=started.run, round=str(number)))
-        if plan and isinstance(plan.event.data, RoundPlanned):
-            return plan.event.data.values
-        # Without a plan, assume one value for each float32 parameter.
+        planned = await self._bus.find(filter_of(RoundPlanned, run=started.run, round=str(number)))
+        if planned and isinstance(planned.event.data, RoundPlanned):
+            return planned.event.data.values
+        # Without ``round.planned``, assume one value for each float32 parameter.
         return started.base_model.size // 4
 
     async def _closing(self, reply: SealsChecked | MasksSummed) -> Event:

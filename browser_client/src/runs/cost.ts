@@ -8,7 +8,7 @@ import { encodedSize } from '../training/encoding';
 import type { DataOf, KnownEvent } from './entry';
 import { secondsBetween } from './timing';
 
-/** Bytes that all users together sent and received, and the seconds from the plan of a round to its model. */
+/** Bytes that all users together sent and received, and the seconds from `round.planned` to the model. */
 export interface Cost {
   readonly bytes_up: number;
   readonly bytes_down: number;
@@ -22,21 +22,21 @@ export class RunCost {
   total: Cost = { bytes_up: 0, bytes_down: 0, seconds: 0 };
   #newest = 0;
   #started: DataOf<'fedbus.run.started'> | null = null;
-  readonly #plans = new Map<number, { readonly plan: DataOf<'fedbus.round.planned'>; readonly time: string }>();
+  readonly #planned = new Map<number, { readonly planned: DataOf<'fedbus.round.planned'>; readonly time: string }>();
 
   /** Apply one event of the run. Applying it twice changes nothing. */
   fold({ type, data }: KnownEvent, time: string): void {
     if (type === 'fedbus.run.started') this.#started = data;
-    else if (type === 'fedbus.round.planned' && !this.#plans.has(data.round))
-      this.#plans.set(data.round, { plan: data, time });
+    else if (type === 'fedbus.round.planned' && !this.#planned.has(data.round))
+      this.#planned.set(data.round, { planned: data, time });
     else if (type === 'fedbus.model.published' && !this.rounds.has(data.round)) this.#count(data, time);
   }
 
   /** Record the cost of a round whose model was published at `time`. */
   #count({ round, updates }: DataOf<'fedbus.model.published'>, time: string): void {
-    const planned = this.#plans.get(round);
-    if (this.#started === null || planned === undefined) return;
-    const cost = { ...trafficOf(this.#started, planned.plan, updates), seconds: secondsBetween(planned.time, time)! };
+    const begun = this.#planned.get(round);
+    if (this.#started === null || begun === undefined) return;
+    const cost = { ...trafficOf(this.#started, begun.planned, updates), seconds: secondsBetween(begun.time, time)! };
     this.rounds.set(round, cost);
     // A model that arrives after that of a later round does not change the total.
     if (round < this.#newest) return;
@@ -49,7 +49,7 @@ export class RunCost {
 /** Return the bytes of a round whose model is made of this number of updates. */
 function trafficOf(
   started: DataOf<'fedbus.run.started'>,
-  plan: DataOf<'fedbus.round.planned'>,
+  planned: DataOf<'fedbus.round.planned'>,
   updates: number,
 ): Omit<Cost, 'seconds'> {
   // The central baseline has all examples on one machine.
@@ -57,15 +57,15 @@ function trafficOf(
   const { strategy, training, protection } = started.config;
   const keepsState = strategy === 'scaffold' || training.personal.length > 0 || training.ditto > 0;
   // There is nothing to download until an earlier round, or the run that this one was forked from, has produced it.
-  const downloadsControl = strategy === 'scaffold' && plan.server_state !== null;
-  const downloadsState = keepsState && (plan.round > 1 || started.forked_from !== null);
+  const downloadsControl = strategy === 'scaffold' && planned.server_state !== null;
+  const downloadsState = keepsState && (planned.round > 1 || started.forked_from !== null);
   // Control variates and states are float32 vectors as long as the model.
-  const vectorBytes = plan.base_model.size;
+  const vectorBytes = planned.base_model.size;
 
-  // If the model is solved from sums over the examples, `plan.sums` is their number. Otherwise it is 0, and an update
+  // If the model is solved from sums over the examples, `sums` is their number. Otherwise it is 0, and an update
   // contains a change for each parameter.
-  const values = plan.sums || Math.floor(vectorBytes / Float32Array.BYTES_PER_ELEMENT);
-  const unmasked = plan.sums === 0 ? training.encoding : 'sums';
+  const values = planned.sums || Math.floor(vectorBytes / Float32Array.BYTES_PER_ELEMENT);
+  const unmasked = planned.sums === 0 ? training.encoding : 'sums';
   let upload = encodedSize(protection === null ? unmasked : 'masked', values);
   if (keepsState) upload += vectorBytes;
 
@@ -73,5 +73,5 @@ function trafficOf(
   if (downloadsControl) download += vectorBytes;
   if (downloadsState) download += vectorBytes;
   // Every selected user downloads, even one whose update does not end up in the model.
-  return { bytes_up: updates * upload, bytes_down: plan.users * download };
+  return { bytes_up: updates * upload, bytes_down: planned.users * download };
 }

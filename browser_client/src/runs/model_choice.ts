@@ -46,7 +46,7 @@ export class ModelChoice {
   readonly #requested = new Set<number>();
   /** The `merit` of each evaluated model. */
   readonly #merits = new Map<number, number>();
-  /** The latest round with a plan, and the latest one that has ended. */
+  /** The latest planned round, and the latest one that has ended. */
   #planned = 0;
   #ended = 0;
   /**
@@ -73,14 +73,14 @@ export class ModelChoice {
 
   /**
    * Apply the run's next event. A round is requested (`started`) and `planned`, and ends when it has `failed` or its
-   * model is `published`. Its evaluation can arrive during later rounds. Repeated or late plans and models are ignored.
+   * model is `published`. Its evaluation can arrive during later rounds. Repeated or late events are ignored.
    */
   fold({ type, data }: KnownEvent): void {
     if (type === 'fedbus.round.started' && data.base_model) {
       // A request for a round names a model only if the operator has chosen one.
       this.#requested.add(data.round);
     } else if (type === 'fedbus.round.planned' && data.round > Math.max(this.#planned, this.#ended)) {
-      this.#foldPlan(data);
+      this.#foldPlanned(data);
     } else if (type === 'fedbus.round.failed') {
       // The round has made no model, so pages and training keep theirs.
       this.#ended = Math.max(this.#ended, data.round);
@@ -120,7 +120,7 @@ export class ModelChoice {
   }
 
   /** Note a planned round, and what it takes out (`without`). If it goes back to a model, share that one at once. */
-  #foldPlan({ round, base_model, without }: DataOf<'fedbus.round.planned'>): void {
+  #foldPlanned({ round, base_model, without }: DataOf<'fedbus.round.planned'>): void {
     this.#planned = round;
     if (without) this.taken_out.set(round, without);
     // A model that this run has not made counts as round 0.

@@ -9,19 +9,19 @@ import { isCounted, type RoundView } from './round_view';
 import { secondsBetween } from './timing';
 
 interface Update {
-  /** Seconds since the round's plan. */
+  /** Seconds since `round.planned`. */
   readonly time: number;
   readonly client: string;
   readonly computed: number;
 }
 
 /**
- * Return the seconds between a round's plan and its latest update in which nobody worked. Return null if a long task
+ * Return the seconds between `round.planned` and the latest update in which nobody worked. Return null if a long task
  * cannot be told from a pause yet, because masked updates report no times.
  */
 export function pausedSeconds(round: RoundView): number | null {
   const updates = [...round.tasks.values()].filter(isCounted).map((task) => ({
-    time: sincePlan(round, task.submitted_at),
+    time: sincePlanned(round, task.submitted_at),
     client: task.client,
     computed: task.predict_s + task.train_s,
   }));
@@ -66,7 +66,7 @@ export function collectingSeconds(round: RoundView): number {
 export function serverSeconds(finished: readonly RoundView[]): number {
   const latest = finished.slice(0, RECURRING);
   const planning = latest.map((round) => secondsBetween(round.started_at, round.planned_at) ?? 0);
-  const closing = latest.map((round) => sincePlan(round, round.published_at) - collected(round));
+  const closing = latest.map((round) => sincePlanned(round, round.published_at) - collected(round));
   return recurring(planning) + recurring(closing);
 }
 
@@ -77,8 +77,8 @@ function recurring(durations: readonly number[]): number {
 }
 
 /** Some simulations have no events about single updates. */
-const collected = (round: RoundView): number => sincePlan(round, round.counted_at ?? round.ended_at);
+const collected = (round: RoundView): number => sincePlanned(round, round.counted_at ?? round.ended_at);
 
-/** An asynchronous round also takes updates that came before its plan. */
-const sincePlan = (round: RoundView, moment: string | null): number =>
+/** An asynchronous round also takes updates that came before its `round.planned`. */
+const sincePlanned = (round: RoundView, moment: string | null): number =>
   Math.max(0, secondsBetween(round.planned_at, moment) ?? 0);

@@ -245,7 +245,7 @@ export function foldRound(view: RoundView, event: RoundEvent, sequence: number, 
       taskOf(view, event.data.user).assigned_at ??= time;
       break;
     case 'fedbus.task.dropped':
-      // The plan has counted a user who then got no labels. The round needs the updates of all others.
+      // `round.planned` has counted a user who then got no labels. The round needs the updates of all others.
       view.users -= 1;
       view.quorum = view.users;
       break;

@@ -29,7 +29,7 @@ export class RoundRouter {
   readonly #bases = new Map<number, string>();
   /** Round and user of the tasks without an update. */
   readonly #openTasks = new Set<string>();
-  /** The round that receives updates now. Null between the end of one round and the plan of the next. */
+  /** The round that receives updates now. Null between the end of one round and the `round.planned` of the next. */
   #collecting: number | null = null;
   /** The last or failed round, once it has ended. No round follows, so it receives all later updates. */
   #final: number | null = null;
@@ -55,7 +55,7 @@ export class RoundRouter {
     const toOwnRound = { ...stored, round: event.data.round };
     switch (event.type) {
       case 'fedbus.round.planned':
-        return [toOwnRound, ...this.#plan(event.data)];
+        return [toOwnRound, ...this.#routePlanned(event.data)];
       case 'fedbus.task.assigned':
         // From now on, exactly one update is expected for this round and user.
         this.#openTasks.add(keyOf(event.data));
@@ -83,7 +83,7 @@ export class RoundRouter {
   }
 
   /** Open a round, and give it the events that no closed round has taken. */
-  #plan({ round, base_model }: DataOf<'fedbus.round.planned'>): readonly Delivery[] {
+  #routePlanned({ round, base_model }: DataOf<'fedbus.round.planned'>): readonly Delivery[] {
     if (this.#bases.has(round)) return [];
     this.#bases.set(round, base_model.sha256);
     this.#collecting = round;

@@ -71,7 +71,7 @@ class _Fact(NamedTuple):
 _FACTS: dict[type[Payload], tuple[_Fact, ...]] = {
     RoundPlanned: (
         _Fact("server_state", state_digest, "the planned server state is not that of the previous round"),
-        _Fact("removal", lambda plan: plan.without, "the round takes out other labels than were requested"),
+        _Fact("removal", lambda planned: planned.without, "the round takes out other labels than were requested"),
     ),
     TaskAssigned: (
         _Fact(

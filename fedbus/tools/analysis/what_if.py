@@ -229,14 +229,14 @@ def aggregate_again(
         if isinstance(data, ModelPublished) and data.round in run.rounds and data.round >= first:
             aggregation = run.rounds[data.round]
             run.drop(data.round)
-            plan = aggregation.required_plan()
-            if started.config.learning.accumulates and plan.server_state is not None:
-                # The operator can go back to any earlier model, so follow the state that the plan names.
-                state = other_sums.get(plan.server_state) or find_object(objects, plan.server_state)
-            elif not previous_model and is_same_strategy and plan.server_state is not None:
+            planned = aggregation.required_plan()
+            if started.config.learning.accumulates and planned.server_state is not None:
+                # The operator can go back to any earlier model, so follow the state that ``round.planned`` names.
+                state = other_sums.get(planned.server_state) or find_object(objects, planned.server_state)
+            elif not previous_model and is_same_strategy and planned.server_state is not None:
                 # The first recomputed round takes over the recorded state, which only the same strategy can use.
-                state = find_object(objects, plan.server_state)
-            elif plan.base_model.sha256 != previous_model:
+                state = find_object(objects, planned.server_state)
+            elif planned.base_model.sha256 != previous_model:
                 # The operator chose another base model, which the server state does not fit.
                 state = None
             aggregated = AggregatedRound(data, aggregation, objects, state)

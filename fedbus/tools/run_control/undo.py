@@ -35,8 +35,8 @@ from fedbus.visitors.removal_words import parts_in
 
 ATTEMPTS = 5
 """Attempts to request the next round before the dispatcher or another operator does."""
-PLAN_WAIT_S = 2.0
-"""Seconds that an attempt waits for the plan of a round that somebody else has requested."""
+PLANNED_WAIT_S = 2.0
+"""Seconds that an attempt waits for ``round.planned`` of a round that somebody else has requested."""
 
 
 async def go_back(bus: EventBus, run: str, choice: RoundChoice, *, by: str = "") -> tuple[int, int]:
@@ -204,8 +204,8 @@ async def _request_next_round(
 ) -> int:
     """Publish the request for the first round that is not planned yet, and return its number.
 
-    A round can be requested only once. If another request came first, this waits for its plan, and tries the round
-    after it.
+    A round can be requested only once. If another request came first, this waits for its ``round.planned``, and tries
+    the round after it.
     """
     for _ in range(ATTEMPTS):
         number = 1 + len(await events_so_far(bus, run, RoundPlanned))
@@ -213,17 +213,17 @@ async def _request_next_round(
         try:
             await bus.publish(RoundStarted(run=run, round=number, base_model=base_model, without=without))
         except ConflictingEventError:
-            await _wait_for_plan(bus, run, number)
+            await _wait_until_planned(bus, run, number)
         else:
             return number
     raise RoundRefusedError(f"round {number} of {run} is already requested", hint="try again once it is planned")
 
 
-async def _wait_for_plan(bus: EventBus, run: str, number: int) -> None:
-    """Wait until a round is planned, but at most ``PLAN_WAIT_S`` seconds."""
+async def _wait_until_planned(bus: EventBus, run: str, number: int) -> None:
+    """Wait until a round is planned, but at most ``PLANNED_WAIT_S`` seconds."""
     subject = filter_of(RoundPlanned, run=run, round=str(number))
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(PLAN_WAIT_S), bus.follow(subject) as items:
+        async with asyncio.timeout(PLANNED_WAIT_S), bus.follow(subject) as items:
             async for item in items:
                 if isinstance(item, Stored):
                     return

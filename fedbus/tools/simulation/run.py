@@ -278,20 +278,20 @@ class SimulatedRun(Driver):
             self._publish(task)
         aggregation = self._aggregator.rounds[tasks[0].round]
         config = self._started.config
-        plan = aggregation.required_plan()
+        planned = aggregation.required_plan()
         # Single updates are needed to record them, to let each arrive at its own time, and to find their median norm.
         # Otherwise, workers may send partial sums, if the strategy can add these up (``can_merge``).
         needs_each_update = self._keeps_updates or self._arrivals.is_virtual or config.clip_to_median is not None
         workers_may_sum = not needs_each_update and aggregation.sum.can_merge
-        spec = TaskSpec.model_validate_json(self._objects.read(plan.spec))
+        spec = TaskSpec.model_validate_json(self._objects.read(planned.spec))
         control = None if spec.control is None else np.frombuffer(self._objects.read(spec.control), "<f4")
         states = self._states.begin(tasks, self._dispatcher.states.all())
-        base = self._objects.read(plan.base_model)
+        base = self._objects.read(planned.base_model)
         predicts = self._started.simulated is None or self._started.simulated.has_predictions
         shared = RoundInputs(
             spec,
             base,
-            plan.largest_value,
+            planned.largest_value,
             control=control,
             states=states,
             # Masks cancel exactly, so only a recording needs them.

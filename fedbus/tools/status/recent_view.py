@@ -18,7 +18,7 @@ class RecentView:
     def __init__(self, bus: Bus, run: str) -> None:
         self._bus = bus
         self._view = RunView(run)
-        self._plan_sequence = 0
+        self._planned_sequence = 0
         self._last_read = 0
 
     async def read(self) -> RunView:
@@ -27,22 +27,22 @@ class RecentView:
         newest = await self._bus.newest(events_of(run))
         if newest is not None and newest.sequence <= self._last_read:
             return self._view
-        plan = await self._bus.newest(events_of_type(RoundPlanned.TYPE, run))
-        if plan is not None and plan.sequence != self._plan_sequence and not self._view.real_users:
-            await self._skip_to(plan.sequence)
+        planned = await self._bus.newest(events_of_type(RoundPlanned.TYPE, run))
+        if planned is not None and planned.sequence != self._planned_sequence and not self._view.real_users:
+            await self._skip_to(planned.sequence)
         async for stored in stored_events(self._bus, events_of(run), after=self._last_read):
             self._view.fold(stored)
             self._last_read = stored.sequence
         return self._view
 
-    async def _skip_to(self, plan_sequence: int) -> None:
+    async def _skip_to(self, planned_sequence: int) -> None:
         view = RunView(self._view.run)
         async for stored in stored_events(self._bus, [events_of_type(event.TYPE, view.run) for event in _LASTING]):
-            if stored.sequence < plan_sequence:
+            if stored.sequence < planned_sequence:
                 view.fold(stored)
         if view.real_users:
             # A site can owe the scores of any earlier round, so nothing may be skipped.
             return
         self._view = view
-        self._plan_sequence = plan_sequence
-        self._last_read = plan_sequence - 1
+        self._planned_sequence = planned_sequence
+        self._last_read = planned_sequence - 1

@@ -73,8 +73,8 @@ class _EndlessRuns:
         has_advanced = False
         for run, pruned_round in self._pruned_round.items():
             newest = await self._bus.newest(filter_of(RoundPlanned, run=run))
-            plan = newest.event.data if newest else None
-            if isinstance(plan, RoundPlanned) and plan.round > pruned_round:
-                self._pruned_round[run] = plan.round
+            planned = newest.event.data if newest else None
+            if isinstance(planned, RoundPlanned) and planned.round > pruned_round:
+                self._pruned_round[run] = planned.round
                 has_advanced = True
         return has_advanced

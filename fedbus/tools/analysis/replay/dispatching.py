@@ -1,6 +1,6 @@
 """Replay the dispatcher, which starts and plans rounds, assigns their tasks, and ends the run.
 
-In each round, the order is: the request (``RoundStarted``), the plan, and a task for each user.
+In each round, the order is: the request (``RoundStarted``), ``round.planned``, and a task for each user.
 """
 
 from __future__ import annotations
@@ -93,7 +93,7 @@ class DispatcherReplay:
             case RoundStarted():
                 # An operator can start a round with special settings. The dispatcher starts rounds without settings.
                 # With a rule for early stopping, the dispatcher requests rounds later, so even a plain request may be
-                # an operator's. The round's plan is still checked.
+                # an operator's. ``round.planned`` is still checked.
                 is_plain = data.round > 1 and data == RoundStarted(run=data.run, round=data.round)
                 return is_plain and not self.state.started.config.has_stop_rule
             case RoundFailed():
@@ -154,9 +154,9 @@ class DispatcherReplay:
         final_model = self.state.newest_model(recorded.rounds + 1)
         return recorded.model_copy(update={"status": "completed", "final_model": final_model})
 
-    def _check_spec(self, plan: RoundPlanned, sequence: int, outcome: Replay) -> None:
-        """Compare the settings of a round's tasks, if the recording has the object to which the plan refers."""
-        body = self._objects.get(plan.spec.sha256)
+    def _check_spec(self, planned: RoundPlanned, sequence: int, outcome: Replay) -> None:
+        """Compare the settings of a round's tasks, if the recording has the object that ``round.planned`` names."""
+        body = self._objects.get(planned.spec.sha256)
         # The dry run has kept the settings of the round that it has just planned.
         expected = self._driver.spec
         if body is None or expected is None:
@@ -168,7 +168,7 @@ class DispatcherReplay:
         if spec is not None:
             # Do not compare the optimizer. Older dispatchers built its graph from artifacts, which may be missing.
             expected = expected.model_copy(update={"optimizer": spec.optimizer})
-        outcome.compare(sequence, "dispatcher", f"the spec of round {plan.round}", spec, expected)
+        outcome.compare(sequence, "dispatcher", f"the spec of round {planned.round}", spec, expected)
 
 
 def _is_foreign_command(stored: Stored) -> bool:

@@ -49,7 +49,7 @@ class DryRun(Driver):
         self.events = []
         try:
             if not aggregation.is_over:
-                # Check the base model's size first, because a malformed plan could exhaust the memory.
+                # Check the base model's size first, because a malformed ``round.planned`` could exhaust the memory.
                 await self.objects.expect(aggregation.required_plan().base_model)
             if await self.aggregate(aggregation):
                 return self.events[-1]

@@ -64,7 +64,7 @@ class _HelpersReplay:
         """The number of such rounds in which each user's update counted."""
 
     def check(self, stored: Stored, outcome: Replay) -> None:
-        """Compare an event of a helper, a plan or a model with the earlier events."""
+        """Compare an event of a helper, ``round.planned`` or a model with the earlier events."""
         data = stored.event.data
         findings: list[ComparedValues] = []
         is_of_helper = isinstance(data, HelperJoined | SealsChecked | MasksSummed)
@@ -164,8 +164,8 @@ class _HelpersReplay:
         planned = state.plan.protection if state.plan else None
         if data.privacy is None or planned is None:
             return [*findings, (f"the privacy {where}", None, "that of a round with secure aggregation")]
-        # The plan counts each user's tasks, even those whose updates reached no sum. So the run may report a larger ε
-        # than the sums require, but never a smaller one.
+        # ``round.planned`` counts each user's tasks, even those whose updates reached no sum. So the run may report
+        # a larger ε than the sums require, but never a smaller one.
         most = max([planned.participations, *self._participations.values()])
         expected = {
             "noise": terms.noise,

@@ -116,15 +116,17 @@ class AggregatorReplay:
     def _as_read(self, aggregation: RoundAggregation, closed: RoundClosed) -> RoundState:
         """Return the state of the round up to the event with the sequence ``closed.through``, the last that counts.
 
-        In an asynchronous run, this is the sequence of the last update that counts. The plan of the round can be later.
+        In an asynchronous run, this is the sequence of the last update that counts. ``round.planned`` of the round
+        can be later.
         """
         if aggregation.state.open and aggregation.state.last_sequence <= closed.through:
             return aggregation.state
         state = RoundAggregation(self.run.started, closed.round).state
         is_asynchronous = self.run.started.config.asynchronous is not None
         for stored in self._events.get(aggregation, ()):
-            # In an asynchronous run, ``through`` limits only the updates, so later events such as the plan count too.
-            # A later failure does not: another aggregator may have failed the round while this one closed it.
+            # In an asynchronous run, ``through`` limits only the updates, so later events such as ``round.planned``
+            # count too. A later failure does not: another aggregator may have failed the round while this one closed
+            # it.
             counts_even_if_later = is_asynchronous and not isinstance(stored.event.data, UpdateSubmitted | RoundFailed)
             if stored.sequence <= closed.through or counts_even_if_later:
                 state.fold(stored)

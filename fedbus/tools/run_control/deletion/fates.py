@@ -94,7 +94,7 @@ class Fates:
         """Return the digests of the objects that an event releases although it is kept.
 
         In a run with class sums, the server state stores the sites' updates themselves. So that state is released. Such
-        a run's models have a ``head``, and its plans have ``sums``.
+        a run's models have a ``head``, and its planned rounds have ``sums``.
         """
         if data.run not in self._without_updates:
             return []
