@@ -98,8 +98,7 @@ class ModelChoice:
                 # The operator asks to go back to a model. That takes effect when this round is planned.
                 self._requested.add(data.round)
             case RoundPlanned() if data.round > max(self.planned, self._ended):
-                # The guard ignores a repeated ``round.planned``, and ``round.planned`` of a round that has already
-                # ended.
+                # The guard ignores a repeated event, and that of a round that has already ended.
                 self._fold_planned(data)
             case RoundFailed():
                 # The pages keep their model. If a model of this round still arrives, the next case ignores it.

@@ -3,7 +3,7 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from benchmarks.torch_loop import NativeEngine, Plan, TorchEngine, load_held_out, load_users, run
+from benchmarks.torch_loop import NativeEngine, Recipe, TorchEngine, load_held_out, load_users, run
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.pixels import pixel_table
@@ -19,7 +19,7 @@ def test_torch_and_the_native_engine_train_the_same_model() -> None:
     users, (images, labels) = load_users(6, 20, seed=0), load_held_out("B")
     engines = TorchEngine(manifest, DEFAULT_DIRECTORY), NativeEngine(manifest, DEFAULT_DIRECTORY)
     first, second = (
-        list(run(engine, initial, table, users, (images[:500], labels[:500]), Plan(rounds=2))) for engine in engines
+        list(run(engine, initial, table, users, (images[:500], labels[:500]), Recipe(rounds=2))) for engine in engines
     )
     assert [row.mismatches for row in first] == [row.mismatches for row in second]
     assert [row.accuracy for row in first] == pytest.approx([row.accuracy for row in second], abs=0.002)
