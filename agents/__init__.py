@@ -10,7 +10,7 @@ event. Start there to follow a round through the code. ``fedbus.agents.core.sche
 3.  ``round.started``: an operator requests the first round, and the dispatcher each further one.
     ``fedbus.tools.run_control.run_commands.begin_round``, ``fedbus.agents.core.rounds.run_state.RunState.decide``
 4.  ``round.planned``: the dispatcher selects users, and sets the quorum and the deadline.
-    ``fedbus.agents.core.rounds.run_state.RunState._plan``
+    ``fedbus.agents.core.rounds.run_state.RunState._open_round``
 5.  ``task.assigned``: the dispatcher creates a training task for each selected user.
     ``fedbus.agents.core.rounds.run_state.RunState._continue_round``
 6.  ``update.submitted`` or ``update.rejected``: the gateway gave the task to a client, and has checked its update.

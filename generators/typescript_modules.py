@@ -95,7 +95,7 @@ from fedbus.tools.experiments.state_file import SweepState
 from fedbus.tools.lesson import messages as lesson
 from fedbus.tools.review import messages as review
 from fedbus.tools.run_control.data_summary import SMALL_MODEL, DataSummary
-from fedbus.visitors.answer_round import UPDATES_PER_EXAMPLE
+from fedbus.visitors.run_kinds import UPDATES_PER_EXAMPLE
 
 
 @dataclass(frozen=True)

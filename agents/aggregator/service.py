@@ -39,7 +39,6 @@ from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.payload import GATEWAY, Payload
-from fedbus.statistics.fits.interface import FitFailedError
 
 log = logging.getLogger(__name__)
 
@@ -132,7 +131,7 @@ class Aggregator(LiveAgent):
             # An update that counts is a sign of progress, which can extend the round's deadline.
             if isinstance(aggregation.fold(delivered), PendingUpdate):
                 crash_point("aggregator.received")
-                aggregation.state.has_progress = True
+                aggregation.state.timer.has_progress = True
             self._changed[aggregation] = delivered.event
         if isinstance(data, RoundPlanned | RoundExtended):
             self._watch_period(data.run)
@@ -158,7 +157,7 @@ class Aggregator(LiveAgent):
     def _note_progress(self, run: str) -> None:
         for aggregation in self._open:
             if aggregation.state.run == run:
-                aggregation.state.has_progress = True
+                aggregation.state.timer.has_progress = True
 
     def due(self) -> datetime | None:
         """Return the next time at which a round may need a decision without a new event."""
@@ -230,9 +229,7 @@ class Aggregator(LiveAgent):
 
     def report(self, aggregation: RoundAggregation, error: FedbusError) -> None:
         """Log the error because of which a round fails."""
-        # If the users' rows allow no statistical model, the data are the cause, so log no traceback.
-        is_explained = isinstance(error, FitFailedError) and error.__cause__ is None
-        if isinstance(error, StrategyBrokenError) and not is_explained:
+        if isinstance(error, StrategyBrokenError) and (error.__cause__ or not error.IS_CAUSED_BY_DATA):
             log.error("%s", error.message, exc_info=error, extra=_log_fields(aggregation.state))
         else:
             log.error("%s [%s]", error.message, error.code, extra=_log_fields(aggregation.state))

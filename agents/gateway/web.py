@@ -13,6 +13,7 @@ from starlette.responses import FileResponse, PlainTextResponse, Response
 from starlette.routing import BaseRoute, Route, WebSocketRoute, request_response
 from starlette.types import ASGIApp
 
+from fedbus.agents.core.extensions import extension_modules
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.routes.client_package import ClientPackage
 from fedbus.agents.gateway.routes.client_paths import ClientPaths
@@ -36,9 +37,6 @@ from fedbus.agents.runtime.metric_values import MetricSource, MetricValue, expos
 from fedbus.agents.runtime.metrics import Telemetry
 from fedbus.bus.manual import manual_pages, moved_page
 from fedbus.bus.process.tasks import background
-from fedbus.visitors.receipts import ReceiptPath
-from fedbus.visitors.run_preview import PreviewPath
-from fedbus.visitors.shared_model import ModelPath
 
 
 def _metric_values(driver: CoreDriver, objects: ObjectPaths, feed: EventFeed) -> list[MetricValue]:
@@ -127,9 +125,7 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
         # A feed can wait for its run, and checks the rights for each event.
         Route("/runs/{run}/events", guard("outline", feed, without_run=feed)),
         of_dataset("standardisation", info.standardisation),
-        Route("/runs/{run}/model", guard("inputs", endpoint(ModelPath(driver).get))),
-        Route("/runs/{run}/receipts/{round:int}", guard("inputs", endpoint(ReceiptPath(driver).get))),
-        Route("/runs/{run}/preview", guard("inputs", endpoint(PreviewPath(driver).get))),
+        *(route for extension in extension_modules("routes") for route in extension.routes(driver)),
         of_dataset("schema", info.schema),
         # ``ObjectPaths`` checks the rights for each object.
         Route("/objects/{sha256}", guard("outline", aborted_with_token(endpoint(objects.__call__)))),

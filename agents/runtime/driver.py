@@ -27,23 +27,20 @@ from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.rounds.aggregation import MakeModel, RoundAggregation, RoundError
 from fedbus.agents.core.rounds.intents import AssignTasks, PlanRound, ReadDataset
 from fedbus.agents.core.rounds.run_state import RunState
-from fedbus.agents.core.rounds.server_update import AggregatedModel, NewArray, in_memory
+from fedbus.agents.core.rounds.server_update import NewArray, NewModel, in_memory
 from fedbus.agents.core.rounds.submissions import PendingUpdate
 from fedbus.agents.core.rounds.task_specs import task_spec
 from fedbus.agents.core.rounds.unmasking import UnusableSumError
 from fedbus.agents.core.schemas.events import ModelPublished, TaskAssigned
-from fedbus.agents.core.schemas.fits import FitProgress, StudyEnd
 from fedbus.agents.core.schemas.storage import bucket_of_models, bucket_of_server_state
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.strategies.strategy import StrategyBrokenError
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError
 from fedbus.bus.interface import DEFAULT_TYPE, Objects, put_document
-from fedbus.bus.process.installation import installed_version
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.schemas.envelope import Event
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Frozen, Ref
-from fedbus.statistics.fits.interface import Solved
 
 T = TypeVar("T")
 LOST_OBJECT = (ObjectMissingError, ObjectCorruptError)
@@ -111,7 +108,7 @@ class Driver(ABC):
         return await put_document(self.objects, spec)
 
     async def store_result(self, result: Frozen, bucket: str) -> Ref:
-        """Store the result of a fit or of a study once it has ended."""
+        """Store a document to which a model's event refers, such as the run's result."""
         return await put_document(self.objects, result, bucket)
 
     async def store(self, content: NDArray[np.float32] | bytes, media_type: str, bucket: str) -> Ref:
@@ -148,19 +145,19 @@ class Driver(ABC):
             case AssignTasks(tasks):
                 await self.assign(tasks, cause)
             case PlanRound():
-                # A plan refers to the settings of its tasks, so these must be stored before it can be published.
-                await self.publish(await self._plan(state, action), cause)
+                # The event refers to the settings of its tasks, so these must be stored before it can be published.
+                await self.publish(await self._planned(state, action), cause)
         return True
 
-    async def _plan(self, state: RunState, plan: PlanRound) -> Payload:
-        """Store the settings of a round's tasks. Return the round's plan, or its failure if the base model is lost."""
+    async def _planned(self, state: RunState, intent: PlanRound) -> Payload:
+        """Store the settings of a round's tasks. Return its event, or its failure if the base model is lost."""
         self.reached("dispatcher.planning")
         try:
-            spec = await self.store_spec(task_spec(state.started, plan))
+            spec = await self.store_spec(task_spec(state.started, intent))
         except LOST_OBJECT as error:
-            return plan.failed(f"its base model: {error}")
+            return intent.failed(f"its base model: {error}")
         self.reached("dispatcher.spec_put")
-        return plan.planned(spec, self.now())
+        return intent.planned(spec, self.now())
 
     # The aggregator
 
@@ -243,46 +240,32 @@ class Driver(ABC):
         self.reached("aggregator.state_put")
         return published
 
-    async def _compute_model(self, aggregation: RoundAggregation, new: NewArray) -> AggregatedModel | Solved | None:
-        plan = aggregation.required_plan()
+    async def _compute_model(self, aggregation: RoundAggregation, new: NewArray) -> NewModel | None:
+        planned = aggregation.require_planned()
         async with contextlib.AsyncExitStack() as files:
 
             async def read(ref: Ref) -> Buffer:
                 return await files.enter_async_context(self.objects.local(ref))
 
-            parent = await read(plan.base_model)
-            before = None if plan.server_state is None else await read(plan.server_state)
+            parent = await read(planned.base_model)
+            before = None if planned.server_state is None else await read(planned.server_state)
             sums = [await read(ref) for ref in aggregation.sum.helper_sums or ()]
             earlier = [await read(ref) for ref in aggregation.earlier_models]
             return await self._compute(aggregation.made, parent, before, new, sums, earlier)
 
-    async def _store_model(
-        self, aggregation: RoundAggregation, made: AggregatedModel | Solved | None
-    ) -> ModelPublished:
-        plan = aggregation.required_plan()
+    async def _store_model(self, aggregation: RoundAggregation, made: NewModel | None) -> ModelPublished:
+        planned = aggregation.require_planned()
         if made is None:
             # No update has a weight above 0, so nothing changes.
-            return aggregation.published(plan.base_model, plan.server_state)
+            return aggregation.published(planned.base_model, planned.server_state)
         bucket = bucket_of_models(aggregation.config)
-        model = await self.store(made.model, plan.base_model.media_type, bucket)
+        model = await self.store(made.model, planned.base_model.media_type, bucket)
         self.reached("aggregator.model_put")
         state = None
         if made.server_state is not None:
             state = await self.store(made.server_state, DEFAULT_TYPE, bucket_of_server_state(aggregation.config))
-        if isinstance(made, Solved):
-            return aggregation.published(model, state, fit=await self._store_progress(made, bucket))
-        return aggregation.published(model, state, made.negative_variances, head=made.head)
-
-    async def _store_progress(self, solved: Solved, bucket: str) -> FitProgress:
-        if study := solved.study:
-            computed = study.result.with_version(installed_version())
-            in_first_format = computed.in_first_format()
-            first = await self.store_result(in_first_format, bucket)
-            whole = None if computed == in_first_format else await self.store_result(computed, bucket)
-            end = StudyEnd(result=first, whole=whole, analyses=study.analyses, refused=study.refused)
-            return FitProgress(sums=0, study=end)
-        result = await self.store_result(solved.result, bucket) if solved.result else None
-        return FitProgress(sums=solved.sums, result=result, begins_again=solved.begins_again)
+        fields = await made.event_fields(lambda result: self.store_result(result, bucket))
+        return aggregation.published(model, state, **fields)
 
     def _fail(self, aggregation: RoundAggregation, error: RoundError) -> None:
         self.report(aggregation, error)

@@ -322,7 +322,7 @@ class _Reader:
     async def _recorded_sums(self) -> _Sums:
         """Unmask the round's sum as the aggregator did, with the helpers' sums of masks in ``state.helper_replies``."""
         state = self.state
-        assert state.plan is not None
+        assert state.planned is not None
         assert state.helper_replies is not None
         assert state.published is not None
         assert state.published.privacy is not None
@@ -337,7 +337,7 @@ class _Reader:
         if (skipped := self._skipped_sums()) is not None:
             return _Sums(*skipped, protection, notes)
         updates = [pending.update for pending in state.counted.values()]
-        masked = MaskedSum(self.started, state.plan)
+        masked = MaskedSum(self.started, state.planned)
         for update in updates:
             await asyncio.to_thread(masked.add, await self._object(update.update))
         masks = [await self._object(reply.sum) for reply in state.helper_replies.sums.values()]

@@ -101,7 +101,7 @@ class Crowd(Driver):
 
     def hostile_update(self, task: TaskAssigned, spec: TaskSpec, honest: TaskResult) -> bytes:
         """Return the opposite of an honest update, with the largest values that the gateway accepts."""
-        largest = self._rounds.round(task.round).required_plan().largest_value or 0
+        largest = self._rounds.round(task.round).require_planned().largest_value or 0
         opposite = honest.delta / (np.abs(honest.delta).max() or np.float32(1)) * np.float32(-largest)
         return encode_update(opposite, spec.encoding)
 

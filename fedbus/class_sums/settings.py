@@ -62,8 +62,6 @@ def _rounds_for_all(config: RunConfig) -> int:
 
 def class_sum_conflicts(config: RunConfig) -> Iterator[Conflict]:
     """Yield the reason and the remedy for each setting that cannot work with class sums."""
-    if not config.has_class_sums:
-        return
     bounded = "each example has the length 1"
     once = "each example counts once"
     for key, is_set, why in (

@@ -2,68 +2,120 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from abc import abstractmethod
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 
 import numpy as np
 from pydantic import ValidationError
 
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.learning.integer_sums import LARGEST_TOTAL, UNIT, Floats
-from fedbus.agents.core.rounds.integer_sum import IntegerSum, MaskedIntegerSum
-from fedbus.statistics.fits.interface import FitFailedError, Solved
+from fedbus.agents.core.rounds.integer_sum import IntegerSum
+from fedbus.agents.core.rounds.round_sum import SumInputs
+from fedbus.agents.core.rounds.server_update import StoreResult
+from fedbus.agents.core.schemas.fits import FitAnswer, FitProgress, StudyEnd
+from fedbus.agents.core.schemas.run_dataset import lines_of
+from fedbus.bus.process.installation import installed_version
+from fedbus.statistics.fits.interface import FitFailedError, Solved, SolvedStudy
 
 _NOT_FROM_ROWS = "the sums of the round cannot come from rows, so a site has sent wrong ones"
 
 
+@dataclass(frozen=True)
+class SolvedRound:
+    """The ``NewModel`` of a fit."""
+
+    solved: Solved
+
+    @property
+    def model(self) -> bytes:
+        """The serialised model."""
+        return self.solved.model
+
+    @property
+    def server_state(self) -> bytes | None:
+        """What an analysis plan keeps for its result."""
+        return self.solved.server_state
+
+    async def event_fields(self, store: StoreResult) -> Mapping[str, object]:
+        """Return the progress of the fit, and store its result once it has one."""
+        solved = self.solved
+        if solved.study:
+            return {"fit": FitProgress(sums=0, study=await _stored(solved.study, store))}
+        result = await store(solved.result) if solved.result else None
+        return {"fit": FitProgress(sums=solved.sums, result=result, begins_again=solved.begins_again)}
+
+
+async def _stored(study: SolvedStudy, store: StoreResult) -> StudyEnd:
+    computed = study.result.with_version(installed_version())
+    in_first_format = computed.in_first_format()
+    first = await store(in_first_format)
+    whole = None if computed == in_first_format else await store(computed)
+    return StudyEnd(result=first, whole=whole, analyses=study.analyses, refused=study.refused)
+
+
 class FitSum(IntegerSum):
-    """The total of a fit's round."""
+    """The total of a fit's round. The subclasses import their solvers late, so that a run loads only one."""
 
-    def solve(self, parent: Buffer, before: Buffer | None, helper_sums: Sequence[Buffer]) -> Solved:
-        """Return the next model. Raise FitFailedError if the fit fails, or UnusableSumError for wrong masks.
+    def __init__(self, inputs: SumInputs) -> None:
+        super().__init__(inputs)
+        self._joined = inputs.joined
 
-        Args:
-            parent: the serialised model that the round began with.
-            before: the server's state. Only a study has one.
-            helper_sums: the sums of the masks to subtract, if the sites have masked their updates.
-        """
-        total = self._integers(helper_sums) / UNIT
+    def solve(self, parent: Buffer, before: Buffer | None, helper_sums: Sequence[Buffer]) -> SolvedRound:
+        """Return the next model. Raise FitFailedError if the fit fails, or UnusableSumError for wrong masks."""
+        total = self.integers(helper_sums) / UNIT
         absent = sorted(set(self._config.sites) - self._state.counted.keys())
         try:
-            if self._config.is_study:
-                return self._solve_study(total, bytes(parent), absent, None if before is None else bytes(before))
-            return self._solve_table(total, bytes(parent), absent)
+            return SolvedRound(self._solve(total, bytes(parent), absent, None if before is None else bytes(before)))
         except (ArithmeticError, LookupError, ValidationError, ValueError) as error:
             # Impossible sums, such as a negative count, must fail the fit. As an unexpected error, they would stop the
             # aggregator at every retry.
             raise FitFailedError(f"{_NOT_FROM_ROWS} ({type(error).__name__})") from error
 
-    def _solve_study(self, total: Floats, parent: bytes, absent: Sequence[str], before: bytes | None) -> Solved:
+    @abstractmethod
+    def _solve(self, total: Floats, parent: bytes, absent: Sequence[str], before: bytes | None) -> Solved: ...
+
+    @property
+    def _answers(self) -> dict[str, FitAnswer | None]:
+        return {site: joined.fit for site, joined in self._joined.items()}
+
+    @property
+    def _start_warnings(self) -> tuple[str, ...]:
+        """The warnings at the start of a run at sites, which its result repeats."""
+        return lines_of(self._started.findings) if self._config.sites else ()
+
+
+class StudySum(FitSum):
+    """The total of a round of an analysis plan."""
+
+    def _solve(self, total: Floats, parent: bytes, absent: Sequence[str], before: bytes | None) -> Solved:
         from fedbus.statistics.studies.fit import StudyFit
 
-        state = self._state
-        fit = StudyFit(self._config, state.fit_answers, is_rehearsal=state.is_simulated, warnings=state.start_warnings)
+        is_rehearsal = self._started.simulated is not None
+        fit = StudyFit(self._config, self._answers, is_rehearsal=is_rehearsal, warnings=self._start_warnings)
         return fit.solve(total, parent, absent, before)
 
-    def _solve_table(self, total: Floats, parent: bytes, absent: Sequence[str]) -> Solved:
-        # Imported here, because every agent imports this module, and only the aggregator of a fit solves.
+
+class TableSum(FitSum):
+    """The total of a round of a linear or additive model."""
+
+    def _solve(self, total: Floats, parent: bytes, absent: Sequence[str], before: bytes | None) -> Solved:
         from fedbus.statistics.fits.run_fit import fit_of
         from fedbus.statistics.fits.site_notes import with_site_notes, with_warnings
         from fedbus.statistics.fits.site_readers import label_conflicts, on_guessing_sites, on_other_labels
 
         if np.abs(total).max() > LARGEST_TOTAL:
             raise FitFailedError(_NOT_FROM_ROWS)
-        if conflicts := label_conflicts(self._state.fit_answers, in_plan=False):
+        all_answers = self._answers
+        if conflicts := label_conflicts(all_answers, in_plan=False):
             raise FitFailedError(next(iter(conflicts.values())))
-        fit = fit_of(self._config, filter(None, self._state.fit_answers.values()))
+        fit = fit_of(self._config, filter(None, all_answers.values()))
         with np.errstate(all="raise", under="ignore"):
             solved = fit.solve(total, parent, absent)
         if solved.result is None:
             return solved
-        answers = {site: self._state.fit_answers.get(site) for site in self._config.sites if site not in absent}
+        answers = {site: all_answers.get(site) for site in self._config.sites if site not in absent}
         result = solved.result if self._config.row_epsilon else with_site_notes(solved.result, answers)
-        warnings = [*on_guessing_sites(answers), *on_other_labels(answers, {}), *self._state.start_warnings]
+        warnings = [*on_guessing_sites(answers), *on_other_labels(answers, {}), *self._start_warnings]
         return solved._replace(result=with_warnings(result, warnings))
-
-
-class MaskedFitSum(FitSum, MaskedIntegerSum):
-    """The total of a fit's round in which the sites have masked their sums."""

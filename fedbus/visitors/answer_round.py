@@ -12,17 +12,8 @@ from dataclasses import dataclass, field
 from fedbus.agents.core.rounds.state import RoundState
 from fedbus.agents.core.rounds.submissions import PendingUpdate, Rejection, attempt_of
 from fedbus.agents.core.schemas.events import RejectionCode, UpdateRejected, UpdateSubmitted
-from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.visitors.visitor_round import VisitorRound
-
-UPDATES_PER_EXAMPLE = 2
-"""Updates of a visitor in a round, for each example that it may send. The second is for a new label or a repetition."""
-
-
-def most_updates_of_visitor(config: RunConfig) -> int:
-    """Return how many places of one round a visitor may fill."""
-    return UPDATES_PER_EXAMPLE * config.images_per_user if config.allows_revisions else 1
 
 
 @dataclass
@@ -55,7 +46,7 @@ class AnswerRound(VisitorRound):
         if update.user in self.replaced:
             return self.replaced[update.user]
         code, _ = self._find_rejection(update)
-        if code is None and stored.sequence not in self.refused:
+        if code is None and stored.sequence not in self.rejections.by_sequence:
             self._move(update.client, update.user)
         return super()._fold_update(stored, update)
 
@@ -92,7 +83,7 @@ class AnswerRound(VisitorRound):
 
     def _refuse_replaced(self, old: PendingUpdate, code: RejectionCode, reason: str) -> None:
         del self.replaced[old.update.user]
-        self.refused[old.sequence] = Rejection(old.sequence, old.update, code, reason)
+        self.rejections.add(old, code, reason)
 
     def _fall_back(self, visitor: str) -> bool:
         """Count a visitor's newest replaced update if no other one counts. Return whether that has happened."""

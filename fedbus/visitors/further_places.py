@@ -6,17 +6,16 @@ place* for each one that a returning visitor has used.
 
 from __future__ import annotations
 
+from fedbus.agents.core.rounds.kinds import FurtherUsers
 from fedbus.agents.core.schemas.events import RoundPlanned, UpdateSubmitted
-from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.schemas.payload import Payload
 
 
-class FurtherPlaces:
-    """The places that the dispatcher adds to a run's newest round. Only visitors with class sums need any."""
+class FurtherPlaces(FurtherUsers):
+    """The places that the dispatcher adds to a run's newest round."""
 
-    def __init__(self, config: RunConfig) -> None:
-        self._are_needed = config.allows_revisions
-        self._planned_places = config.users
+    def __init__(self, planned_places: int) -> None:
+        self._planned_places = planned_places
         self._round = 0
         self._filled: set[str] = set()
         self._visitors: set[str] = set()
@@ -27,7 +26,7 @@ class FurtherPlaces:
             self._round = data.round
             self._filled.clear()
             self._visitors.clear()
-        elif self._are_needed and isinstance(data, UpdateSubmitted) and data.round == self._round:
+        elif isinstance(data, UpdateSubmitted) and data.round == self._round:
             self._filled.add(data.user)
             self._visitors.add(data.client)
 

@@ -4,7 +4,7 @@ While round N is open, a removal takes these steps:
 
 1. The operator requests round N + 1 with a ``RoundStarted``, whose field ``without`` names what to remove.
 2. Round N is interrupted. It closes with the updates that it has, or fails if they are too few.
-3. Round N + 1 gets a plan with ``without`` and no tasks. It closes at once, and its model lacks the removed answers.
+3. Round N + 1 is planned with ``without`` and no tasks. It closes at once, and its model lacks the removed answers.
 """
 
 from __future__ import annotations
@@ -12,16 +12,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime
 
+from fedbus.agents.core.rounds.intents import DROPPED_BY_OPERATOR
 from fedbus.agents.core.rounds.submissions import PendingUpdate, Rejection
-from fedbus.agents.core.schemas.events import RoundFailed, RoundPayload, RoundStarted
+from fedbus.agents.core.schemas.events import RoundFailed, RoundPayload
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.visitors.answer_round import AnswerRound
-
-
-def interrupted_round(data: Payload) -> int:
-    """Return the round that has to end because this event requests a removal, or else 0."""
-    return data.round - 1 if isinstance(data, RoundStarted) and data.without else 0
+from fedbus.visitors.run_kinds import round_before_removal
 
 
 @dataclass
@@ -33,21 +30,21 @@ class RoundWithRemovals(AnswerRound):
     def fold(self, stored: Stored) -> PendingUpdate | Rejection | None:
         """Apply an event of this round, or the request for a removal. Return the base class's verdict on an update."""
         verdict = super().fold(stored)
-        if interrupted_round(stored.event.data) == self.round:
+        if round_before_removal(stored.event.data) == self.round:
             self.is_interrupted = True
-        if self.plan and self.plan.without:
+        if self.planned and self.planned.without:
             # A removal has no updates to unmask, and None means that no helper is awaited.
             self.helper_replies = None
         return verdict
 
     def _concerns(self, data: RoundPayload) -> bool:
         """Let the inherited ``fold`` accept the request for a removal, although it names the next round."""
-        return interrupted_round(data) == self.round or super()._concerns(data)
+        return round_before_removal(data) == self.round or super()._concerns(data)
 
     def decide(self, now: datetime) -> Payload | None:
         """Return the event to publish at ``now``, or None."""
-        if self.open and self.plan and self.plan.without:
-            # A removal expects no updates, so it has "all".
+        if self.open and self.planned and self.planned.without:
+            # A removal assigns no tasks. None is outstanding, so it closes at once.
             return self._close("all")
         if self.open and self.is_interrupted:
             return self._end_early()
@@ -61,5 +58,4 @@ class RoundWithRemovals(AnswerRound):
             return self._close("operator")
         lack = "too few visitors for a masked sum" if self.counted else "no visitor yet"
         reason = f"the operator takes answers out, and the round has {lack}"
-        # This is the code for a round that the operator drops by going back to an earlier model. It serves here too.
-        return RoundFailed(run=self.run, round=self.round, reason=reason, code="went_back")
+        return RoundFailed(run=self.run, round=self.round, reason=reason, code=DROPPED_BY_OPERATOR)

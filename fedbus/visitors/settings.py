@@ -7,11 +7,16 @@ after some time, although places are still free.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from typing import TYPE_CHECKING
 
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION
 from fedbus.agents.core.schemas.draft import Draft
+from fedbus.agents.core.schemas.protection import DEFAULT_MIN_USERS, DEFAULT_NOISE
 from fedbus.agents.core.schemas.run_config import Conflict, QuorumSpec, RunConfig
+
+if TYPE_CHECKING:
+    from fedbus.agents.core.privacy.accounting import Terms
 
 PERIOD_QUORUM = 2
 """Fewest visitors with whom a period closes a round by default. With only one, anybody could compute that visitor's
@@ -49,8 +54,7 @@ def _places(draft: Draft, earlier: RunConfig | None) -> int | None:
 
 def visitor_conflicts(config: RunConfig) -> Iterator[Conflict]:
     """Yield the reason and the remedy for each setting that cannot work with visitors."""
-    if config.visitors is None:
-        return
+    assert config.visitors is not None
     waits = "a round waits as long as it takes"
     simulated = "it is an experiment with simulated users"
     places = "`visitors.places` is the size of a round"
@@ -72,3 +76,19 @@ def visitor_conflicts(config: RunConfig) -> Iterator[Conflict]:
             yield f"a run with visitors cannot have {key}: {why}", "leave it out"
     if not config.has_held_out and (config.has_stop_rule or config.best_by != DEFAULT_CRITERION):
         yield "stopping early and `best_by` need scores that visitors cannot falsify", "add `sources.held_out`"
+
+
+def term_conflicts(config: RunConfig, terms: Terms) -> Iterator[Conflict]:
+    """Yield a conflict if the privacy terms are weaker than those that the visitors' browsers enforce themselves."""
+    has_enough_users = terms.min_users >= DEFAULT_MIN_USERS
+    if config.sends_sums:
+        # Exact sums have no noise, so only their size is checked.
+        if not has_enough_users:
+            yield f"browsers mask only for sums of at least {DEFAULT_MIN_USERS} visitors", "omit `protection.min_users`"
+    elif terms.noise < DEFAULT_NOISE or not has_enough_users:
+        yield (
+            f"browsers train own examples only with a noise of at least {DEFAULT_NOISE}, and for sums of at least "
+            f"{DEFAULT_MIN_USERS} visitors",
+            f"use `visitors.places={DEFAULT_MIN_USERS}` or more with `protection.epsilon=8`; in a plain run, "
+            "`quorum.fraction` sets the fewest visitors of a round",
+        )

@@ -27,11 +27,11 @@ class VisitorRound(RoundState):
     While places are free, the round stays open until ``grace_s`` after ``quorum_at``, and at least for ``period_s`` in
     all.
 
-    ``plan.users`` is the number of places. ``excluded`` holds the places that are *lost*, because they are used up
+    ``planned.users`` is the number of places. ``excluded`` holds the places that are *lost*, because they are used up
     without a valid update.
 
     Attributes:
-        period_s: seconds from the plan before which a quorum does not close the round; 0 for no such wait.
+        period_s: seconds from the opening before which a quorum does not close the round; 0 for no such wait.
     """
 
     period_s: float = 0.0
@@ -65,27 +65,27 @@ class VisitorRound(RoundState):
 
     def decide(self, now: datetime) -> Payload | None:
         """Return the event to publish at ``now``, or None. If places were lost, a majority of the quorum is enough."""
-        if not self.open or self.plan is None:
+        if not self.open or self.planned is None:
             return self._failure_of_helpers(now)
-        if len(self.counted) + len(self.excluded) < self.plan.users:
+        if len(self.counted) + len(self.excluded) < self.planned.users:
             # Places are still free. ``due`` is None until the round has its quorum.
             due = self.next_decision_at()
             if due is None or self._latest_time(now) < due:
                 return None
             return self._close("period" if self.period_s else "quorum")
         # All places are used up, so waiting cannot bring further updates.
-        if 2 * len(self.counted) > self.plan.quorum:
+        if 2 * len(self.counted) > self.planned.quorum:
             return self._close("all")
-        reason = f"{len(self.counted)} of {self.plan.users} places have an update that counts"
+        reason = f"{len(self.counted)} of {self.planned.users} places have an update that counts"
         return RoundFailed(run=self.run, round=self.round, reason=reason, code="too_few")
 
     def next_decision_at(self) -> datetime | None:
         """Return when the passing of time may change the result of ``decide``, or None if only events can."""
-        if not self.open or self.plan is None:
+        if not self.open or self.planned is None:
             return super().next_decision_at()
         if self.quorum_at is None:
             return None
-        # The period counts from the time of the plan, which is ``deadline_s`` before its deadline.
-        period_end = self.plan.deadline + timedelta(seconds=self.period_s - self.plan.deadline_s)
+        # The period counts from the round's opening, which is ``deadline_s`` before its deadline.
+        period_end = self.planned.deadline + timedelta(seconds=self.period_s - self.planned.deadline_s)
         grace_end = self.quorum_at + timedelta(seconds=self.quorum_spec.grace_s)
         return max(period_end, grace_end)

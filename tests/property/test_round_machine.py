@@ -121,7 +121,7 @@ class RoundMachine(RuleBasedStateMachine):
     @rule(which=st.integers(0, 1))
     def an_aggregator_hears_of_progress(self, which: int) -> None:
         """The other aggregator may miss the message, and then decides otherwise."""
-        self.rounds[which].state.has_progress = True
+        self.rounds[which].state.timer.has_progress = True
 
     @rule(which=st.integers(0, 1), data=st.data())
     def an_aggregator_adds_an_update(self, which: int, data: st.DataObject) -> None:
@@ -193,8 +193,8 @@ class RoundMachine(RuleBasedStateMachine):
     def every_update_is_either_counted_or_rejected(self) -> None:
         state = self.folded()
         counted = {pending.sequence for pending in state.counted.values()}
-        assert not counted & set(state.refused)
-        assert counted | set(state.refused) == {stored.sequence for stored in self.of(UpdateSubmitted)}
+        assert not counted & set(state.rejections.by_sequence)
+        assert counted | set(state.rejections.by_sequence) == {stored.sequence for stored in self.of(UpdateSubmitted)}
 
     def teardown(self) -> None:
         """Check that an aggregator that reads all events and follows the clock brings the round to its end."""
@@ -208,9 +208,9 @@ class RoundMachine(RuleBasedStateMachine):
             if state.published is not None or state.failed is not None:
                 break
             if len(self.stream.events) == before:
-                assert state.deadline is not None
+                assert state.timer.deadline is not None
                 # An aggregator whose clock is ahead may have extended the round by more than two periods.
-                self.clock_s = max(self.clock_s + 2 * DEADLINE_S, (state.deadline - START).total_seconds())
+                self.clock_s = max(self.clock_s + 2 * DEADLINE_S, (state.timer.deadline - START).total_seconds())
                 self.stream.now = START + timedelta(seconds=self.clock_s)
         state = self.folded()
         assert state.published is not None or state.failed is not None

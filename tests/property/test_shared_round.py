@@ -77,7 +77,7 @@ class SimulatedAggregator:
         for stored in events[self.read : until]:
             self.aggregation.fold(stored)
         self.read = until
-        if self.aggregation.state.plan is None or self.aggregation.is_over or self.read < self.published:
+        if self.aggregation.state.planned is None or self.aggregation.is_over or self.read < self.published:
             return
         for pending in self.split.wanted():
             try:

@@ -127,7 +127,7 @@ def submitted(
 
 def publish(one: RoundAggregation, objects: dict[str, bytes]) -> ModelPublished:
     """Makes the model of a closed round from ``objects``, puts it there too, and gives the event that announces it."""
-    plan = one.required_plan()
+    plan = one.require_planned()
     for candidate in one.wanted():
         one.sum.add(candidate, objects[candidate.update.update.sha256])
     before = objects[plan.server_state.sha256] if plan.server_state is not None else None

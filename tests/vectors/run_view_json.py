@@ -88,7 +88,7 @@ def _answers(view: RoundView) -> Json:
 
 def round_json(view: RoundView, *, tasks: bool = True) -> Json:
     """Return one round, with all of its tasks or none."""
-    plan, closed, published = view.rules.plan, view.rules.closed, view.rules.published
+    plan, closed, published = view.rules.planned, view.rules.closed, view.rules.published
     return {
         "round": view.number,
         "phase": view.phase,
@@ -98,7 +98,7 @@ def round_json(view: RoundView, *, tasks: bool = True) -> Json:
         "ended_at": _time(view.ended_at),
         "published_at": _time(view.published_at),
         "evaluated_at": _time(view.evaluated_at),
-        "deadline": _time(view.rules.deadline),
+        "deadline": _time(view.rules.timer.deadline),
         "users": view.users,
         "quorum": view.quorum,
         "base_model": plan.base_model.sha256 if plan else None,

@@ -143,7 +143,7 @@ def outlier() -> dict[str, Any]:
     case = begun()
     last = [case.add(update(f"u{index}", norm=norm)) for index, norm in enumerate((1.0, 2.0, 1e4))][-1]
     case.add(closed(last.sequence).model_copy(update={"outliers": (last.sequence,), "rejected": 1}))
-    case.add(case.view.rounds[1].rules.unpublished_rejections()[0].as_event())
+    case.add(case.view.rounds[1].rules.rejections.unpublished()[0].as_event())
     case.add(published())
     return case.json("an outlier")
 

@@ -6,6 +6,7 @@ from collections import defaultdict
 from dataclasses import dataclass, field
 
 from fedbus.agents.core.client_protocol.leases import TaskKey
+from fedbus.agents.core.rounds.kinds import population_of
 from fedbus.agents.core.rounds.run_protection import Protection
 from fedbus.agents.core.rounds.submissions import is_attempt_of_stream
 from fedbus.agents.core.schemas.events import (
@@ -21,7 +22,6 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.schemas.object_references import references
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref
-from fedbus.visitors.answer_round import most_updates_of_visitor
 
 Ended = TaskKey | tuple[str, int] | tuple[str]
 """A task (run, round, user), a round (run, round) or a run that is over, with all its tasks."""
@@ -127,7 +127,7 @@ class OpenRunState:
             # cannot dominate the round.
             minority = max(1, (planned.quorum - 1) // 2)
             round_.per_address = visitors.per_address or minority
-            round_.per_visitor = most_updates_of_visitor(self.config)
+            round_.per_visitor = population_of(self.config).most_updates(self.config)
         self.planned = max(self.planned, planned.round)
         self.needed.update(reference.ref.sha256 for reference in references(planned))
 

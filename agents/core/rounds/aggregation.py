@@ -7,30 +7,30 @@ the values of those updates. ``RunAggregation`` passes each event of a run to it
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from functools import cached_property
 from itertools import islice
+from typing import Any
 
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.rounds.attacks.forging import under_attack
 from fedbus.agents.core.rounds.defences import rejects_outliers
 from fedbus.agents.core.rounds.integer_sum import IntegerSum
+from fedbus.agents.core.rounds.kinds import learning_of
 from fedbus.agents.core.rounds.round_states import round_state
-from fedbus.agents.core.rounds.round_sum import RoundSum
+from fedbus.agents.core.rounds.round_sum import RoundSum, SumInputs
 from fedbus.agents.core.rounds.router import RoundRouter
-from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.rounds.running_statistics import averaging_statistics
 from fedbus.agents.core.rounds.server_update import (
-    AggregatedModel,
     NewArray,
+    NewModel,
     in_memory,
     server_update,
 )
 from fedbus.agents.core.rounds.submissions import PendingUpdate, Rejection, code_of
 from fedbus.agents.core.rounds.unmasking import UnusableSumError
 from fedbus.agents.core.rounds.user_selection import round_since_origin
-from fedbus.agents.core.schemas.class_sums import HeadCounts
 from fedbus.agents.core.schemas.events import (
     ModelPublished,
     RoundFailed,
@@ -39,8 +39,6 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
     UserJoined,
 )
-from fedbus.agents.core.schemas.fits import FitAnswer, FitProgress
-from fedbus.agents.core.schemas.run_dataset import lines_of
 from fedbus.agents.core.strategies.registry import AnyStrategy, create_strategy
 from fedbus.agents.core.strategies.strategy import (
     StrategyBrokenError,
@@ -49,7 +47,6 @@ from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingErro
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import MAX_SHORT_TEXT, Ref
-from fedbus.statistics.fits.interface import Solved
 
 RoundError = StrategyBrokenError | ObjectMissingError | ObjectCorruptError | UnusableSumError
 """The errors after which a round can have no model."""
@@ -73,10 +70,9 @@ class RoundAggregation:
         config: the settings of the run.
     """
 
-    def __init__(self, started: RunStarted, number: int) -> None:
+    def __init__(self, started: RunStarted, number: int, joined: Mapping[str, UserJoined] | None = None) -> None:
         self.state = round_state(started, number, rejects_outliers=rejects_outliers(started.config))
-        self.state.is_simulated = started.simulated is not None
-        self.state.start_warnings = lines_of(started.findings) if started.config.sites else ()
+        self._joined = {} if joined is None else joined
         self._started = started
         self.config = started.config
         self._sum: RoundSum | None = None
@@ -87,7 +83,8 @@ class RoundAggregation:
     def sum(self) -> RoundSum:
         """The updates that were added. It is created on first use, so that mere readers of events load no strategy."""
         if self._sum is None:
-            self._sum = protection_of(self.config).new_sum(self._started, self.state, self._strategy_or_error)
+            inputs = SumInputs(self._started, self.state, self._strategy_or_error, self._joined)
+            self._sum = learning_of(self.config).new_sum(inputs)
         return self._sum
 
     def fold(self, stored: Stored) -> PendingUpdate | Rejection | None:
@@ -103,19 +100,19 @@ class RoundAggregation:
 
     def refusals(self) -> list[UpdateRejected]:
         """Return the ``update.rejected`` events that are still to be published."""
-        return [rejection.as_event() for rejection in self.state.unpublished_rejections()]
+        return [rejection.as_event() for rejection in self.state.rejections.unpublished()]
 
     def wanted(self) -> list[PendingUpdate]:
         """Return the updates that count and are not in the sum yet, in stream order.
 
-        They may be added in any order if the plan limits the values of updates (``largest_value``). Plans of earlier
+        They may be added in any order if the round limits the values of updates (``largest_value``). Those of earlier
         versions do not. The order then decides which update overflows the sum.
 
         If the run clips updates to a multiple of their median norm, the final limit is known only when the round
         closes. Updates that it clips further are then returned again.
         """
         state = self.state
-        if state.plan is None or self._strategy_problem or self._failure:
+        if state.planned is None or self._strategy_problem or self._failure:
             return []
         counted = sorted(state.counted.values(), key=lambda pending: pending.sequence)
         counted_sequences = {pending.sequence for pending in counted}
@@ -152,7 +149,7 @@ class RoundAggregation:
         # Without its strategy, an open round fails. A closed one keeps its updates and waits: see ``waits_for``.
         if self._strategy_problem and state.open:
             return RoundFailed(run=state.run, round=state.round, reason=self._strategy_problem[:MAX_SHORT_TEXT])
-        if self._failure is not None and state.plan is not None:
+        if self._failure is not None and state.planned is not None:
             return self._failed_event(self._failure)
         decision = state.decide(now)
         if decision is None and self._can_make_model:
@@ -181,7 +178,7 @@ class RoundAggregation:
         """
         if not self._started.batch_norms or self.config.asynchronous is None:
             return {}
-        base = self.required_plan().base_model
+        base = self.require_planned().base_model
         counted = self.state.accepted().values()
         total_weight = sum(pending.weight for pending in counted)
         shares: dict[Ref, float] = {}
@@ -203,14 +200,14 @@ class RoundAggregation:
         new: NewArray = in_memory,
         sums: Sequence[Buffer] = (),
         earlier: Sequence[Buffer] = (),
-    ) -> AggregatedModel | Solved | None:
+    ) -> NewModel | None:
         """Compute the round's model from the added updates.
 
         Returns None if all their weights are 0. The model and the server state then stay as they were.
 
         Args:
-            parent: the bytes of the plan's base model.
-            before: the bytes of the plan's server state, if it has one.
+            parent: the bytes of the round's base model.
+            before: the bytes of the server state that the round began with, if any.
             new: creates the arrays for the result.
             sums: the bytes of ``sum.helper_sums``, which cancel the masks. Empty for a round without masks.
             earlier: the bytes of ``earlier_models``, in the same order.
@@ -233,38 +230,25 @@ class RoundAggregation:
             name,
             accumulator,
             number,
-            self.required_plan().base_model.size // 4,  # float32
+            self.require_planned().base_model.size // 4,  # float32
             parent,
             before,
             new,
             users=self.config.users,
-            learning_rate=self.required_plan().learning_rate,
+            learning_rate=self.require_planned().learning_rate,
             batch_norms=self._started.batch_norms,
             earlier=list(zip(earlier, self.earlier_models.values(), strict=True)),
         )
 
-    def published(
-        self,
-        model: Ref,
-        server_state: Ref | None,
-        negative_variances: int = 0,
-        fit: FitProgress | None = None,
-        head: HeadCounts | None = None,
-    ) -> ModelPublished:
-        """Return the event that publishes ``model`` as the result of this round.
-
-        Args:
-            negative_variances: how many variances of batch normalisation came out negative, and kept their old value.
-            fit: the progress of a fit, if the run is one.
-            head: the counts of a head that is solved from class sums, if the run has one.
-        """
+    def published(self, model: Ref, server_state: Ref | None, **fields: Any) -> ModelPublished:
+        """Return the event that publishes ``model`` as the result of this round, with ``NewModel.event_fields``."""
         state = self.state
-        plan = self.required_plan()
+        planned = self.require_planned()
         return ModelPublished(
             run=state.run,
             round=state.round,
             model=model,
-            parent=plan.base_model,
+            parent=planned.base_model,
             inputs_digest=state.inputs_digest(),
             strategy=self.config.strategy,
             updates=len(state.counted),
@@ -272,9 +256,7 @@ class RoundAggregation:
             server_state=server_state,
             clip_norm=self.sum.limit.norm if self.config.clip_to_median is not None else None,
             privacy=self.sum.privacy,
-            negative_variances=negative_variances,
-            fit=fit,
-            head=head,
+            **fields,
         )
 
     @property
@@ -306,15 +288,15 @@ class RoundAggregation:
         """Drop all added updates, to free their memory and files."""
         self._sum = None
 
-    def required_plan(self) -> RoundPlanned:
-        """Return the round's plan.
+    def require_planned(self) -> RoundPlanned:
+        """Return the event ``round.planned``.
 
         Raises:
             ObjectMissingError: the round has not been planned yet.
         """
-        if self.state.plan is None:
+        if self.state.planned is None:
             raise ObjectMissingError(f"round {self.state.round} has no plan")
-        return self.state.plan
+        return self.state.planned
 
     @cached_property
     def _strategy_or_error(self) -> AnyStrategy | FedbusError:
@@ -350,23 +332,22 @@ class RunAggregation:
         self.rounds: dict[int, RoundAggregation] = {}
         self._router = RoundRouter(started.config)
         self._dropped: set[int] = set()
-        self._fit_answers: dict[str, FitAnswer | None] = {}
+        self._joined: dict[str, UserJoined] = {}
 
     def round(self, number: int) -> RoundAggregation:
         """Return a round. Before its first event, it is empty."""
         if number not in self.rounds:
-            self.rounds[number] = RoundAggregation(self.started, number)
-            self.rounds[number].state.fit_answers = self._fit_answers
+            self.rounds[number] = RoundAggregation(self.started, number, self._joined)
         return self.rounds[number]
 
     def deliveries(self, stored: Stored) -> Iterator[tuple[RoundAggregation, Stored]]:
         """Yield the events that the caller has to apply now, each with its round.
 
-        Usually that is only ``stored``. A round's plan is followed by the earlier events that had to wait for it.
+        Usually that is only ``stored``. The earlier events that had to wait for ``round.planned`` follow it.
         """
         data = stored.event.data
         if isinstance(data, UserJoined) and data.problem is None:
-            self._fit_answers[data.user] = data.fit
+            self._joined[data.user] = data
         for number, event in self._router.deliveries(stored):
             if number not in self._dropped:
                 yield self.round(number), event

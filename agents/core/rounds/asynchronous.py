@@ -30,10 +30,10 @@ from fedbus.bus.schemas.payload import Payload
 
 @dataclass
 class AsynchronousRound(RoundState):
-    """A round that closes after a number of updates (``plan.quorum``) or after a period.
+    """A round that closes after a number of updates (``planned.quorum``) or after a period.
 
     Attributes:
-        period_s: seconds from the plan after which one update is enough.
+        period_s: seconds from the opening after which one update is enough.
         max_staleness: an update whose task is from more than so many rounds ago is rejected.
         is_last: whether this is the run's last round. Later updates are then rejected instead of left for the next one.
         surplus: updates after the one that completes the quorum, by user. One of them counts if an earlier update is
@@ -48,7 +48,7 @@ class AsynchronousRound(RoundState):
 
     def fold(self, stored: Stored) -> PendingUpdate | Rejection | None:
         """Apply one event, and return the verdict if it is an update."""
-        if isinstance(stored.event.data, RoundPlanned) and self.plan is None:
+        if isinstance(stored.event.data, RoundPlanned) and self.planned is None:
             self.planned_at = stored.time
         return super().fold(stored)
 
@@ -64,7 +64,7 @@ class AsynchronousRound(RoundState):
             # The same event was delivered again.
             return waiting
         verdict = super()._fold_update(stored, update)
-        if isinstance(verdict, PendingUpdate) and self.plan is not None and len(self.counted) > self.plan.quorum:
+        if isinstance(verdict, PendingUpdate) and self.planned is not None and len(self.counted) > self.planned.quorum:
             self.surplus[update.user] = self.counted.pop(update.user)
         return verdict
 
@@ -76,7 +76,7 @@ class AsynchronousRound(RoundState):
             return "stale", f"the update is too old: its staleness is above {self.max_staleness}"
         if staleness == 0:
             return super()._find_rejection(update)
-        # The task is from an earlier round, so the base class cannot check it against this round's plan.
+        # The task is from an earlier round, so the base class cannot check it against this round.
         if not self.open:
             return "stale", "the round had ended"
         if self._has(update.user):
@@ -92,10 +92,10 @@ class AsynchronousRound(RoundState):
         if self.round - rejected.round > self.max_staleness:
             # The user may have a new task by now, so the rejection of the expired one must not exclude the user. Only
             # note which update was rejected (``attempt``), so that this rejection is not published twice.
-            self.published_attempts.add(rejected.attempt)
+            self.rejections.published.add(rejected.attempt)
             return
         super()._fold_rejection(rejected)
-        if self.open and self.plan is not None and self.surplus and len(self.counted) < self.plan.quorum:
+        if self.open and self.planned is not None and self.surplus and len(self.counted) < self.planned.quorum:
             user = min(self.surplus, key=lambda user: self.surplus[user].sequence)
             self.counted[user] = self.surplus.pop(user)
 
@@ -107,11 +107,11 @@ class AsynchronousRound(RoundState):
             super()._mark_late(through)
             return
         self.counted = {user: pending for user, pending in self.counted.items() if pending.sequence <= through}
-        # ``refused`` has the round's rejections. Drop those of updates that came after the close and are too stale,
+        # Drop the rejections of updates that came after the close and are too stale,
         # because the next round receives these updates too, and rejects them itself.
-        self.refused = {
+        self.rejections.by_sequence = {
             sequence: rejection
-            for sequence, rejection in self.refused.items()
+            for sequence, rejection in self.rejections.by_sequence.items()
             if sequence <= through or self.round - rejection.update.round <= self.max_staleness
         }
 
@@ -123,29 +123,29 @@ class AsynchronousRound(RoundState):
         After that, it closes with the updates so far (``deadline``). Without any update, it is extended further while
         clients make progress, and fails otherwise.
 
-        A round closes only after all its tasks are assigned, because the next plan depends on them. In a protected run,
-        it needs at least ``min_users`` updates, because the helpers reveal no smaller sum. Such a round can still fail
-        after it has closed, if its masks cannot be removed.
+        A round closes only after all its tasks are assigned, because the next round depends on them. In a protected
+        run, it needs at least ``min_users`` updates, because the helpers reveal no smaller sum. Such a round can still
+        fail after it has closed, if its masks cannot be removed.
         """
-        if not self.open or self.plan is None or self.deadline is None:
+        if not self.open or self.planned is None or self.timer.deadline is None:
             return self._failure_of_helpers(now)
-        # ``plan.users`` counts the round's new tasks, of which ``self.tasks`` are assigned so far. ``plan.tasks`` also
-        # counts those that are still open from earlier rounds.
-        possible_updates = self.plan.tasks
+        # ``planned.users`` counts the round's new tasks, of which ``self.tasks`` are assigned so far. ``planned.tasks``
+        # also counts those that are still open from earlier rounds.
+        possible_updates = self.planned.tasks
         counted = len(self.counted)
         fewest = self._fewest
-        is_assigned = len(self.tasks) >= self.plan.users
+        is_assigned = len(self.tasks) >= self.planned.users
         if is_assigned and counted + len(self.excluded) >= possible_updates:
             # Every task has an update or can no longer get one, so waiting would add nothing.
             if counted < fewest:
                 return self._fail(counted, needed=fewest)
             return self._close("all", self._last_counted)
-        if is_assigned and counted >= self.plan.quorum:
+        if is_assigned and counted >= self.planned.quorum:
             return self._close("quorum", self._last_counted)
         period_end = self._period_end
         if period_end is not None and self._latest_time(now) >= period_end:
             return self._close("period", self._last_counted)
-        if now < self.deadline:
+        if now < self.timer.deadline:
             return None
         # The deadline has passed.
         if (extended := self._extended(now)) is not None:
@@ -157,7 +157,7 @@ class AsynchronousRound(RoundState):
     @property
     def _may_continue(self) -> bool:
         """Whether ``_extended`` may move the deadline for the clients' progress: only while too few updates count."""
-        return self.has_progress and len(self.counted) < self._fewest
+        return self.timer.has_progress and len(self.counted) < self._fewest
 
     @property
     def _fewest(self) -> int:
@@ -171,13 +171,13 @@ class AsynchronousRound(RoundState):
     @property
     def _period_end(self) -> datetime | None:
         """When the period closes the round, or None if it cannot: an update is missing, or a task is not assigned."""
-        if self.plan is None or self.planned_at is None or self.period_s is None:
+        if self.planned is None or self.planned_at is None or self.period_s is None:
             return None
-        is_ready = len(self.counted) >= self._fewest and len(self.tasks) >= self.plan.users
+        is_ready = len(self.counted) >= self._fewest and len(self.tasks) >= self.planned.users
         return self.planned_at + timedelta(seconds=self.period_s) if is_ready else None
 
     def next_decision_at(self) -> datetime | None:
         """Return when the passing of time may change the result of ``decide``, or None if only events can."""
-        if not self.open or self.deadline is None:
+        if not self.open or self.timer.deadline is None:
             return super().next_decision_at()
-        return min(self.deadline, self._period_end or self.deadline)
+        return min(self.timer.deadline, self._period_end or self.timer.deadline)

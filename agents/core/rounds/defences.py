@@ -15,7 +15,7 @@ from fedbus.agents.core.strategies.registry import built_in
 
 def is_defended(config: RunConfig) -> bool:
     """Return whether a run limits the influence of one client, with a norm or with a built-in strategy."""
-    if config.max_update_norm or config.clip_norm or config.has_class_sums:
+    if config.max_update_norm or config.clip_norm or config.learning.has_bounded_updates:
         return True
     strategy = built_in().get(config.strategy)
     if strategy is None:
@@ -28,10 +28,9 @@ def is_defended(config: RunConfig) -> bool:
 def rejects_outliers(config: RunConfig) -> bool:
     """Return whether a round leaves out updates that are absurdly larger than its others.
 
-    This guards against a broken client among many similar ones. The honest updates of a few sites can differ by any
-    factor. The same holds for own code, because its parameters have no known scale.
+    This guards against a broken client among many similar ones. It needs updates that are weights of a known scale.
     """
-    if config.sites or config.learning.has_own_training or config.sends_sums:
+    if not config.population.has_similar_updates or config.learning.has_own_training or config.sends_sums:
         return False
     # An experiment with an attack measures only the defences that its operator chose.
     return config.attack is None and not is_defended(config)

@@ -1,6 +1,6 @@
 """Decide whether a round begins while its users are still being labelled, which can take a remote labeller minutes.
 
-Usually, a plan waits for all labels, and counts only the users who got one. With ``RoundStarted.while_labelling``, it
+Usually, a round waits for all labels, and counts only the users who got one. With ``RoundStarted.while_labelling``, it
 waits for the first such user, and counts all selected ones. Each of them then gets a task as soon as their labels
 arrive, or ``task.dropped`` if there are none. So the round has the same tasks and the same model either way.
 """
@@ -12,7 +12,7 @@ from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.core.schemas.run_config import RunConfig
 
 MOST_USERS = 1_000
-"""Most users of such a run. Its plan has to assume the largest weight for each, which lowers the limit on the values of
+"""Most users of such a run. It has to assume the largest weight for each, which lowers the limit on the values of
 an update. With this many users, the limit is still above 40."""
 
 

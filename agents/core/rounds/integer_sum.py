@@ -12,21 +12,25 @@ from numpy.typing import NDArray
 from fedbus.agents.core.learning.encodings import REPORT_LENGTH, Buffer, UpdateSizeError, encoded_size
 from fedbus.agents.core.learning.integer_sums import Integers
 from fedbus.agents.core.privacy.accounting import terms_of
-from fedbus.agents.core.rounds.round_sum import RoundSum
-from fedbus.agents.core.rounds.server_update import AggregatedModel
+from fedbus.agents.core.rounds.round_sum import RoundSum, SumInputs
+from fedbus.agents.core.rounds.server_update import NewModel
 from fedbus.agents.core.rounds.submissions import PendingUpdate
-from fedbus.agents.core.rounds.unmasking import MaskedRoundSum, UnusableSumError, without_masks
+from fedbus.agents.core.rounds.unmasking import UnusableSumError, check_inputs_of_helpers, helper_sums_of, without_masks
 from fedbus.agents.core.rounds.update_scaling import NormLimit
 from fedbus.agents.core.schemas.protection import MAX_CLIP_NORM, RoundPrivacy
-from fedbus.statistics.fits.interface import Solved
+from fedbus.bus.schemas.values import Ref
 
 
 class IntegerSum(RoundSum, ABC):
     """The total of a round, modulo 2**64. No update has a weight, because its sums grow with its examples."""
 
+    def __init__(self, inputs: SumInputs) -> None:
+        super().__init__(inputs)
+        self._is_masked = inputs.is_masked
+
     @cached_property
     def _total(self) -> NDArray[np.uint64]:
-        return np.zeros(encoded_size(self._config.encoding, self._plan.values) // 8, np.uint64)
+        return np.zeros(encoded_size(self._config.encoding, self._planned.values) // 8, np.uint64)
 
     def _new_limit(self) -> NormLimit:
         """Return a limit that clips nothing, because the statistics must stay exact."""
@@ -48,26 +52,34 @@ class IntegerSum(RoundSum, ABC):
         if len(data) != self._total.nbytes:
             raise UpdateSizeError(f"the sums of this round take {self._total.nbytes} bytes, not {len(data)}")
 
+    @property
+    def helper_sums(self) -> list[Ref] | None:
+        """The helpers' sums of the masks, or None while one is missing. A round without users has no masks."""
+        return helper_sums_of(self._state) if self._is_masked and self._planned.users else []
+
     @abstractmethod
-    def solve(self, parent: Buffer, before: Buffer | None, helper_sums: Sequence[Buffer]) -> AggregatedModel | Solved:
-        """Return the next model, from the total, the previous model (``parent``) and the server state (``before``)."""
+    def solve(self, parent: Buffer, before: Buffer | None, helper_sums: Sequence[Buffer]) -> NewModel:
+        """Return the next model.
 
-    def _integers(self, helper_sums: Sequence[Buffer]) -> Integers:
-        """Return the total as signed integers, for ``solve``."""
-        return self._total.view(np.int64)
+        Args:
+            parent: the model that the round began with.
+            before: the server state that it began with, if any.
+            helper_sums: the argument for ``integers``.
 
+        Raises:
+            StrategyBrokenError, UnusableSumError: the round fails.
+        """
 
-class MaskedIntegerSum(IntegerSum, MaskedRoundSum):
-    """The total of masked sums. The masks cancel exactly, so it has the same bits as without them."""
-
-    def _integers(self, helper_sums: Sequence[Buffer]) -> Integers:
-        """Return the total without its masks, and set ``privacy``, which is published with the model.
+    def integers(self, helper_sums: Sequence[Buffer]) -> Integers:
+        """Return the total, in which ``UNIT`` stands for 1. Masks cancel exactly, so they change no bit of it.
 
         Raises:
             UnusableSumError: a helper has added the masks of other updates, or the masks do not cancel.
         """
+        if not self._is_masked:
+            return self._total.view(np.int64)
         terms = terms_of(self._config)
-        self._check_inputs_of_helpers()
+        check_inputs_of_helpers(self._state)
         total = without_masks(self._total, helper_sums, len(terms.helpers))
         # A masked update ends with a report of accuracy and loss, for which users of these runs send zeros. So any
         # other value there is the remainder of a mask.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
+from typing import Final
 
 from fedbus.agents.core.rounds.privacy_budget import RoundTerms
 from fedbus.agents.core.schemas.class_sums import Removal
@@ -15,6 +16,9 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import MAX_SHORT_TEXT, Ref
+
+DROPPED_BY_OPERATOR: Final = "went_back"
+"""The code of ``round.failed`` for an open round that a later request of the operator makes pointless."""
 
 
 @dataclass(frozen=True)
@@ -34,9 +38,9 @@ class PlanRound:
         quorum: the number of updates that close the round.
         largest_value: the largest allowed magnitude of a value in an update.
         carried: the number of open tasks of earlier rounds whose updates can count, in asynchronous runs.
-        terms: the privacy settings for the plan and for the clients. They are empty unless the run masks its updates.
+        terms: the privacy settings for the event and for the clients. They are empty without secure aggregation.
         sums: the number of integers in an update, if users send sums over their examples; 0 if they train weights.
-        without: the earlier rounds or visitors that this round takes out, if it is a removal.
+        without: the earlier updates that this round takes out of the model, if any.
     """
 
     started: RoundStarted

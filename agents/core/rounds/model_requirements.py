@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from fedbus.agents.core.learning.local_method import personal_parameters
+from fedbus.agents.core.rounds.kinds import learning_of, population_of
 from fedbus.agents.core.rounds.settings import SettingsConflictError, refuse
 from fedbus.agents.core.schemas.corrections import SHORTCUTS
 from fedbus.agents.core.schemas.run_config import LocalMethods, RunConfig
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.core.strategies.strategy import attributed_to_strategy
 from fedbus.artifacts.manifest import VIT_PREFIX, ArtifactManifest
-from fedbus.class_sums.settings import head_shape
 
 _SHOWN_NAMES = 6
 """Names of parameters in a message, so that it stays short."""
@@ -43,15 +43,13 @@ def check_methods(config: RunConfig, manifest: ArtifactManifest) -> None:
     )
     if needs_sgd and (optimizer.kind != "sgd" or optimizer.proximal):
         found = "a proximal term" if optimizer.kind == "sgd" else f"the optimizer {optimizer.kind}"
-        data = "schema.json" if config.sites else "DATASET"
+        data = population_of(config).data_argument
         raise SettingsConflictError(
             f"the run's methods need a model with plain SGD, and {manifest.name} was built with {found}",
             hint=f"build one: fedbus artifacts build --data {data} --optimizer sgd -o DIR. Then pass "
             "`sources.artifacts=DIR`",
         )
-    if config.has_class_sums:
-        # This raises an error if the model has no head that class sums can solve for.
-        head_shape(config, manifest)
+    learning_of(config).check_model(config, manifest)
     if strategy.NEEDS_LAYERS:
         with attributed_to_strategy(config.strategy, "conflict_with_model"):
             refuse(strategy.conflict_with_model(manifest))

@@ -48,9 +48,9 @@ def select_aggregators(aggregation: RoundAggregation, alive: Collection[str], *,
         alive: the ids of the aggregators with a recent heartbeat.
         min_bytes: the total size of the round's updates from which splitting is worthwhile.
     """
-    plan = aggregation.required_plan()
-    parameters = plan.values
-    size = plan.users * encoded_size(aggregation.encoding, parameters)
+    planned = aggregation.require_planned()
+    parameters = planned.values
+    size = planned.users * encoded_size(aggregation.encoding, parameters)
     most = size // max(1, MIN_SUMS * _SUM_BYTES * parameters)
     if size < min_bytes or min(len(alive), most) < 2 or not aggregation.sum.can_merge:
         return ()
@@ -214,7 +214,7 @@ class SplitRound:
     def _mergeable(self, report: PartialSumReady) -> Merge | None:
         """Return the merge of a reported sum, unless it is unusable or has an update that was added here already."""
         # The model is stored as float32, with 4 bytes for each parameter.
-        size = _SUM_BYTES * (self._aggregation.required_plan().base_model.size // 4)
+        size = _SUM_BYTES * (self._aggregation.require_planned().base_model.size // 4)
         if report.sum is None or report.sum.sha256 in self._unusable_sums or report.sum.size != size:
             return None
         counted = self._aggregation.state.counted.values()

@@ -3,7 +3,7 @@
 The privacy loss grows with each round of a user, so each helper's statement limits the number of these rounds.
 
 The dispatcher passes each helper's statement to a ``Budget`` through ``join``, until none is ``awaited``. For each
-round, it then asks for a ``reason_to_end``, lets the budget ``select`` the users, and calls ``plan``.
+round, it then asks for a ``reason_to_end``, lets the budget ``select`` the users, and calls ``terms_for``.
 """
 
 from __future__ import annotations
@@ -87,7 +87,7 @@ class Budget:
         """Return at most ``count`` random users for round ``number``, in their order."""
         return tuple(users) if count >= len(users) else select_users(users, count, generator)
 
-    def plan(
+    def terms_for(
         self, number: int, users: Collection[str], tasks: int, before: ModelPublished | None
     ) -> RoundTerms | RoundFailed:
         """Return the terms of round ``number``, or its failure if it has too few users.
@@ -106,13 +106,13 @@ class Budget:
             return RoundFailed(run=self._started.run, round=number, reason=reason)
         return RoundTerms()
 
-    def contradicts(self, plan: RoundPlanned, spec: TaskSpec) -> bool:
+    def contradicts(self, event: RoundPlanned, spec: TaskSpec) -> bool:
         """Return whether the privacy settings that clients got in ``spec`` differ from those in the run's events."""
         return False
 
 
 class OneTaskBudget(Budget):
-    """Gives each user a single task, because a second one would put its examples into the class sums twice."""
+    """Gives each user a single task, because a second one would add its examples to the server's sums again."""
 
     is_unlimited = False
 
@@ -186,7 +186,7 @@ class PrivacyBudget(Budget):
             order.sort(key=lambda index: tasks[users[index]])
         return tuple(users[index] for index in sorted(order[:count]))
 
-    def plan(
+    def terms_for(
         self, number: int, users: Collection[str], tasks: int, before: ModelPublished | None
     ) -> RoundTerms | RoundFailed:
         """Return the norm to which clients clip and the helpers' statements, unless the helpers need more users."""
@@ -199,9 +199,9 @@ class PrivacyBudget(Budget):
         planned = RoundProtection(clip_norm=self._clip_norm(before.privacy if before else None), participations=most)
         return RoundTerms(planned, self._for_clients(planned))
 
-    def contradicts(self, plan: RoundPlanned, spec: TaskSpec) -> bool:
+    def contradicts(self, event: RoundPlanned, spec: TaskSpec) -> bool:
         """Return whether the clients of a round got another norm or other statements than its events have."""
-        planned = plan.protection
+        planned = event.protection
         return planned is not None and not self.awaited and spec.protection != self._for_clients(planned)
 
     def _most_tasks(self, number: int, users: Collection[str]) -> int:
@@ -241,10 +241,10 @@ class PrivacyBudget(Budget):
         return f"the privacy budget is spent{budget}: fewer than {terms.min_users} users may take part again"
 
 
-class VisitorBudget(PrivacyBudget):
-    """The budget of a website's anonymous visitors, whose rounds the server cannot count.
+class AnonymousBudget(PrivacyBudget):
+    """The budget of anonymous users, whose rounds the server cannot count.
 
-    Each browser enforces the limit itself. So the server excludes nobody, and computes ε as if some visitor had taken
+    Each browser enforces the limit itself. So the server excludes nobody, and computes ε as if some user had taken
     part as often as allowed.
     """
 

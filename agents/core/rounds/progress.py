@@ -41,10 +41,10 @@ class RoundProgress:
 
     Attributes:
         since: the time of the round's first event.
-        started: the request for the round. The dispatcher answers it with a plan.
-        planned: the plan, which fixes the base model, the quorum and the deadline.
+        started: the request for the round. The dispatcher answers it with ``planned``.
+        planned: the event that fixes the base model, the quorum and the deadline.
         assigned: the users whose tasks have been published.
-        dropped: the users whom the plan counts, but who got no labels and so no task.
+        dropped: the users whom that event counts, but who got no labels and so no task.
         closed: whether the round has stopped taking updates.
         failed, published: the round's end, either without a model or with one. At most one of them is set.
         evaluated, evaluation_failed: whether that model has scores, or else why it could not get any.

@@ -5,20 +5,18 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from fedbus.agents.core.privacy.accounting import terms_of
+from fedbus.agents.core.rounds.kinds import learning_of, population_of
 from fedbus.agents.core.rounds.privacy_budget import largest_clip_norm
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.fields import field, field_in
 from fedbus.agents.core.schemas.protection import (
-    DEFAULT_MIN_USERS,
-    DEFAULT_NOISE,
-    FEWEST_MASKED_SITES,
     MAX_NOISE,
     MIN_CLIP_NORM,
     ProtectionSpec,
 )
 from fedbus.agents.core.schemas.run_config import Conflict, RunConfig
 from fedbus.agents.core.strategies.accumulators import RunningMean
-from fedbus.agents.core.strategies.registry import create_strategy
+from fedbus.agents.core.strategies.registry import AnyStrategy
 from fedbus.agents.core.strategies.strategy import attributed_to_strategy
 from fedbus.bus.errors import FedbusError
 from fedbus.data.wording import number_of
@@ -38,24 +36,28 @@ class ProtectionConflictError(FedbusError):
     code = "protection_conflict"
 
 
-def check_protection(config: RunConfig, *, knows_users: bool = True) -> None:
+def check_protection(config: RunConfig, strategy: AnyStrategy, *, knows_users: bool = True) -> None:
     """Check that the settings of a protected run fit together. Plain runs pass.
 
     Args:
         knows_users: whether the number of users is final. It is not before the data are read.
 
     Raises:
-        ProtectionConflictError: they do not.
+        ProtectionConflictError: for the first conflict.
     """
-    if (spec := config.protection) is None:
-        return
-    checks = [_inexact_sums, _needs_single_updates, _asynchronous_conflicts]
-    if knows_users:
-        checks += [_too_few_updates, _impossible_terms, _impossible_norm]
-    for conflicts in checks:
-        # Only the first conflict is reported.
-        for reason, hint in conflicts(config, spec):
+    if config.protection is not None:
+        for reason, hint in _conflicts(config, config.protection, strategy, knows_users):
             raise ProtectionConflictError(reason, hint=hint)
+
+
+def _conflicts(config: RunConfig, spec: ProtectionSpec, strategy: AnyStrategy, knows_users: bool) -> Iterator[Conflict]:
+    yield from learning_of(config).conflicts_with_protection(config, spec)
+    yield from _needs_single_updates(config, strategy)
+    yield from _asynchronous_conflicts(config, spec)
+    if knows_users:
+        yield from _too_few_updates(config, spec)
+        yield from _impossible_terms(config, spec)
+        yield from _impossible_norm(config)
 
 
 def with_changed_protection(earlier: Draft, changes: Draft) -> Draft:
@@ -109,57 +111,9 @@ def with_one_participation(config: RunConfig) -> RunConfig:
     return config.model_copy(update={"protection": config.protection.model_copy(update={"max_participations": 1})})
 
 
-def with_all_sites_in_each_total(config: RunConfig) -> RunConfig:
-    """Return the config whose helpers unmask only totals of all sites, if these share their minimum.
-
-    The difference between a total with a site and one without it would be that site's small cells.
-    """
-    protection = config.protection
-    if config.share_min_count is None or protection is None or protection.min_users >= len(config.sites):
-        return config
-    return config.model_copy(update={"protection": protection.model_copy(update={"min_users": len(config.sites)})})
-
-
-def shared_minimum_conflicts(config: RunConfig) -> Iterator[Conflict]:
-    """Yield the reason and the remedy if the masks cannot hide the small cells of sites that share their minimum."""
-    if config.share_min_count is None:
-        return
-    if not (config.fit and config.sites and config.protection):
-        yield (
-            "`share_min_count` is for a masked plan, linear or additive model at sites",
-            "add `masked`, or leave it out",
-        )
-    elif config.row_epsilon:
-        yield "a fit with noise has no minimum to share", "leave `share_min_count` out"
-    elif config.quorum.fraction < 1:
-        yield "with `share_min_count`, each total needs all sites", "leave `quorum.fraction` out"
-    elif len(config.sites) >= FEWEST_MASKED_SITES and config.protection.min_users != len(config.sites):
-        yield (
-            f"this fit needs the total of {config.protection.min_users} sites and has {len(config.sites)}. With "
-            "`share_min_count`, it never starts again with fewer, because the difference would show their small cells",
-            "use all the sites",
-        )
-
-
-def _inexact_sums(config: RunConfig, spec: ProtectionSpec) -> Iterator[Conflict]:
-    """Yield the conflicts of models that are solved from sums, which must be exact."""
-    if config.has_class_sums and (spec.noise != 0 or spec.adaptive_clipping):
-        yield (
-            "class sums cannot have noise or clipping: noise would drown the few answers of a round",
-            "use `masked`, or another strategy",
-        )
-    if config.fit is None:
-        return
-    if spec.noise != 0 or spec.adaptive_clipping:
-        yield f"the {config.fit_in_words} cannot have noise or clipping from helpers", "use `masked` or `row_epsilon`"
-    if spec.max_participations:
-        yield f"the {config.fit_in_words} needs everybody in every round", "omit `protection.max_participations`"
-
-
-def _needs_single_updates(config: RunConfig, spec: ProtectionSpec) -> Iterator[Conflict]:
+def _needs_single_updates(config: RunConfig, strategy: AnyStrategy) -> Iterator[Conflict]:
     """Yield the conflicts of methods that need to know something about each user."""
     training = config.training
-    strategy = create_strategy(config.strategy, config.strategy_settings)
     # A strategy needs only the sum if it accumulates a plain mean. An accumulator for one parameter shows the type.
     with attributed_to_strategy(config.strategy, "new_accumulator"):
         accumulator = strategy.new_accumulator(1)
@@ -208,7 +162,7 @@ def _too_few_updates(config: RunConfig, spec: ProtectionSpec) -> Iterator[Confli
     if updates >= spec.min_users:
         return
     hint = f"use {_way_to_more_updates(config)}"
-    if not config.population.takes_places:
+    if not config.population.keeps_coming:
         hint += " or a larger `fraction`; a smaller `protection.min_users` hides each update among fewer"
     yield f"a round has {number_of(updates, 'updates')}, and helpers reveal no sum of fewer than {spec.min_users}", hint
 
@@ -217,11 +171,7 @@ def _way_to_more_updates(config: RunConfig) -> str:
     """Name the setting that limits a round's updates."""
     if config.asynchronous and config.asynchronous.buffer:
         return "a larger `asynchronous.buffer`"
-    if config.sites:
-        return "more `sites`"
-    if config.population.takes_places:
-        return "more `visitors.places`"
-    return "more `users`"
+    return f"more `{population_of(config).size_setting}`"
 
 
 def _impossible_terms(config: RunConfig, spec: ProtectionSpec) -> Iterator[Conflict]:
@@ -232,23 +182,12 @@ def _impossible_terms(config: RunConfig, spec: ProtectionSpec) -> Iterator[Confl
             f"`protection.epsilon={spec.epsilon:g}`",
             "omit `protection.noise`",
         )
-    # The browsers of visitors enforce minimum terms themselves, and would refuse a run with weaker ones.
-    if config.visitors and config.has_class_sums:
-        # Class sums have no noise, so only the size of a sum is checked.
-        if terms.min_users < DEFAULT_MIN_USERS:
-            yield f"browsers mask only for sums of at least {DEFAULT_MIN_USERS} visitors", "omit `protection.min_users`"
-    elif config.visitors and (terms.noise < DEFAULT_NOISE or terms.min_users < DEFAULT_MIN_USERS):
-        yield (
-            f"browsers train own examples only with a noise of at least {DEFAULT_NOISE}, and for sums of at least "
-            f"{DEFAULT_MIN_USERS} visitors",
-            f"use `visitors.places={DEFAULT_MIN_USERS}` or more with `protection.epsilon=8`; in a plain run, "
-            "`quorum.fraction` sets the fewest visitors of a round",
-        )
+    yield from population_of(config).conflicts_with_terms(config, terms)
     if terms.noise > MAX_NOISE:
         yield f"this budget needs a noise above {MAX_NOISE:,.0f}", "use a larger `protection.epsilon` or fewer `rounds`"
 
 
-def _impossible_norm(config: RunConfig, spec: ProtectionSpec) -> Iterator[Conflict]:
+def _impossible_norm(config: RunConfig) -> Iterator[Conflict]:
     """Yield a conflict if the clipping norm is too small for fixed point, or so large that a sum could overflow."""
     assert config.clip_norm is not None
     largest = largest_clip_norm(config)

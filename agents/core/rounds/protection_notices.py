@@ -21,7 +21,8 @@ from fedbus.agents.core.privacy.accounting import (
     terms_of,
 )
 from fedbus.agents.core.privacy.masks import MAX_PARAMETERS, report_deviation
-from fedbus.agents.core.rounds.protected_settings import ProtectionConflictError, check_protection
+from fedbus.agents.core.rounds.kinds import population_of
+from fedbus.agents.core.rounds.protected_settings import ProtectionConflictError
 from fedbus.agents.core.rounds.unmasking import MAX_REPORT_DEVIATION
 from fedbus.agents.core.schemas.protection import DEFAULT_DELTA, MAX_CLIP_NORM, OWN_HELPER
 from fedbus.agents.core.schemas.run_config import RunConfig
@@ -51,7 +52,7 @@ class Notice(NamedTuple):
 
 
 def check_protected_start(config: RunConfig, parameters: int, *, has_edges: bool = False, max_upload: int = 0) -> None:
-    """Check that a protected run can work with its model and its users. Plain runs pass.
+    """Check that a protected run with valid settings can work with its model and its users. Plain runs pass.
 
     Args:
         parameters: the number of trainable parameters.
@@ -59,7 +60,7 @@ def check_protected_start(config: RunConfig, parameters: int, *, has_edges: bool
         max_upload: the gateway's limit of an update in bytes, if it is known.
 
     Raises:
-        ProtectionConflictError: the settings contradict each other, the run has edge sites, or the model is too large.
+        ProtectionConflictError: the run has edge sites, or the model is too large.
         NoiseTooStrongError: the model cannot learn, and the run is not forced.
     """
     if config.protection is None:
@@ -69,7 +70,6 @@ def check_protected_start(config: RunConfig, parameters: int, *, has_edges: bool
             "edge sites send the labels of their examples to the hub, and no mask hides them",
             hint="start the run without edge sites, or without protection",
         )
-    check_protection(config)
     if parameters > MAX_PARAMETERS:
         raise ProtectionConflictError(
             f"the model has {parameters:,} trainable parameters, and a protected run at most {MAX_PARAMETERS:,}",
@@ -117,14 +117,17 @@ def _promise(config: RunConfig, terms: Terms) -> Iterator[Notice]:
     norm = f"{config.clip_norm:g}"
     if config.protection and config.protection.adaptive_clipping:
         norm += " at first"
-    # With ``sends_sums``, an update consists of sums over examples, so a larger site weighs more.
-    if config.sites:
-        noun = "rows" if config.fit else "examples"
-        weights = f"Sites weigh by their {noun}" if config.sends_sums else "All sites weigh the same"
+    # With ``sends_sums``, an update consists of sums over examples, so a user with more of them weighs more.
+    population = population_of(config)
+    has_own_scores = bool(population.scorers(config))
+    if has_own_scores:
+        weights = f"All {population.noun} weigh the same"
+        if config.sends_sums:
+            weights = f"{population.noun.capitalize()} weigh by their {config.learning.example_noun}"
         scores = "scores" if config.learning.has_scores else "remarks"
         yield Notice(f"{weights}. Their {scores}, summaries and numbers of examples are not masked.")
-    if config.sites or config.sends_sums:
-        participants = "sites" if config.sites else "users"
+    if has_own_scores or config.sends_sums:
+        participants = population.noun if has_own_scores else "users"
         # Sums are never clipped. For other updates, ``MAX_CLIP_NORM`` stands for no clipping. A run with neither
         # clipping nor noise from its helpers only masks, and gets a shorter notice.
         is_unclipped = config.sends_sums or config.clip_norm == MAX_CLIP_NORM
@@ -163,10 +166,8 @@ def _trust(config: RunConfig, terms: Terms) -> Iterator[Notice]:
         )
     if not config.population.keeps_examples:
         yield Notice("The dataset's examples are on the server. Masks protect only those that people add in a browser.")
-    if config.visitors:
-        yield Notice(
-            "One hostile visitor can spoil each sum that it is in. Only `sources.held_out` shows that.", is_warning=True
-        )
+    if warning := population_of(config).hostile_warning:
+        yield Notice(warning, is_warning=True)
     else:
         yield Notice("One hostile client can spoil a sum, so invite only people whom you know.")
     if config.steps.select == "mismatched":
@@ -251,8 +252,8 @@ def _remedies(config: RunConfig, parameters: int, share: float) -> str:
     # The noise share falls in proportion to the users, and grows with the square root of the parameters.
     excess = share / WARNED_NOISE_SHARE
     users = number_of(math.ceil(config.users * excess), "users", commas=False)
-    if config.population.takes_places:
-        users += " in a round (`visitors.places`)"
+    if config.population.keeps_coming:
+        users += f" in a round (`{population_of(config).size_setting}`)"
     if config.asynchronous is not None and config.asynchronous.buffer:
         users += f" with `asynchronous.buffer={math.ceil(config.round_updates * excess)}`"
     remedies = [users]

@@ -6,14 +6,15 @@ is the sum of a plain run. Its subclasses add masked updates (``unmasking.py``) 
 The caller adds the ``outstanding`` updates with ``add_all``, and calls ``finish`` once the round has
 closed. If several aggregators share a round, one of them takes the ``total`` of the others through ``merge``.
 
-Only the accumulator ``RunningMean`` can subtract and merge, because it keeps an exact integer sum. The plan's
+Only the accumulator ``RunningMean`` can subtract and merge, because it keeps an exact integer sum. The round's
 ``largest_value`` bounds each value of an update, so that this sum cannot overflow.
 """
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 import numpy as np
 
@@ -22,7 +23,7 @@ from fedbus.agents.core.learning.example_counts import ExampleCounts, steps_take
 from fedbus.agents.core.rounds.state import RoundState
 from fedbus.agents.core.rounds.submissions import PendingUpdate
 from fedbus.agents.core.rounds.update_scaling import NormLimit, staleness_factor
-from fedbus.agents.core.schemas.events import RoundPlanned, RunStarted
+from fedbus.agents.core.schemas.events import RoundPlanned, RunStarted, UserJoined
 from fedbus.agents.core.schemas.protection import RoundPrivacy
 from fedbus.agents.core.strategies.accumulators import RunningMean
 from fedbus.agents.core.strategies.registry import AnyStrategy
@@ -44,11 +45,27 @@ _FLOAT32_BYTES = 4
 Updates = Sequence[tuple[PendingUpdate, Buffer]]
 
 
-class RoundSum:
-    """The added updates of one round. ``Protection.new_sum`` creates it.
+class SumInputs(NamedTuple):
+    """What the sum of a round may need to know.
 
-    Args:
+    Attributes:
         strategy: the run's strategy, or why this machine cannot create it.
+        joined: the latest event with which each real user has joined the run without a problem.
+    """
+
+    started: RunStarted
+    state: RoundState
+    strategy: AnyStrategy | FedbusError
+    joined: Mapping[str, UserJoined]
+
+    @property
+    def is_masked(self) -> bool:
+        """Whether the run has secure aggregation."""
+        return self.started.config.protection is not None
+
+
+class RoundSum:
+    """The added updates of one round. ``Learning.new_sum`` creates it.
 
     Attributes:
         added: by sequence, the L2 norm to which each added update was clipped, or None if it was not.
@@ -57,11 +74,11 @@ class RoundSum:
         privacy: what ``model.published`` says about privacy. Only the ``finish`` of a masked sum sets it.
     """
 
-    def __init__(self, started: RunStarted, state: RoundState, strategy: AnyStrategy | FedbusError) -> None:
-        self._started = started
-        self._config = started.config
-        self._state = state
-        self._strategy = strategy
+    def __init__(self, inputs: SumInputs) -> None:
+        self._started = inputs.started
+        self._config = inputs.started.config
+        self._state = inputs.state
+        self._strategy = inputs.strategy
         self._accumulator: Accumulator | None = None
         self.added: dict[int, float | None] = {}
         self.limit = self._new_limit()
@@ -103,7 +120,7 @@ class RoundSum:
 
     def _add_together(self, updates: Updates) -> Updates:
         """Add all updates at once, or none if one is invalid. Return those that remain."""
-        bound = self._plan.largest_value
+        bound = self._planned.largest_value
         assert bound is not None
         assert isinstance(self._accumulator, RunningMean)
         deltas = np.concatenate([np.frombuffer(data, "<f4") for _, data in updates]).reshape(len(updates), -1)
@@ -154,7 +171,7 @@ class RoundSum:
         return LocalWork(
             steps=steps_taken(counts, config.steps, training.epochs, own_examples=metrics.own_examples),
             # The task of a stale update is from an earlier round, where the learning rate was higher.
-            learning_rate=self._plan.learning_rate / training.learning_rate_decay**staleness,
+            learning_rate=self._planned.learning_rate / training.learning_rate_decay**staleness,
             momentum=training.momentum,
             proximal=training.proximal,
         )
@@ -174,7 +191,7 @@ class RoundSum:
     @property
     def can_merge(self) -> bool:
         """Whether several aggregators can sum parts of the updates and ``merge`` their partial sums."""
-        if self._state.plan is None or self._state.plan.largest_value is None:
+        if self._state.planned is None or self._state.planned.largest_value is None:
             # Without a bound on values, the order of the updates decides which of them overflows the sum.
             return False
         with contextlib.suppress(StrategyBrokenError):
@@ -197,7 +214,7 @@ class RoundSum:
         Raises:
             FedbusError: ``total`` is not a valid partial sum; nothing was added.
         """
-        bound = self._plan.largest_value
+        bound = self._planned.largest_value
         accumulator = self._ready_accumulator()
         assert isinstance(accumulator, RunningMean)
         assert bound is not None
@@ -236,7 +253,7 @@ class RoundSum:
     def _parts(self, pending: PendingUpdate, data: Buffer, limit: float | None) -> Sequence[UpdatePart]:
         """Decode an update into the pieces that accumulators take, clipped to ``limit`` and scaled if it is stale."""
         update = pending.update
-        bound = self._plan.largest_value
+        bound = self._planned.largest_value
         # check=False: every accumulator must reject NaN and infinities, so a separate check is not needed.
         return clipped_parts(
             data,
@@ -266,10 +283,10 @@ class RoundSum:
         return self._accumulator
 
     @property
-    def _plan(self) -> RoundPlanned:
-        assert self._state.plan is not None, "updates count only after the plan"
-        return self._state.plan
+    def _planned(self) -> RoundPlanned:
+        assert self._state.planned is not None, "updates count only in an open round"
+        return self._state.planned
 
     @property
     def _parameters(self) -> int:
-        return self._plan.base_model.size // _FLOAT32_BYTES
+        return self._planned.base_model.size // _FLOAT32_BYTES

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterator
+from functools import partial
 
+from fedbus.agents.core.rounds.kinds import population_of
 from fedbus.agents.core.rounds.submissions import sequence_in
 from fedbus.agents.core.schemas.events import (
     RoundClosed,
@@ -17,7 +19,6 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.schemas.envelope import Stored
-from fedbus.visitors.removal_round import interrupted_round
 
 
 class RoundRouter:
@@ -30,21 +31,21 @@ class RoundRouter:
 
     For example, round 1 decides to close through sequence 10, while another update arrives at sequence 11. That update
     first goes to round 1, which is still collecting, and is also kept in ``_undecided``. ``RoundClosed`` removes only
-    the entries up to 10 from that list. So the plan of round 2 is followed by a second delivery of update 11.
+    the entries up to 10 from that list. So the opening of round 2 is followed by a second delivery of update 11.
 
     Pass every event of the run once to ``deliveries``, in stream order.
     """
 
     def __init__(self, config: RunConfig) -> None:
         self._is_asynchronous = config.asynchronous is not None
-        self._allows_removals = config.allows_revisions
+        self._interrupted_by = partial(population_of(config).interrupted_round, config)
         self._last = config.rounds
         self._bases: dict[int, str] = {}
         """SHA-256 of each planned round's base model."""
         self._open_tasks: set[tuple[int, str]] = set()
         """Round and user of the tasks without an update."""
         self._collecting: int | None = None
-        """The round that receives updates now; None between the end of one round and the plan of the next."""
+        """The round that receives updates now; None between the end of one round and the opening of the next."""
         self._final: int | None = None
         """The round after which no other one receives updates."""
         self._closed: list[tuple[int, int]] = []
@@ -73,14 +74,13 @@ class RoundRouter:
         data = stored.event.data
         if not isinstance(data, RoundPayload) or data.round == 0:
             return ()
-        # The request for a removal also ends the round before it.
-        if self._allows_removals and (interrupted := interrupted_round(data)):
+        if interrupted := self._interrupted_by(data):
             return interrupted, data.round
         if not self._is_asynchronous:
             return (data.round,)
         match data:
             case RoundPlanned():
-                self._plan(data)
+                self._open(data)
             case TaskAssigned():
                 self._open_tasks.add((data.round, data.user))
             case UpdateSubmitted():
@@ -99,10 +99,10 @@ class RoundRouter:
         return (data.round,)
 
     def waiting(self) -> tuple[Stored, ...]:
-        """Return the events that the round planned last has to receive directly after its plan."""
+        """Return the events that the round planned last has to receive as soon as it is open."""
         return self._waiting
 
-    def _plan(self, data: RoundPlanned) -> None:
+    def _open(self, data: RoundPlanned) -> None:
         """Let a newly planned round collect updates, beginning with those that no closed round includes."""
         if data.round not in self._bases:
             self._bases[data.round] = data.base_model.sha256

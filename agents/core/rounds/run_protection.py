@@ -1,7 +1,6 @@
 """Choose the server's rules that differ between plain and protected runs.
 
-Fits and runs with class sums send integer sums instead of changes of weights, so they have their own rules, again with
-and without masks. The client's counterpart is in ``fedbus.agents.core.privacy.client_uploads``.
+The client's counterpart is in ``fedbus.agents.core.privacy.client_uploads``.
 """
 
 from __future__ import annotations
@@ -10,9 +9,7 @@ from collections.abc import Sequence
 from typing import TypeVar
 
 from fedbus.agents.core.learning.encodings import Buffer
-from fedbus.agents.core.rounds.privacy_budget import Budget, OneTaskBudget, PrivacyBudget, UsersOfRound, VisitorBudget
-from fedbus.agents.core.rounds.round_sum import RoundSum
-from fedbus.agents.core.rounds.unmasking import MaskedRoundSum
+from fedbus.agents.core.rounds.privacy_budget import AnonymousBudget, Budget, OneTaskBudget, PrivacyBudget, UsersOfRound
 from fedbus.agents.core.rounds.update_checks import (
     Expected,
     UpdateRefusedError,
@@ -24,8 +21,6 @@ from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.results import UpdateMetrics, blank_metrics
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.errors import FedbusError
-from fedbus.class_sums.head_sum import MaskedHeadSum, PlainHeadSum
-from fedbus.statistics.fit_sum import FitSum, MaskedFitSum
 
 T = TypeVar("T")
 
@@ -51,18 +46,18 @@ class Protection:
     Attributes:
         helpers: the names of the run's helpers, in the order of an update's seals.
         has_reports: whether each upload contains its user's accuracy and loss, of which the run publishes the means.
-        new_sum: creates the sum of a round, which adds the updates and knows when the model can be made.
         why_statistics_are_clipped: explains to the operator what clipping does to the statistics of batch norms.
     """
 
     helpers: tuple[str, ...] = ()
     has_reports = False
-    new_sum: type[RoundSum] = RoundSum
     why_statistics_are_clipped = "they count towards the norm to which updates are clipped"
 
     def new_budget(self, started: RunStarted, assigned: UsersOfRound) -> Budget:
         """Return the rules for how often each user may be selected. ``assigned`` returns the users of a round."""
-        return Budget(started)
+        config = started.config
+        counts_once = config.learning.accumulates and not config.population.keeps_examples
+        return OneTaskBudget(started, assigned) if counts_once else Budget(started)
 
     def admits(self, *, can_mask: bool) -> bool:
         """Return whether a client may get tasks, depending on whether it is able to mask its updates."""
@@ -84,6 +79,10 @@ class Protection:
 
         ``data`` is None if a recording lacks the bytes. An invalid update raises ``UpdateRefusedError``.
         """
+        if expected.config.sends_sums:
+            # Sums can be any integers.
+            check_size(size, expected, limit=size)
+            return None
         return None if data is None else check_values(data, expected)
 
     def public(self, measured: T) -> T | None:
@@ -101,16 +100,15 @@ class Protection:
 class _Masked(Protection):
     """The rules of a protected run: the server sees only the noisy sum of a round."""
 
-    has_reports = True
-    new_sum: type[RoundSum] = MaskedRoundSum
     why_statistics_are_clipped = "a protected run has to clip them and add its noise, because they reveal data too"
 
-    def __init__(self, helpers: tuple[str, ...]) -> None:
+    def __init__(self, helpers: tuple[str, ...], *, has_reports: bool = True) -> None:
         self.helpers = helpers
+        self.has_reports = has_reports
 
     def new_budget(self, started: RunStarted, assigned: UsersOfRound) -> Budget:
         if started.config.population.keeps_coming:
-            return VisitorBudget(started, assigned)
+            return AnonymousBudget(started, assigned)
         return PrivacyBudget(started, assigned)
 
     def admits(self, *, can_mask: bool) -> bool:
@@ -136,38 +134,6 @@ class _Masked(Protection):
         raise NoSingleUpdatesError(wanted)
 
 
-class _PlainFit(Protection):
-    """The rules of a fit without masks. Its sums can be any integers, so only the size of an update is checked."""
-
-    new_sum: type[RoundSum] = FitSum
-
-    def check_values(self, data: Buffer | None, size: int, expected: Expected) -> None:
-        check_size(size, expected, limit=size)
-
-
-class _MaskedFit(_Masked):
-    """The rules of a fit with masks."""
-
-    has_reports = False
-    new_sum: type[RoundSum] = MaskedFitSum
-
-
-class _PlainHead(_PlainFit):
-    """The rules of class sums without masks."""
-
-    new_sum = PlainHeadSum
-
-    def new_budget(self, started: RunStarted, assigned: UsersOfRound) -> Budget:
-        """Give a simulated user only one task, because a second one would add the same examples to the sums again."""
-        return Budget(started) if started.config.population.keeps_examples else OneTaskBudget(started, assigned)
-
-
-class _MaskedHead(_MaskedFit):
-    """The rules of class sums with masks. The setting ``max_participations`` gives each simulated user one task."""
-
-    new_sum = MaskedHeadSum
-
-
 _PLAIN_PROTECTION = Protection()
 STRICTEST_PROTECTION: Protection = _Masked(helpers=())
 """Stands for the protection of a run whose start has not been read yet."""
@@ -175,8 +141,7 @@ STRICTEST_PROTECTION: Protection = _Masked(helpers=())
 
 def protection_of(config: RunConfig) -> Protection:
     """Return the rules of a run with these settings. They keep no state."""
-    if config.has_class_sums:
-        return _PlainHead() if config.protection is None else _MaskedHead(config.protection.helpers)
-    if config.fit:
-        return _PlainFit() if config.protection is None else _MaskedFit(config.protection.helpers)
-    return _PLAIN_PROTECTION if config.protection is None else _Masked(config.protection.helpers)
+    if config.protection is None:
+        return _PLAIN_PROTECTION
+    # A user that sends sums trains nothing, and so has no loss to report.
+    return _Masked(config.protection.helpers, has_reports=not config.sends_sums)

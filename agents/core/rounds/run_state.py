@@ -8,15 +8,14 @@ A round has these steps:
 4. The aggregator closes the round and publishes its model, or the round fails.
 5. The model is evaluated. The dispatcher waits for that only after the last round, or if the run can stop early.
 
-A simulated user gets a task once the labeller has labelled its examples. A real user needs no labels, and a place
-counts as a real user here.
+A simulated user gets a task once the labeller has labelled its examples. A real user needs no labels.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Literal
 
@@ -25,8 +24,8 @@ from pydantic import ValidationError
 from fedbus.agents.core.learning.limits import value_bound
 from fedbus.agents.core.rounds.busy_users import BusyUsers
 from fedbus.agents.core.rounds.early_start import starts_early
-from fedbus.agents.core.rounds.intents import AssignTasks, Intent, PlanRound, ReadDataset
-from fedbus.agents.core.rounds.privacy_budget import RoundTerms
+from fedbus.agents.core.rounds.intents import DROPPED_BY_OPERATOR, AssignTasks, Intent, PlanRound, ReadDataset
+from fedbus.agents.core.rounds.kinds import RoundRequest, learning_of, population_of
 from fedbus.agents.core.rounds.progress import PROGRESS_EVENTS, RoundProgress
 from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.rounds.run_sentences import finished_run_sentence
@@ -58,17 +57,14 @@ from fedbus.agents.core.schemas.events import (
     TaskDropped,
     UserJoined,
 )
-from fedbus.agents.core.schemas.fits import FitProgress, StudyEnd
 from fedbus.agents.core.schemas.real_users import WAITING
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.spelling import as_options
-from fedbus.agents.core.schemas.visitors import place_name
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER, MAX_SHORT_TEXT, Ref
 from fedbus.data.wording import number_of
-from fedbus.visitors.further_places import FurtherPlaces
 
 _ROUNDING = 1e-9
 """Subtracted before rounding up, because a product such as 0.07 * 100 is slightly above 7 in floating point."""
@@ -104,10 +100,13 @@ class RunState:
 
     def __post_init__(self) -> None:
         self.stop = StopRule(self.started.config)
-        self._real = dict.fromkeys(self.started.config.sites, "")
-        """The real users, each with why it cannot take part, or "" if it can. They get tasks even while away."""
-        self._has_places = self.started.config.population.takes_places
-        self.further_places = FurtherPlaces(self.started.config)
+        self._learning = learning_of(self.started.config)
+        self._population = population_of(self.started.config)
+        self._real: dict[str, None] = {}
+        """The real users in their order, once the dataset is read. They get tasks even while away."""
+        self._problems: dict[str, str] = {}
+        """Why a real user cannot take part, or "" if it can."""
+        self.further_users = self._population.further_users(self.started.config)
         self._last_model: ModelPublished | None = None
         """The newest model before the current round."""
         self.states.are_controls = self.started.config.has_control
@@ -137,10 +136,7 @@ class RunState:
         """Read the users from the run's dataset, without validating the run's settings."""
         self.users = tuple(user.user for user in dataset.users)
         self._holders = {user.user: user.holder for user in dataset.users if user.holder is not None}
-        if self._has_places or (not self._real and dataset.held_out is None):
-            # The config names only sites. Places count as real users too, and so do simulated users whose data only
-            # the researcher's own code reads. The dataset of such a simulation has no held-out examples.
-            self._real = dict.fromkeys(self.users, "")
+        self._real = dict.fromkeys(self._population.real_users(self.started.config, dataset))
         self.states.begin(dataset.states)
 
     def fold(self, stored: Stored) -> None:
@@ -149,15 +145,14 @@ class RunState:
             self._busy.fold(stored)
         self.states.fold(stored)
         data = stored.event.data
-        self.further_places.fold(data)
+        self.further_users.fold(data)
         if isinstance(data, ImagesLabelled):
             # Only the first labels count.
             if data.user not in self.labelled:
                 self.labelled[data.user] = with_task_labels(self.started, data)
-        elif isinstance(data, UserJoined) and data.user in self._real:
-            # A site takes part (its reason is empty), or says why it cannot. A problem that its operator can end at any
-            # moment, such as a missing approval, is not recorded, so that it fails no run.
-            self._real[data.user] = "" if data.problem in WAITING else data.reason
+        elif isinstance(data, UserJoined):
+            # A problem that the user can end at any moment, such as a missing approval, must fail no run.
+            self._problems[data.user] = "" if data.problem in WAITING else data.reason
         elif isinstance(data, HelperJoined):
             self.budget.join(data)
         elif isinstance(data, RunFinished):
@@ -200,7 +195,7 @@ class RunState:
 
     def _is_dropped(self, progress: RoundProgress) -> bool:
         """Return whether a round has failed, and the run goes on from the model before it."""
-        return progress.failed is not None and progress.failed.code in self.started.config.population.survived_failures
+        return progress.failed is not None and progress.failed.code in self._population.survived_failures
 
     def decide(self) -> Intent | None:
         """Return the next action, or None until another event arrives. The reasons to end the run come first."""
@@ -214,15 +209,13 @@ class RunState:
         progress = self.rounds.get(number)
         last = number - 1
         rounds = self.started.config.rounds
-        all_have_problems = len(self._real) == len(self.users) and all(self._real.values())
+        all_have_problems = len(self._real) == len(self.users) and all(map(self._problems.get, self._real))
         if all_have_problems:
-            reasons = "; ".join(f"{user}: {reason}" for user, reason in self._real.items())
+            reasons = "; ".join(f"{user}: {self._problems[user]}" for user in self._real)
             return self._finished_event("failed", f"nobody can take part: {reasons}", last)
-        if self._fit and self._fit.study:
-            return self._finish_study(last, self._fit.study)
-        if self._fit and self._fit.result:
-            # Only a fit gets a result, once it has converged.
-            return self._finish(last, f"the fit has its result after {number_of(last, 'rounds')}")
+        if self._last_model and (end := self._learning.end_after(self._last_model)):
+            has_failed = end.status == "failed"
+            return self._finished_event("failed", end.reason, last) if has_failed else self._finish(last, end.reason)
         is_unplanned = progress is None or not (progress.planned or progress.failed)
         # A run whose base model meets the target ends only once its operator has requested the first round.
         has_begun = last >= 1 or progress is not None
@@ -257,14 +250,6 @@ class RunState:
         progress = self.rounds.get(number)
         return bool(progress and progress.started and progress.started.base_model)
 
-    @property
-    def _fit(self) -> FitProgress | None:
-        """The progress of a fit or of class sums, or None if users train weights."""
-        # Class sums have the same size in all rounds. A fit states the next size with each of its models.
-        if self.started.config.learning.accumulates:
-            return self.started.fit
-        return (self._last_model or self.started).fit
-
     def _busy_at(self, number: int) -> Collection[str]:
         """Return the users whose open task of an earlier round can count in round ``number``."""
         return () if self._busy is None else self._busy.at(number)
@@ -274,12 +259,12 @@ class RunState:
         if progress.failed is not None:
             return self._finished_event("failed", f"round {number}: {progress.failed.reason}", number - 1)
         planned = progress.planned
-        if self._has_places and planned and self._has_chosen_model(number + 1):
+        if self._population.shares_model and planned and self._has_chosen_model(number + 1):
             # The operator wants to go back to an earlier model. End this round now, or web pages would keep the
-            # unwanted model until enough visitors have come to close it.
+            # unwanted model until enough users have come to close it.
             reason = "the operator went back to an earlier model"
-            return RoundFailed(run=self.run, round=number, reason=reason, code="went_back")
-        further = self.further_places.of_round(number)
+            return RoundFailed(run=self.run, round=number, reason=reason, code=DROPPED_BY_OPERATOR)
+        further = self.further_users.of_round(number)
         is_assigned = planned is not None and len(progress.assigned) >= planned.users + len(further)
         if progress.closed or progress.started is None or is_assigned:
             return None
@@ -290,17 +275,17 @@ class RunState:
                 return None
         picked = self.picked(number, progress.started.fraction)
         if planned is None:
-            return self._plan(number, progress.started, picked)
+            return self._open_round(number, progress.started, picked)
         epochs = straggler_epochs(self.started.config, picked, round_since_origin(self.started, number))
         usable = (*filter(self._usable, picked), *further)
-        waiting = (user for user in usable if self.name_in_round(user, number) not in progress.assigned)
+        waiting = (user for user in usable if self._population.name_in_round(user, number) not in progress.assigned)
         tasks = tuple(self._task(user, planned, epochs.get(user)) for user in waiting)
         if tasks:
             return AssignTasks(tasks)
         return next(self.tasks_to_drop(number), None)
 
     def tasks_to_drop(self, number: int) -> Iterator[TaskDropped]:
-        """Yield the missing events for users who got no label, if the round's plan has counted them in advance."""
+        """Yield the missing events for users who got no label, if the round has counted them in advance."""
         progress = self.rounds.get(number)
         if not (progress and progress.started and progress.planned):
             return
@@ -311,14 +296,10 @@ class RunState:
             if got_no_label and user not in progress.dropped:
                 yield TaskDropped(run=self.run, round=number, user=user)
 
-    def name_in_round(self, user: str, number: int) -> str:
-        """Return a user's name in a round's events. A place gets a new one in each round, such as ``place-1-r7``."""
-        return place_name(user, number) if self._has_places else user
+    def _open_round(self, number: int, started: RoundStarted, picked: tuple[str, ...]) -> Intent | None:
+        """Return how a round opens, or its failure.
 
-    def _plan(self, number: int, started: RoundStarted, picked: tuple[str, ...]) -> Intent | None:
-        """Return the plan or the failure of a round.
-
-        Return None while the plan waits for labels, or a helper has not joined the run.
+        Return None while it waits for labels, or a helper has not joined the run.
         """
         config = self.started.config
         budget = self.budget
@@ -333,24 +314,25 @@ class RunState:
             users = tuple(filter(self._usable, picked))
         busy = self._busy_at(number)
         tasks = len(users) + len(busy)
-        privacy_terms = budget.plan(number, users, tasks, self._last_model)
+        privacy_terms = budget.terms_for(number, users, tasks, self._last_model)
         if isinstance(privacy_terms, RoundFailed):
             return privacy_terms
         newest = self.newest_model(number)
         base = started.base_model or newest
-        if config.learning.converges and (base != newest or len(picked) < len(self.users)):
-            # Each Newton step continues the previous one, and needs the same rows.
-            reason = "a round of a fit cannot have another base model or a fraction of the users"
+        request = RoundRequest(
+            has_other_model=base != newest,
+            leaves_out_users=len(picked) < len(self.users),
+            has_quorum=self._quorum(started, tasks) < tasks,
+        )
+        if reason := self._learning.reason_to_refuse(request):
             return RoundFailed(run=self.run, round=number, reason=reason)
-        if config.is_study and self._quorum(started, tasks) < tasks:
-            return RoundFailed(run=self.run, round=number, reason="a round of a plan cannot have a quorum")
         if is_early:
             largest_value = value_bound(len(users), MAX_EXAMPLES_PER_USER)
         elif self._busy is None:
             largest_value = self._largest_value(users)
         else:
             largest_value = self._largest_value_of_all
-        plan = PlanRound(
+        intent = PlanRound(
             started=started,
             base_model=base,
             users=users,
@@ -361,20 +343,17 @@ class RunState:
             server_state=self._server_state(number) if base == newest else self._state_for(base, number),
             largest_value=largest_value,
             terms=privacy_terms,
-            sums=self._fit.sums if self._fit else 0,
+            sums=self._learning.next_sums(self.started, self._last_model),
         )
-        if started.without and config.allows_revisions:
-            # A removal has no tasks, and so needs no terms.
-            return replace(plan, users=(), quorum=1, terms=RoundTerms(), without=started.without)
-        return plan
+        return self._population.adapt_round(config, intent)
 
     def _state_for(self, model: Ref, number: int) -> Ref | None:
         """Return the server state of a round that starts from another model than the newest.
 
-        A strategy's state, such as momentum, is reset. With class sums, the next model follows from the state alone, so
-        going back to a model means going back to its state. A model from outside the run keeps the newest state.
+        A strategy's state, such as momentum, is reset. If the next model follows from the state alone, going back to a
+        model means going back to its state. A model from outside the run then keeps the newest state.
         """
-        if not self.started.config.learning.accumulates:
+        if not self._learning.accumulates:
             return None
         for earlier in range(number - 1, 0, -1):
             published = self.rounds[earlier].published
@@ -465,11 +444,11 @@ class RunState:
 
     def _task(self, user: str, planned: RoundPlanned, epochs: int | None) -> TaskAssigned:
         """Return a user's task. Only a simulated user's task has stored examples (``shard``) and labels."""
-        labelled = None if self._has_places or user in self._real else self.labelled[user]
+        labelled = None if self._population.keeps_examples or user in self._real else self.labelled[user]
         return TaskAssigned(
             run=self.run,
             round=planned.round,
-            user=self.name_in_round(user, planned.round),
+            user=self._population.name_in_round(user, planned.round),
             shard=labelled.shard if labelled else None,
             labels=labelled.labels if labelled else (),
             spec=planned.spec,
@@ -491,21 +470,13 @@ class RunState:
     def _finish(self, last: int, reason: str = "") -> Intent | None:
         """Finish a run that has all its models, once the last one is evaluated or its evaluation has failed."""
         progress = self.rounds[last]
-        has_no_evaluations = self._has_places and not self.started.config.has_held_out
-        if progress.evaluated or progress.failed or has_no_evaluations:
+        has_evaluations = self._learning.has_scores and self._population.has_evaluations(self.started.config)
+        if progress.evaluated or progress.failed or not has_evaluations:
             return self._finished_event("completed", reason, last)
         if progress.evaluation_failed is not None:
             missing = f"the model of round {last} has no evaluation: {progress.evaluation_failed.reason}"
             return self._finished_event("completed", "; ".join(filter(None, (reason, missing))), last)
         return None
-
-    def _finish_study(self, last: int, end: StudyEnd) -> RunFinished:
-        if end.refused == end.analyses:
-            return self._finished_event("failed", "every analysis of the plan is refused", last)
-        reason = f"the plan has its results after {number_of(last, 'rounds')}"
-        if end.refused:
-            reason += f", except for {end.refused} of its {end.analyses} analyses"
-        return self._finished_event("completed", reason, last)
 
     def _finished_event(self, status: Literal["completed", "failed"], reason: str, last: int) -> RunFinished:
         model = self.newest_model(last + 1)

@@ -6,15 +6,15 @@ can be the user's own code, so its result is checked, and its errors name it.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
+from typing import Protocol
 
 import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.rounds.running_statistics import settle_statistics
-from fedbus.agents.core.schemas.class_sums import HeadCounts
 from fedbus.agents.core.strategies.registry import AnyStrategy
 from fedbus.agents.core.strategies.strategy import (
     Accumulator,
@@ -25,6 +25,7 @@ from fedbus.agents.core.strategies.strategy import (
     check_result,
 )
 from fedbus.bus.errors import FedbusError, ObjectCorruptError
+from fedbus.bus.schemas.values import Frozen, Ref
 
 NewArray = Callable[[int], NDArray[np.float32]]
 """Creates a float32 array of this many zeros, in memory or in a memory-mapped file.
@@ -38,20 +39,41 @@ def in_memory(count: int) -> NDArray[np.float32]:
     return np.zeros(count, np.float32)
 
 
+StoreResult = Callable[[Frozen], Awaitable[Ref]]
+"""Stores a document beside the run's models."""
+
+
+class NewModel(Protocol):
+    """What a round has made of its updates."""
+
+    @property
+    def model(self) -> NDArray[np.float32] | bytes:
+        """The parameters, or a serialised model."""
+
+    @property
+    def server_state(self) -> NDArray[np.float32] | bytes | None:
+        """What the server keeps for the next round."""
+
+    async def event_fields(self, store: StoreResult) -> Mapping[str, object]:
+        """Return further fields of ``model.published``, and store the documents to which they refer."""
+
+
 @dataclass(frozen=True)
 class AggregatedModel:
-    """The result of a round whose model is a vector of parameters.
+    """A ``NewModel`` that is a vector of parameters.
 
     Attributes:
-        server_state: the strategy's vectors, such as momentum, concatenated; or the serialised memory of a head.
+        server_state: the strategy's vectors, such as momentum, concatenated; or any other state, serialised.
         negative_variances: how many variances of batch normalisation came out negative, and kept their old value.
-        head: only for a head that is solved from class sums: the counts of its examples.
     """
 
     model: NDArray[np.float32]
     server_state: NDArray[np.float32] | bytes | None
     negative_variances: int = 0
-    head: HeadCounts | None = None
+
+    async def event_fields(self, store: StoreResult) -> Mapping[str, object]:
+        """Return the number of negative variances."""
+        return {"negative_variances": self.negative_variances}
 
 
 def server_update(

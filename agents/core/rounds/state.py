@@ -2,7 +2,7 @@
 
 The only times are the timestamps of the stream and the caller's ``now``, so a recording replays to the same decisions.
 
-``AsynchronousRound`` and ``VisitorRound`` override ``decide`` and some private methods, such as ``_concerns``,
+Subclasses such as ``AsynchronousRound`` override ``decide`` and some private methods, such as ``_concerns``,
 ``_find_rejection`` and ``_may_continue``.
 
 A round is *open* from ``round.planned`` on, and counts the submitted updates. It then closes and gets its model with
@@ -22,6 +22,8 @@ from typing import Literal
 
 from fedbus.agents.core.learning.limits import outliers_among
 from fedbus.agents.core.rounds.helper_replies import HelperReplies
+from fedbus.agents.core.rounds.rejections import Rejections
+from fedbus.agents.core.rounds.round_timer import RoundTimer
 from fedbus.agents.core.rounds.submissions import PendingUpdate, Rejection, attempt_of
 from fedbus.agents.core.schemas.events import (
     HARMLESS_REJECTIONS,
@@ -42,7 +44,6 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
     UpdateSubmitted,
 )
-from fedbus.agents.core.schemas.fits import FitAnswer
 from fedbus.agents.core.schemas.run_config import QuorumSpec
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
@@ -51,9 +52,6 @@ from fedbus.data.wording import number_of
 
 ClosingReason = Literal["quorum", "all", "deadline", "period", "operator"]
 """Why a round closes: see ``RoundClosed.reason``."""
-EXTENSION_SHARE = 0.25
-"""While clients make progress, the deadline is extended by this share of the round's time so far, and by at least one
-period. So a round of several days needs only some tens of extensions."""
 LONGEST_SILENCE_S = 60.0
 """Seconds without a report of progress after which clients have stopped. A shorter silence can be a download."""
 _MORE_TIME = "use a longer --deadline, fewer --epochs, fewer --examples or more clients"
@@ -71,54 +69,32 @@ class RoundState:
 
     Attributes:
         quorum_spec: the run's grace period after the quorum, and its number of extensions without progress.
-        plan: the number of the round's ``users``, the ``quorum`` of updates that it needs, and its first deadline. The
-            planned time until that deadline, ``deadline_s``, is one *period*.
+        planned: the number of the round's ``users``, the ``quorum`` of updates that it needs, and its first deadline.
         equal_weights: whether every update has the weight 1.
         helper_replies: the helpers' checks and sums so far; None unless the run is protected.
         rejects_outliers: whether the round closes without updates that are absurdly larger than the others.
         waits_for_all: whether the round has no deadline, because nobody can stand in for its users. The gateway
             abandons the tasks of absent ones.
         tasks: users who were assigned a task.
-        while_labelling: whether tasks may follow long after the plan, as their users are labelled.
-        dropped: users of such a round who got no labels. ``plan`` no longer counts them.
+        while_labelling: whether tasks may follow long after the round has opened, as their users are labelled.
+        dropped: users of such a round who got no labels. ``planned`` no longer counts them.
         counted: the update of each user that counts so far.
-        refused: submitted updates that do not count, by stream sequence. An upload that the gateway rejects is never
-            submitted to the stream, and so is not listed. This field is unrelated to the rejection code "refused".
         excluded: users who can no longer contribute to this round, because the aggregator rejected their submitted
             update or no client can do their task.
-        undoable: users whose task is abandoned because no client can do it, with the reason.
-        rejected: the reason of each user's first rejection by the gateway or the aggregator, not counting the codes
-            ``stale`` and ``duplicate``. After a rejection by the gateway, a client may try again, and its update can
-            count.
-        published_attempts: the ``attempt`` of every ``update.rejected`` in the stream, so that none is published twice.
-            That field identifies what was rejected. For a submitted update, it is ``attempt_of`` its sequence.
-        extensions: how often the deadline was extended.
-        idle_extensions: how many of the latest extensions followed a period in which no client made progress.
-        has_progress: whether a client made progress since the last deadline. The caller sets it, because messages about
-            progress are not in the stream. The next extension resets it.
-        client_error: the latest error with which a client has returned a task. The caller sets this too.
+        client_error: the latest error with which a client has returned a task. The aggregator sets it.
         quorum_at: when the quorum was reached.
-        fit_answers: the ``FitAnswer`` in each site's join. All rounds of a run share the dictionary.
-        start_warnings: those of the start of a run at sites, which its result repeats.
-        is_simulated: whether the run is a simulation, which the result of a study has to say.
         last_sequence, last_time: stream sequence and time of the last event while the round was open.
     """
 
     run: str
     round: int
     quorum_spec: QuorumSpec
-    plan: RoundPlanned | None = None
+    planned: RoundPlanned | None = None
     tasks: set[str] = field(default_factory=set)
     counted: dict[str, PendingUpdate] = field(default_factory=dict)
-    refused: dict[int, Rejection] = field(default_factory=dict)
+    rejections: Rejections = field(default_factory=Rejections)
     excluded: set[str] = field(default_factory=set)
-    undoable: dict[str, str] = field(default_factory=dict)
-    rejected: dict[str, str] = field(default_factory=dict)
-    published_attempts: set[str] = field(default_factory=set)
-    deadline: datetime | None = None
-    extensions: int = 0
-    idle_extensions: int = 0
-    has_progress: bool = False
+    timer: RoundTimer = field(default_factory=RoundTimer)
     client_error: str = ""
     quorum_at: datetime | None = None
     last_sequence: int = 0
@@ -132,14 +108,11 @@ class RoundState:
     waits_for_all: bool = False
     while_labelling: bool = False
     dropped: set[str] = field(default_factory=set)
-    fit_answers: dict[str, FitAnswer | None] = field(default_factory=dict)
-    start_warnings: tuple[str, ...] = ()
-    is_simulated: bool = False
 
     @property
     def open(self) -> bool:
         """Whether new updates still count."""
-        return self.plan is not None and self.closed is None and self.failed is None
+        return self.planned is not None and self.closed is None and self.failed is None
 
     def accepted(self) -> dict[str, PendingUpdate]:
         """Return the updates that make up the model, by user.
@@ -174,13 +147,13 @@ class RoundState:
             case RoundStarted(while_labelling=True):
                 self.while_labelling = True
             case RoundPlanned():
-                if self.plan is None:
-                    self.plan = data
-                    self.deadline = data.deadline
+                if self.planned is None:
+                    self.planned = data
+                    self.timer.deadline = data.deadline
             case TaskAssigned():
                 if self._awaits_labels:
                     # Clients get a whole period for a task that comes just before a deadline.
-                    self.has_progress = True
+                    self.timer.has_progress = True
                 self.tasks.add(data.user)
             case TaskDropped():
                 self._drop_task(data.user)
@@ -188,8 +161,8 @@ class RoundState:
                 verdict = self._fold_update(stored, data)
             case UpdateRejected():
                 self._fold_rejection(data)
-            case RoundExtended():
-                self._fold_extension(data)
+            case RoundExtended() if self.open:
+                self.timer.fold(data)
             case RoundClosed():
                 self._fold_closing(data, stored.time)
             case SealsChecked() | MasksSummed():
@@ -211,24 +184,15 @@ class RoundState:
     @property
     def _awaits_labels(self) -> bool:
         """Whether some of the planned users still wait for the labeller, and so have no task yet."""
-        return self.while_labelling and self.plan is not None and len(self.tasks) < self.plan.users
+        return self.while_labelling and self.planned is not None and len(self.tasks) < self.planned.users
 
     def _drop_task(self, user: str) -> None:
-        """Change the plan to what it would have been without a user. Such a round needs the updates of all others."""
-        if self.plan is None or not self._awaits_labels or user in self.dropped | self.tasks:
+        """Change the round to what it would have been without a user. Such a round needs the updates of all others."""
+        if self.planned is None or not self._awaits_labels or user in self.dropped | self.tasks:
             return
         self.dropped.add(user)
-        users = self.plan.users - 1
-        self.plan = self.plan.model_copy(update={"users": users, "quorum": max(1, users)})
-
-    def _fold_extension(self, extended: RoundExtended) -> None:
-        """Move the deadline. Extensions are numbered, so that a repeated event does not move it again."""
-        if not self.open or extended.extension != self.extensions + 1:
-            return
-        self.extensions = extended.extension
-        self.deadline = extended.deadline
-        self.idle_extensions = 0 if extended.progress else self.idle_extensions + 1
-        self.has_progress = False
+        users = self.planned.users - 1
+        self.planned = self.planned.model_copy(update={"users": users, "quorum": max(1, users)})
 
     def _fold_closing(self, closed: RoundClosed, time: datetime) -> None:
         """Close the round, reject its late updates and its outliers, and start the wait for any helpers."""
@@ -252,8 +216,8 @@ class RoundState:
     def _fold_failure(self, failed: RoundFailed) -> None:
         if self.failed is not None or self.published is not None:
             return
-        # A failure without a code is about the quorum or the plan, and is void once the round has closed. A code names
-        # a cause that can still occur then, such as a missing helper.
+        # A failure without a code is about the quorum or the request, and is void once the round has closed. A code
+        # names a cause that can still occur then, such as a missing helper.
         if self.closed is None or failed.code is not None:
             self.failed = failed
 
@@ -262,27 +226,25 @@ class RoundState:
         counted = self.counted.get(update.user)
         if counted is not None and counted.sequence == stored.sequence:
             return counted
-        if (refused := self.refused.get(stored.sequence)) is not None:
+        if (refused := self.rejections.by_sequence.get(stored.sequence)) is not None:
             return refused
+        pending = PendingUpdate(stored.sequence, update, self.equal_weights)
         code, reason = self._find_rejection(update)
         if code is not None:
-            rejection = Rejection(stored.sequence, update, code, reason)
-            self.refused[stored.sequence] = rejection
-            return rejection
-        pending = PendingUpdate(stored.sequence, update, self.equal_weights)
+            return self.rejections.add(pending, code, reason)
         self.counted[update.user] = pending
         self._note_quorum(stored.time)
         return pending
 
     def _find_rejection(self, update: UpdateSubmitted) -> tuple[RejectionCode | None, str]:
         """Return the code and the reason why an update cannot count. The code is None if it can."""
-        if self.plan is None or update.user not in self.tasks:
+        if self.planned is None or update.user not in self.tasks:
             return "unknown_task", "no such task was assigned in this round"
         if update.user in self.counted or update.user in self.excluded:
             return "duplicate", "this user's update was submitted before"
         if not self.open:
             return "stale", "the round had ended"
-        if update.base_model != self.plan.base_model.sha256:
+        if update.base_model != self.planned.base_model.sha256:
             return "stale", "the update was trained from another model"
         return None, ""
 
@@ -291,7 +253,7 @@ class RoundState:
         for user, late in list(self.counted.items()):
             if late.sequence > through:
                 del self.counted[user]
-                self.refused[late.sequence] = Rejection(late.sequence, late.update, "stale", "the round had ended")
+                self.rejections.add(late, "stale", "the round had ended")
 
     def _reject_outliers(self, sequences: set[int]) -> None:
         for update in [pending.update for pending in self.counted.values() if pending.sequence in sequences]:
@@ -302,37 +264,29 @@ class RoundState:
         """Reject a user's update after the round has closed."""
         if (bad := self.counted.pop(user, None)) is not None:
             self.excluded.add(user)
-            self.refused[bad.sequence] = Rejection(bad.sequence, bad.update, code, reason)
-
-    def unpublished_rejections(self) -> list[Rejection]:
-        """Return the rejections without an ``update.rejected`` in the stream, in the order of their updates."""
-        return [
-            self.refused[sequence]
-            for sequence in sorted(self.refused)
-            if attempt_of(sequence) not in self.published_attempts
-        ]
+            self.rejections.add(bad, code, reason)
 
     def _fold_rejection(self, rejected: UpdateRejected) -> None:
         """Apply a published rejection, which can abandon a task or take back an update that has counted so far."""
-        self.published_attempts.add(rejected.attempt)
+        self.rejections.published.add(rejected.attempt)
         if rejected.code not in HARMLESS_REJECTIONS and self.open:
-            self.rejected.setdefault(rejected.user, rejected.reason or rejected.code)
+            self.rejections.first_reasons.setdefault(rejected.user, rejected.reason or rejected.code)
         pending = self.counted.get(rejected.user)
         # The code "refused" means that no client can do the task.
         if pending is None and rejected.code == "refused" and self.open:
             self.excluded.add(rejected.user)
-            self.undoable.setdefault(rejected.user, rejected.reason)
+            self.rejections.abandoned.setdefault(rejected.user, rejected.reason)
         # A counted update is taken back only if the rejection names it, and not another upload for the same task.
         if pending is None or rejected.attempt != attempt_of(pending.sequence) or not self.open:
             return
         del self.counted[rejected.user]
         self.excluded.add(rejected.user)
-        self.refused[pending.sequence] = Rejection(pending.sequence, pending.update, rejected.code, rejected.reason)
-        if self.plan is not None and len(self.counted) < self.plan.quorum:
+        self.rejections.add(pending, rejected.code, rejected.reason)
+        if self.planned is not None and len(self.counted) < self.planned.quorum:
             self.quorum_at = None
 
     def _note_quorum(self, time: datetime) -> None:
-        if self.plan is not None and self.quorum_at is None and len(self.counted) >= self.plan.quorum:
+        if self.planned is not None and self.quorum_at is None and len(self.counted) >= self.planned.quorum:
             self.quorum_at = time
 
     def decide(self, now: datetime) -> Payload | None:
@@ -345,23 +299,23 @@ class RoundState:
         is extended as often in a row as the run allows, and then fails. It fails earlier if no further update can
         count, or if a task cannot be done and too few users are left for the quorum.
         """
-        if not self.open or self.plan is None or self.deadline is None:
+        if not self.open or self.planned is None or self.timer.deadline is None:
             # The round is not open. If it has closed, it can still fail while it waits for its helpers.
             return self._failure_of_helpers(now)
         counted = len(self.counted)
-        quorum = self.plan.quorum
+        quorum = self.planned.quorum
         # Fail at once if abandoned tasks have put the quorum out of reach.
-        if self.undoable and self.plan.users - len(self.excluded) < quorum:
+        if self.rejections.abandoned and self.planned.users - len(self.excluded) < quorum:
             return self._fail(counted)
         # If every user is counted or excluded, waiting cannot bring another update.
-        if counted + len(self.excluded) >= self.plan.users:
+        if counted + len(self.excluded) >= self.planned.users:
             return self._close("all") if counted >= quorum else self._fail(counted)
         if self.waits_for_all:
             return None
         latest = self._latest_time(now)
         if self.quorum_at is not None and latest >= self.quorum_at + timedelta(seconds=self.quorum_spec.grace_s):
             return self._close("quorum")
-        if now < self.deadline:
+        if now < self.timer.deadline:
             return None
         if counted >= quorum:
             return self._close("deadline")
@@ -383,40 +337,25 @@ class RoundState:
     @property
     def _may_continue(self) -> bool:
         """Whether the deadline is extended without a limit: clients make progress, or labels are still to come."""
-        return self.has_progress or self._awaits_labels
+        return self.timer.has_progress or self._awaits_labels
 
     def _extended(self, now: datetime) -> RoundExtended | None:
         """Return the event that extends the deadline, which has passed, or None after the last extension."""
-        assert self.plan is not None
-        assert self.deadline is not None
-        progress = self._may_continue
-        period_s = self.plan.deadline_s
-        # The run's own limit counts only consecutive extensions without progress. ``MAX_EXTENSIONS`` counts all.
-        may_extend = progress or self.idle_extensions < self.quorum_spec.extensions
-        if self.extensions >= MAX_EXTENSIONS or not may_extend:
-            return None
-        if progress:
-            planned_at = self.plan.deadline - timedelta(seconds=period_s)
-            period_s = max(period_s, EXTENSION_SHARE * (self.deadline - planned_at).total_seconds())
-        # The deadline moves by one period. If it passed more than a period ago, as after an outage, clients still get
-        # at least one whole period from now: it then skips the missed periods and the current one, and adds one more.
-        missed = int((now - self.deadline).total_seconds() // period_s)
-        periods = missed + 2 if missed else 1
-        extended = self.deadline + timedelta(seconds=period_s) * periods
-        return RoundExtended(
-            run=self.run, round=self.round, extension=self.extensions + 1, deadline=extended, progress=progress
+        assert self.planned is not None
+        return self.timer.extended(
+            self.planned, now, progress=self._may_continue, most_idle=self.quorum_spec.extensions
         )
 
     def next_decision_at(self) -> datetime | None:
         """Return when the passing of time may change the result of ``decide``, or None if only events can."""
-        if not self.open or self.deadline is None:
+        if not self.open or self.timer.deadline is None:
             # Only the time limit for the helpers of a closed round can still pass.
             return None if self.helper_replies is None or self.failed else self.helper_replies.deadline
         if self.waits_for_all:
             return None
         if self.quorum_at is not None:
-            return min(self.deadline, self.quorum_at + timedelta(seconds=self.quorum_spec.grace_s))
-        return self.deadline
+            return min(self.timer.deadline, self.quorum_at + timedelta(seconds=self.quorum_spec.grace_s))
+        return self.timer.deadline
 
     def _close(self, reason: ClosingReason, through: int | None = None) -> RoundClosed:
         """Return the event that closes the round. Updates count up to the sequence ``through``, by default all.
@@ -424,7 +363,7 @@ class RoundState:
         Outliers are rejected only now, after they have counted towards the quorum. Otherwise, a single client could
         send one to fail a round that needs all updates.
         """
-        assert self.plan is not None
+        assert self.planned is not None
         norms_and_examples = {
             pending.sequence: (pending.update.norm or 0, pending.update.metrics.examples)
             for pending in self.counted.values()
@@ -435,7 +374,7 @@ class RoundState:
             round=self.round,
             reason=reason,
             accepted=len(self.counted) - len(outliers),
-            missing=self.plan.tasks - len(self.counted) - len(self.excluded),
+            missing=self.planned.tasks - len(self.counted) - len(self.excluded),
             rejected=len(self.excluded) + len(outliers),
             through=self.last_sequence if through is None else through,
             outliers=outliers,
@@ -447,42 +386,43 @@ class RoundState:
         Replays compare its reason only up to the first semicolon. The numbers of accepted and needed updates must
         therefore come before it, and explanations after it.
         """
-        assert self.plan is not None
-        reason = f"{counted} of {self.plan.tasks} updates were accepted, {needed or self.plan.quorum} are needed"
-        rejected = {user: why for user, why in self.rejected.items() if user not in self.counted}
-        if self.undoable:
-            user, why = min(self.undoable.items())
-            reason += f"; {number_of(len(self.undoable), 'tasks', commas=False)} cannot be done, that of {user}: {why}"
+        assert self.planned is not None
+        reason = f"{counted} of {self.planned.tasks} updates were accepted, {needed or self.planned.quorum} are needed"
+        rejected = {user: why for user, why in self.rejections.first_reasons.items() if user not in self.counted}
+        if self.rejections.abandoned:
+            user, why = min(self.rejections.abandoned.items())
+            tasks = number_of(len(self.rejections.abandoned), "tasks", commas=False)
+            reason += f"; {tasks} cannot be done, that of {user}: {why}"
         elif rejected:
             # Clients may still be retrying at the deadline, so their first rejections are all that is known.
             user, why = min(rejected.items())
             reason += (
                 f"; updates of {number_of(len(rejected), 'users', commas=False)} were rejected, that of {user}: {why}"
             )
-        unfinished = self.plan.tasks - len(self.counted.keys() | self.excluded | rejected.keys())
-        if is_late and unfinished > 0 and self.client_error and not self.undoable:
+        unfinished = self.planned.tasks - len(self.counted.keys() | self.excluded | rejected.keys())
+        if is_late and unfinished > 0 and self.client_error and not self.rejections.abandoned:
             tasks = number_of(unfinished, "tasks", commas=False)
             reason += f"; clients left {tasks} undone after this error: {self.client_error}"
         elif is_late and unfinished > 0:
-            periods = f"{self.idle_extensions + 1} times " if self.idle_extensions else ""
+            periods = f"{self.timer.idle_extensions + 1} times " if self.timer.idle_extensions else ""
             advice = self._advice_at_deadline(unfinished)
             tasks = number_of(unfinished, "tasks", commas=False)
-            reason += f"; no client finished {tasks} within {periods}{self.plan.deadline_s:g} s ({advice})"
-        if is_late and self.extensions >= MAX_EXTENSIONS:
+            reason += f"; no client finished {tasks} within {periods}{self.planned.deadline_s:g} s ({advice})"
+        if is_late and self.timer.extensions >= MAX_EXTENSIONS:
             reason += f"; a deadline cannot be extended more than {MAX_EXTENSIONS:,} times"
         return RoundFailed(run=self.run, round=self.round, reason=reason[:MAX_SHORT_TEXT])
 
     def _advice_at_deadline(self, unfinished: int) -> str:
         """Say why tasks are unfinished. Clients that work extend the deadline, so its length is rarely the cause."""
-        assert self.plan is not None
-        if self.extensions >= MAX_EXTENSIONS:
+        assert self.planned is not None
+        if self.timer.extensions >= MAX_EXTENSIONS:
             return _MORE_TIME
-        if len(self.tasks) < self.plan.users:
+        if len(self.tasks) < self.planned.users:
             return "the dispatcher has not assigned all tasks: run fedbus agent dispatcher"
-        had_progress = self.extensions > self.idle_extensions
-        if unfinished == self.plan.tasks and not had_progress:
+        had_progress = self.timer.extensions > self.timer.idle_extensions
+        if unfinished == self.planned.tasks and not had_progress:
             return "connect a device: open the dashboard and take part, or run fedbus client --native 1"
-        silent_s = self.plan.deadline_s * (self.idle_extensions + 1)
+        silent_s = self.planned.deadline_s * (self.timer.idle_extensions + 1)
         if had_progress and silent_s >= LONGEST_SILENCE_S:
             return "clients began to work, and then crashed, left or lost the gateway: see their output"
         # Simulated devices also end here, because they report no progress.

@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from fedbus.agents.core.learning.task_types import traits_of
+from fedbus.agents.core.rounds.kinds import population_of
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import EvaluationFailed, ModelEvaluated
 from fedbus.agents.core.schemas.results import Halves, Score
@@ -169,7 +170,7 @@ class StopRule:
     @property
     def _absences(self) -> str:
         """The end of a reason, which names the sites that are not in the newest score."""
-        absent = sorted(set(self.config.sites) - self._scorers)
+        absent = sorted(set(population_of(self.config).scorers(self.config)) - self._scorers)
         return f"; the score leaves out {some_of(absent, SHOWN_SITES)}" if absent else ""
 
     @property

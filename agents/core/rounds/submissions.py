@@ -24,7 +24,7 @@ class PendingUpdate:
 
     Attributes:
         has_weight_one: whether the run gives all updates the same weight.
-        capped_weight: a lower weight for an anonymous visitor who claims far more examples than the others, or None.
+        capped_weight: a lower weight for an anonymous user who claims far more examples than the others, or None.
     """
 
     sequence: int

@@ -17,12 +17,12 @@ MIN_LEARNING_RATE = float(np.finfo(np.float32).tiny)
 """The smallest normal float32: clients compute in float32, where a smaller learning rate could become 0."""
 
 
-def task_spec(started: RunStarted, plan: PlanRound) -> TaskSpec:
+def task_spec(started: RunStarted, intent: PlanRound) -> TaskSpec:
     """Return the settings that all tasks of the planned round share."""
-    spec = round_spec(started, plan.started.round, plan.base_model, plan.learning_rate)
+    spec = round_spec(started, intent.started.round, intent.base_model, intent.learning_rate)
     # With SCAFFOLD, the server's state is its control variate, which clients need for their steps.
-    control = plan.server_state if spec.has_control else None
-    return spec.model_copy(update={"protection": plan.terms.for_clients, "control": control, "sums": plan.sums})
+    control = intent.server_state if spec.has_control else None
+    return spec.model_copy(update={"protection": intent.terms.for_clients, "control": control, "sums": intent.sums})
 
 
 def round_spec(started: RunStarted, number: int, base_model: Ref, learning_rate: float) -> TaskSpec:

@@ -15,6 +15,7 @@ from fedbus.agents.core.learning.encodings import REPORT_LENGTH, Buffer, UpdateS
 from fedbus.agents.core.privacy.accounting import terms_of
 from fedbus.agents.core.privacy.masks import LARGEST_REPORTED_LOSS, largest_sum, mean_report, report_deviation
 from fedbus.agents.core.rounds.round_sum import RoundSum
+from fedbus.agents.core.rounds.state import RoundState
 from fedbus.agents.core.rounds.submissions import PendingUpdate
 from fedbus.agents.core.rounds.update_scaling import NormLimit
 from fedbus.agents.core.schemas.events import RoundPlanned, RunStarted
@@ -37,6 +38,23 @@ class UnusableSumError(FedbusError):
     code = "unusable_sum"
 
 
+def helper_sums_of(state: RoundState) -> list[Ref] | None:
+    """Return the sum of each helper's masks, or None until all helpers have answered."""
+    replies = state.helper_replies
+    if replies is None or not replies.are_complete:
+        return None
+    return [reply.sum for reply in replies.sums.values()]
+
+
+def check_inputs_of_helpers(state: RoundState) -> None:
+    """Raise UnusableSumError unless each helper has summed the masks of exactly the updates that count."""
+    assert state.helper_replies is not None
+    inputs = state.inputs_digest()
+    for reply in state.helper_replies.sums.values():
+        if reply.inputs != inputs:
+            raise UnusableSumError(f"the helper {reply.helper} has added the masks of other updates")
+
+
 def without_masks(masked: NDArray[np.uint64], sums: Sequence[Buffer], helpers: int) -> NDArray[np.int64]:
     """Subtract the sums of so many helpers from a masked total. Raise UnusableSumError if one has the wrong size."""
     if len(sums) != helpers or any(len(data) != masked.nbytes for data in sums):
@@ -54,15 +72,15 @@ class MaskedSum:
         privacy: what ``model.published`` says about privacy. ``unmask`` sets it.
     """
 
-    def __init__(self, started: RunStarted, plan: RoundPlanned) -> None:
-        if plan.protection is None:
-            raise UnusableSumError(f"the plan of round {plan.round} is that of a plain run")
+    def __init__(self, started: RunStarted, planned: RoundPlanned) -> None:
+        if planned.protection is None:
+            raise UnusableSumError(f"the plan of round {planned.round} is that of a plain run")
         self._terms = terms_of(started.config)
-        self._planned = plan.protection
+        self._planned = planned.protection
         is_measured = not started.simulated or started.simulated.has_reports
-        self._has_reports = is_measured and not started.config.sites
-        """Whether the reports contain accuracy and loss. Sites and a simulation's own training function send none."""
-        self._total = np.zeros(plan.values + REPORT_LENGTH, np.uint64)
+        self._has_reports = is_measured and started.config.population.reports_scores
+        """Whether the reports contain accuracy and loss. A simulation's own training function sends none."""
+        self._total = np.zeros(planned.values + REPORT_LENGTH, np.uint64)
         self._users = 0
         self.privacy: RoundPrivacy | None = None
 
@@ -122,7 +140,7 @@ class MaskedRoundSum(RoundSum):
 
     @cached_property
     def _masked(self) -> MaskedSum:
-        return MaskedSum(self._started, self._plan)
+        return MaskedSum(self._started, self._planned)
 
     def _new_limit(self) -> NormLimit:
         """Give the base class a limit that clips nothing, because the clients clip their updates before masking."""
@@ -142,10 +160,7 @@ class MaskedRoundSum(RoundSum):
     @property
     def helper_sums(self) -> list[Ref] | None:
         """The sum of each helper's masks, or None until all helpers have answered."""
-        replies = self._state.helper_replies
-        if replies is None or not replies.are_complete:
-            return None
-        return [reply.sum for reply in replies.sums.values()]
+        return helper_sums_of(self._state)
 
     def finish(self, helper_sums: Sequence[Buffer]) -> RunningMean:
         """Return a new accumulator with the sum of the updates, without their masks.
@@ -154,7 +169,7 @@ class MaskedRoundSum(RoundSum):
             UnusableSumError: the masks do not cancel.
             StrategyFailedError: the strategy needs single updates.
         """
-        self._check_inputs_of_helpers()
+        check_inputs_of_helpers(self._state)
         users = len(self._state.counted)
         total = self._masked.unmask(helper_sums)
         self.privacy = self._masked.privacy
@@ -167,11 +182,3 @@ class MaskedRoundSum(RoundSum):
         # already ruled out.
         accumulator.merge(total.astype("<i8", copy=False).data.cast("B"), weights=[1] * users, largest=0.0)
         return accumulator
-
-    def _check_inputs_of_helpers(self) -> None:
-        """Raise UnusableSumError unless each helper has summed the masks of exactly the updates that count."""
-        assert self._state.helper_replies is not None
-        inputs = self._state.inputs_digest()
-        for reply in self._state.helper_replies.sums.values():
-            if reply.inputs != inputs:
-                raise UnusableSumError(f"the helper {reply.helper} has added the masks of other updates")

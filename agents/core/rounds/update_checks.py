@@ -98,7 +98,7 @@ def check_metrics(metrics: UpdateMetrics, expected: Expected, *, has_predictions
 
 
 def _check_real_user(metrics: UpdateMetrics, config: RunConfig) -> None:
-    """Check the metrics of a site or a visitor. The server has none of its examples, so only limits apply."""
+    """Check the metrics of a real user. The server has none of its examples, so only limits apply."""
     most = config.max_own_examples
     if not metrics.own_examples or metrics.predictions or not 1 <= metrics.examples <= most:
         raise UpdateRefusedError("metrics", f"a real user has 1 to {most} own examples, and no predictions")

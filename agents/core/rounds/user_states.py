@@ -46,7 +46,7 @@ class UserStates:
         """Apply one event of the run. Applying it twice changes nothing."""
         data = stored.event.data
         match data:
-            # A plan without a server state resets the server's control variate, so those of the users go as well.
+            # A round without a server state resets the server's control variate, so those of the users go as well.
             case RoundPlanned() if self.are_controls and data.server_state is None and data.round > self._closed:
                 self._first = {}
                 self._states = {}

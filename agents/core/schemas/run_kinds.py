@@ -1,18 +1,21 @@
-"""Declare the kinds of runs: whose examples a run learns from, and how it makes a model of them.
+"""Declare the properties of the kinds of runs, and find a kind by its name.
 
-``RunConfig.population`` and ``RunConfig.learning`` choose the two objects. Ask them for the property that your rule
-depends on. ``RunContents`` translates them for displays.
+A run has two kinds: its *population* says whose examples it learns from, and its *learning* how it makes a model of
+them. ``RunConfig.population`` and ``RunConfig.learning`` return the two objects. Ask them for the property that your
+code depends on. ``RunContents`` translates them for displays, and ``rounds/kinds.py`` adds their behaviour.
 """
 
 from __future__ import annotations
 
-from typing import NamedTuple
+import functools
+from collections.abc import Mapping
+from typing import ClassVar, TypeVar
 
-from fedbus.agents.core.schemas.visitors import SURVIVED_FAILURES
+from fedbus.agents.core.extensions import extension_modules, modules_in, named_classes
 
 
-class Population(NamedTuple):
-    """The users of a run.
+class PopulationTraits:
+    """The properties of a run's users.
 
     Attributes:
         noun: what messages call them.
@@ -20,59 +23,71 @@ class Population(NamedTuple):
         takes_places: a round's tasks name no users. They are places for anybody, with new names in each round.
         keeps_coming: they are no fixed group. Nobody can count a user's rounds, or ask for the same examples again.
         shares_model: their web pages use one of the run's models while it goes on.
+        has_similar_updates: an update that is absurdly larger than the others shows a broken client.
+        reports_scores: a masked update contains its user's accuracy and loss.
         survived_failures: the codes of ``round.failed`` after which the run goes on.
     """
 
-    noun: str
-    keeps_examples: bool = False
-    takes_places: bool = False
-    keeps_coming: bool = False
-    shares_model: bool = False
+    NAME: ClassVar[str] = ""
+    noun = "users"
+    keeps_examples = False
+    takes_places = False
+    keeps_coming = False
+    shares_model = False
+    has_similar_updates = True
+    reports_scores = True
     survived_failures: frozenset[str] = frozenset()
 
     def sender_of(self, user: str, client: str) -> str:
-        """Return whose examples an update has. Without places, its client depends on timing and means nothing."""
-        return client if self.takes_places else user
+        """Return whose examples an update has. By default, its client depends on timing and means nothing."""
+        return user
 
 
-SIMULATED_USERS = Population("users")
-SITES = Population("sites", keeps_examples=True)
-VISITORS = Population(
-    "visitors",
-    keeps_examples=True,
-    takes_places=True,
-    keeps_coming=True,
-    shares_model=True,
-    survived_failures=SURVIVED_FAILURES,
-)
-
-
-class Learning(NamedTuple):
-    """The way from the users' examples to a model.
+class LearningTraits:
+    """The properties of the way from the users' examples to a model.
 
     Attributes:
+        NAME: ``strategy=NAME`` for the kind of all runs with that strategy.
         has_own_training: code that fedbus does not know takes the steps, and may read the examples.
         has_scores: a model predicts something, so it can be scored.
         has_own_scores: own code can report scores, which nothing else can compute again.
         sends_sums: an update is sums over examples, so no earlier model can be trained further.
+        has_bounded_updates: the method itself limits the influence of one example.
         accumulates: the server state has the sums of all rounds so far, and the model follows from it alone.
         has_secret_state: the server state reveals examples, as the updates do.
         converges: the rounds are a solver's steps over the same rows. Only the last model is a result.
         has_fixed_size: all models of a run have the same number of bytes.
+        example_noun: what messages call the examples.
     """
 
-    has_own_training: bool = False
-    has_scores: bool = True
-    has_own_scores: bool = False
-    sends_sums: bool = False
-    accumulates: bool = False
-    has_secret_state: bool = False
-    converges: bool = False
-    has_fixed_size: bool = True
+    NAME: ClassVar[str] = ""
+    has_own_training = False
+    has_scores = True
+    has_own_scores = False
+    sends_sums = False
+    has_bounded_updates = False
+    accumulates = False
+    has_secret_state = False
+    converges = False
+    has_fixed_size = True
+    example_noun = "examples"
 
 
-BY_ENGINE = Learning()
-BY_OWN_CODE = Learning(has_own_training=True, has_own_scores=True)
-BY_CLASS_SUMS = Learning(sends_sums=True, accumulates=True, has_secret_state=True)
-BY_FIT = Learning(sends_sums=True, converges=True, has_fixed_size=False)
-BY_PLAN = BY_FIT._replace(has_scores=False, has_secret_state=True)
+Traits = TypeVar("Traits", PopulationTraits, LearningTraits)
+
+
+@functools.cache
+def populations() -> Mapping[str, PopulationTraits]:
+    """Return every population by its name."""
+    return _find(PopulationTraits)
+
+
+@functools.cache
+def learnings() -> Mapping[str, LearningTraits]:
+    """Return every kind of learning by its name."""
+    return _find(LearningTraits)
+
+
+def _find(base: type[Traits]) -> dict[str, Traits]:
+    modules = [*modules_in("fedbus.agents.core.kinds"), *extension_modules("run_kinds")]
+    return {name: kind() for name, kind in named_classes(base, modules).items()}

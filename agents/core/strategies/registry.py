@@ -6,7 +6,6 @@ import functools
 import importlib
 import inspect
 import os
-import pkgutil
 import re
 import sys
 from collections.abc import Mapping
@@ -17,7 +16,7 @@ from typing import Any, TypeGuard
 
 from pydantic import ValidationError
 
-import fedbus.agents.core.strategies as package
+from fedbus.agents.core.extensions import extension_modules, modules_in, named_classes
 from fedbus.agents.core.strategies.strategy import Strategy
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.problems import describe_error
@@ -66,17 +65,9 @@ class StrategyNotAllowedError(FedbusError):
 
 @functools.cache
 def built_in() -> Mapping[str, type[AnyStrategy]]:
-    """Return the strategies of this package by name: every class with a ``NAME`` in any of its modules."""
-    names = [module.name for module in pkgutil.iter_modules(package.__path__)]
-    modules = [importlib.import_module(f"{package.__name__}.{name}") for name in names]
-    modules.append(importlib.import_module("fedbus.class_sums.strategies"))
-    strategies = {
-        value.NAME: value
-        for module in modules
-        for value in vars(module).values()
-        if inspect.isclass(value) and issubclass(value, Strategy) and value.NAME and value.__module__ == module.__name__
-    }
-    return dict(sorted(strategies.items()))
+    """Return the strategies of this package and of the extensions by name: every class with a ``NAME``."""
+    modules = [*modules_in("fedbus.agents.core.strategies"), *extension_modules("strategies")]
+    return named_classes(Strategy, modules)  # type: ignore[type-abstract]
 
 
 def create_strategy(name: str, settings: Mapping[str, object]) -> AnyStrategy:

@@ -33,6 +33,9 @@ _MACHINE_ERRORS = (errno.ENOSPC, errno.EDQUOT, errno.EMFILE, errno.ENFILE, errno
 class StrategyBrokenError(FedbusError):
     """A strategy cannot compute a round's model. Retrying with the same updates would fail again."""
 
+    IS_CAUSED_BY_DATA = False
+    """Whether the users' examples allow no model, so that a traceback would explain nothing."""
+
 
 class StrategyFailedError(StrategyBrokenError):
     """The strategy raised an exception, which the aggregator's log contains.

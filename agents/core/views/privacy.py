@@ -75,7 +75,7 @@ def privacy_of(view: RunView) -> Privacy | None:
     # A round gets its ``privacy`` with its model. That ε includes all earlier rounds, so the last one is the total.
     spent = [round_.privacy.epsilon for round_ in rounds if round_.privacy]
     # With adaptive clipping, each ``round.planned`` can have another norm.
-    planned_rounds = [round_.rules.plan for round_ in rounds if round_.rules.plan]
+    planned_rounds = [round_.rules.planned for round_ in rounds if round_.rules.planned]
     norms = [planned.protection.clip_norm for planned in planned_rounds if planned.protection]
     assert started.config.clip_norm is not None
     return Privacy(

@@ -151,12 +151,12 @@ class RoundView:
     @property
     def users(self) -> int:
         """The number of tasks whose updates can count, or 0 before ``round.planned``."""
-        return self.rules.plan.tasks if self.rules.plan else 0
+        return self.rules.planned.tasks if self.rules.planned else 0
 
     @property
     def quorum(self) -> int:
         """The number of updates that close the round, or 0 before ``round.planned``."""
-        return self.rules.plan.quorum if self.rules.plan else 0
+        return self.rules.planned.quorum if self.rules.planned else 0
 
     @property
     def phase(self) -> Phase:
@@ -169,7 +169,7 @@ class RoundView:
             return "published"
         if self.rules.closed is not None:
             return "closed"
-        return "open" if self.rules.plan is not None else "asked"
+        return "open" if self.rules.planned is not None else "asked"
 
     @property
     def ended(self) -> str:
@@ -245,7 +245,7 @@ class RoundView:
                 self._rejected(data, time)
             case RoundExtended():
                 # Keep one time for each extension that the rules have counted.
-                if self.rules.extensions > len(self.extended_at):
+                if self.rules.timer.extensions > len(self.extended_at):
                     self.extended_at.append(time)
             case RoundClosed():
                 if self.rules.closed is data:
@@ -336,7 +336,11 @@ class RoundView:
                 self._reject(task, data.code, data.reason, time)
                 if data.attempt == EXCUSED:
                     self._move(task, "excused")
-        elif task.counts and task.sequence in self.rules.refused and data.attempt == attempt_of(task.sequence):
+        elif (
+            task.counts
+            and task.sequence in self.rules.rejections.by_sequence
+            and data.attempt == attempt_of(task.sequence)
+        ):
             # The event rejects the very update that this view has counted, and the rules have dropped it too.
             self.refused += 1
             self._reject(task, data.code, data.reason, time)
@@ -350,7 +354,7 @@ class RoundView:
         elif isinstance(data, SealsChecked) and replies.checks.get(data.helper) is data:
             self.checked_at[data.helper] = time
             for task in filter(None, map(self.tasks.get, data.bad)):
-                rejection = self.rules.refused.get(task.sequence or 0)
+                rejection = self.rules.rejections.by_sequence.get(task.sequence or 0)
                 if task.counts and rejection is not None:
                     self.refused += 1
                     self._reject(task, rejection.code, rejection.reason, time)
@@ -364,7 +368,7 @@ class RoundView:
         for task in list(self.tasks.values()):
             if not task.counts or task.sequence is None:
                 continue
-            if (late := self.rules.refused.get(task.sequence)) is not None:
+            if (late := self.rules.rejections.by_sequence.get(task.sequence)) is not None:
                 self.refused += 1
                 self._reject(task, late.code, late.reason, time)
             elif task.user in self.rules.counted or self.has.places:

@@ -7,5 +7,5 @@ If a path needs a token, ``fedbus.agents.gateway.web`` has it checked first, and
 - Downloads: ``objects``, which asks ``object_visibility``. ``erasures`` drops erased ones.
 - Sites: ``sites``, ``site_presence``, ``second_process``, ``site_wheel`` and ``site_wheel_paths``.
 - Helpers: ``helpers``. It shares ``run_polling``, ``party_responses`` and ``revisions`` with the paths of sites.
-- Websites: ``client_paths``, ``client_package``, ``embed_code``, ``run_preview``, ``shared_model`` and ``receipts``.
+- Websites: ``client_paths`` and ``client_package``. ``fedbus.visitors.routes`` adds their other paths.
 """

@@ -25,6 +25,7 @@ class FitFailedError(StrategyBrokenError):
     """
 
     code = "fit_failed"
+    IS_CAUSED_BY_DATA = True
 
 
 class SumsTooLargeError(FedbusError):

@@ -357,18 +357,18 @@ async def _check_round(
     """
     state = aggregation.state
     where = f"round {aggregation.state.round}"
-    for rejection in state.unpublished_rejections():
+    for rejection in state.rejections.unpublished():
         text = f"{where}: this update does not count, but has no update.rejected event"
         result.problems.append(Problem("unsaid_refusal", text, rejection.sequence))
-    if state.plan is None:
+    if state.planned is None:
         return
     accepted = state.accepted().values()
     result.updates += len(accepted)
     result.examples += sum(len(pending.update.metrics.predictions) for pending in accepted)
     if state.round < result.first_round:
         return
-    spec = await _document(objects, result, f"{where}: the spec", state.plan.spec, TaskSpec)
-    if spec and budget.contradicts(state.plan, spec):
+    spec = await _document(objects, result, f"{where}: the spec", state.planned.spec, TaskSpec)
+    if spec and budget.contradicts(state.planned, spec):
         text = f"{where}: clients got another norm or other statements than the events have"
         result.problems.append(Problem("protection", text))
     if not result.has_updates:
@@ -382,7 +382,7 @@ async def _check_round(
         needed += [(f"sum of the helper {name}", reply.sum, None) for name, reply in sums.items()]
     if state.failed is not None and state.failed.code in LOST_OBJECT_CODES:
         # The round failed because an object was lost. Check the objects that it started from, to name that one.
-        needed += [("base model", state.plan.base_model, None), ("server state", state.plan.server_state, None)]
+        needed += [("base model", state.planned.base_model, None), ("server state", state.planned.server_state, None)]
     if state.published is not None:
         needed += [("model", state.published.model, None), ("server state", state.published.server_state, None)]
     for what, ref, sequence in needed:

@@ -35,7 +35,6 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.wording import some_of
-from fedbus.statistics.fits.interface import Solved
 from fedbus.tools.analysis.replay import HeldOut
 from fedbus.tools.analysis.replay.recorded import Objects, find_model, find_object, recorded_start
 from fedbus.tools.analysis.replay_evaluation import opened_held_out
@@ -178,7 +177,7 @@ class AggregatedRound:
         updates = [(pending, self._update_bytes(pending)) for pending in aggregation.wanted()]
         for error in aggregation.sum.add_all(updates).values():
             raise error
-        base = aggregation.required_plan().base_model
+        base = aggregation.require_planned().base_model
         sums = [find_object(self._objects, ref) for ref in aggregation.sum.helper_sums or ()]
         # An asynchronous run with batch norms also needs the models from which its stale updates were trained.
         earlier = [find_object(self._objects, ref) for ref in aggregation.earlier_models]
@@ -186,9 +185,7 @@ class AggregatedRound:
         if made is None:
             # All updates have the weight 0, so nothing changes.
             return find_model(self._objects, base), self._before
-        if isinstance(made, Solved):
-            return made.model, None
-        return made.model.tobytes(), None if made.server_state is None else bytes(made.server_state)
+        return bytes(made.model), None if made.server_state is None else bytes(made.server_state)
 
     def _update_bytes(self, pending: PendingUpdate) -> bytes:
         submitted = pending.update
@@ -229,7 +226,7 @@ def aggregate_again(
         if isinstance(data, ModelPublished) and data.round in run.rounds and data.round >= first:
             aggregation = run.rounds[data.round]
             run.drop(data.round)
-            planned = aggregation.required_plan()
+            planned = aggregation.require_planned()
             if started.config.learning.accumulates and planned.server_state is not None:
                 # The operator can go back to any earlier model, so follow the state that ``round.planned`` names.
                 state = other_sums.get(planned.server_state) or find_object(objects, planned.server_state)

@@ -18,7 +18,6 @@ from fedbus.agents.core.learning.interfaces import Tensor
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.class_sums import FirstHead
 from fedbus.agents.core.schemas.events import RunStarted
-from fedbus.agents.core.schemas.fits import FitProgress
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.storage import bucket_of_server_state
 from fedbus.agents.runtime.engines import choose, open_remembering
@@ -28,7 +27,7 @@ from fedbus.artifacts.model_specs import TextClassifierSpec
 from fedbus.bus.interface import Objects
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.class_sums.memory import HeadMemory
-from fedbus.class_sums.settings import head_shape, sums_in_update
+from fedbus.class_sums.settings import head_shape
 from fedbus.data.tokens import open_tokenizer
 
 
@@ -55,8 +54,6 @@ async def with_first_head(objects: Objects, started: RunStarted) -> RunStarted:
             "base_model": await objects.put(model.tobytes(), media_type=started.base_model.media_type),
             "server_state": await objects.put(memory.to_bytes(), bucket=bucket_of_server_state(started.config)),
             "head": FirstHead(**memory.counts.model_dump(), **shape._asdict()),
-            # This is the number of values that each update of round 1 must have.
-            "fit": FitProgress(sums=sums_in_update(started.config, shape)),
         }
     )
 

@@ -13,17 +13,16 @@ from pathlib import Path
 from pydantic import ValidationError
 
 from fedbus.agents.core.learning.augment import default_augmentation
-from fedbus.agents.core.rounds.protected_settings import with_all_sites_in_each_total
+from fedbus.agents.core.rounds.kinds import learning_of
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft, SettingField
 from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig
 from fedbus.agents.core.schemas.sources_spec import SourcesSpec
 from fedbus.agents.core.schemas.written_settings import describe_settings_error
-from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.runtime.bundled_files import artifacts_folder, is_sample
 from fedbus.artifacts.manifest import load_manifest
-from fedbus.class_sums.settings import with_one_pass
+from fedbus.statistics.fit_settings import with_all_sites_in_each_total
 from fedbus.tools.run_control.inheritance import merge_settings
 from fedbus.tools.run_control.parsing import RunFileError, check_names, with_masks_expanded
 from fedbus.tools.run_control.run_sources import AnySources, RunObjects, RunSources
@@ -96,10 +95,8 @@ def resolve_and_check(
     if earlier is not None:
         draft = merge_settings(earlier, draft)
     run = resolve(draft, folder, origin)
-    strategy = create_strategy(run.config.strategy, run.config.strategy_settings)
-    config = run.config.model_copy(update={"strategy_settings": strategy.model_dump()})
-    config = with_all_sites_in_each_total(config)
-    check_settings(config)
+    config = with_all_sites_in_each_total(run.config)
+    config = config.model_copy(update={"strategy_settings": check_settings(config).model_dump()})
     return replace(run, config=config, earlier=earlier)
 
 
@@ -124,8 +121,8 @@ def _resolve(draft: Draft, folder: Path) -> PreparedRun:
     # edges, or with real users.
     has_other_data = objects is not None or files.edges or config.population.keeps_examples
     config = with_defaults(config, sample=not has_other_data and is_sample(files.users))
+    config = learning_of(config).with_defaults(config)
     if config.has_class_sums:
-        config = with_one_pass(config)
         note = "class sums take no training steps, so no setting of training applies" if has_training_settings else ""
     config = config.model_copy(update={"labelling": with_absolute_model(config.labelling, folder)})
     return PreparedRun(config, files if objects is None else RunObjects.model_validate(objects), note)

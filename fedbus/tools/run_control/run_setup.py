@@ -13,6 +13,7 @@ from typing import NamedTuple
 from pydantic import ValidationError
 
 from fedbus.agents.core.labels.scoring import labeller_name
+from fedbus.agents.core.rounds.kinds import learning_of
 from fedbus.agents.core.rounds.running_statistics import batch_norms_of
 from fedbus.agents.core.rounds.settings import (
     SettingsConflictError,
@@ -116,7 +117,7 @@ async def publish_start(
         batch_norms=batch_norms_of(manifest) if manifest else (),
         new_head=may_have_new_head and manifest is not None and _has_random_head(manifest, sources.base_model),
         findings=sources.findings,
-        fit=await _first_sums(bus, config, sources) if config.fit else None,
+        fit=await _first_sums(bus, config, sources) if config.fit else _sums_for(config, manifest),
         # This supplies the field `dataset` in every run, and the hostile users if the run simulates an attack.
         **await prepare_attack(bus, config, sources.dataset),
     )
@@ -155,6 +156,12 @@ async def _check_measurable(bus: EventBus, config: RunConfig, dataset_ref: Ref) 
     _, labels = decode_examples(await bus.objects.get(dataset.held_out), None)
     if labels is not None:
         check_criterion(config, dataset.classes, labels)
+
+
+def _sums_for(config: RunConfig, manifest: ArtifactManifest | None) -> FitProgress | None:
+    """Return how many sums each update has in the first round, or None if users train weights."""
+    sums = learning_of(config).first_sums(config, manifest) if manifest else 0
+    return FitProgress(sums=sums) if sums else None
 
 
 async def _first_sums(bus: EventBus, config: RunConfig, sources: StoredSources) -> FitProgress:

@@ -278,7 +278,7 @@ class SimulatedRun(Driver):
             self._publish(task)
         aggregation = self._aggregator.rounds[tasks[0].round]
         config = self._started.config
-        planned = aggregation.required_plan()
+        planned = aggregation.require_planned()
         # Single updates are needed to record them, to let each arrive at its own time, and to find their median norm.
         # Otherwise, workers may send partial sums, if the strategy can add these up (``can_merge``).
         needs_each_update = self._keeps_updates or self._arrivals.is_virtual or config.clip_to_median is not None
@@ -420,7 +420,7 @@ class SimulatedRun(Driver):
             while self._evaluations.are_waiting:
                 self._publish(self._evaluations.next())
         elif isinstance(data, ModelPublished):
-            before = self._aggregator.rounds[data.round].required_plan().server_state
+            before = self._aggregator.rounds[data.round].require_planned().server_state
             if before is not None and before != data.server_state and not self._keeps_updates:
                 # Free the strategy's previous state. Only this round needed it.
                 self._objects.contents.pop(before.sha256, None)

@@ -247,8 +247,8 @@ def _trial_config(request: RunRequest) -> RunConfig:
     draft = request.draft.without(fields.USERS, fields.QUORUM)
     config = resolve(draft, request.folder, request.origin).config
     # This raises an error for an unknown strategy, or for an invalid setting of it.
-    create_strategy(config.strategy, config.strategy_settings)
-    _check_protection_early(draft)
+    strategy = create_strategy(config.strategy, config.strategy_settings)
+    check_protection(config, strategy, knows_users=False)
     return config
 
 
@@ -260,8 +260,9 @@ def _check_protection_early(draft: Draft) -> None:
     content.pop("devices", None)
     # Invalid values are refused later, with the other settings.
     with suppress(ValidationError):
-        # The number of users was removed above, so the checks that need it are skipped.
-        check_protection(RunConfig.model_validate(content), knows_users=False)
+        config = RunConfig.model_validate(content)
+        if config.protection is not None:
+            check_protection(config, create_strategy(config.strategy, config.strategy_settings), knows_users=False)
 
 
 def _raw_held_out(request: RunRequest) -> Path | None:

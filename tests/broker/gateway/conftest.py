@@ -166,7 +166,7 @@ async def decided(gateway: Gateway) -> Payload | None:
         stored = [item async for item in items if hasattr(item, "event")]
     for event in stored:
         state.fold(event)
-    return state.decide(stored[-1].time) if state.plan else None
+    return state.decide(stored[-1].time) if state.planned else None
 
 
 class Talk:

@@ -41,8 +41,8 @@ async def test_a_round_fails_with_the_error_of_its_last_client(
     async with process.sending_heartbeats(bus, "gateway"), background(aggregator.serve()):
         (state,) = await wait_for(lambda: [one.state for one in aggregator._open if one.state.client_error])
     # Skip the extensions, in which the round waits for another client.
-    state.has_progress = False
-    state.idle_extensions = state.quorum_spec.extensions
+    state.timer.has_progress = False
+    state.timer.idle_extensions = state.quorum_spec.extensions
     failed = state.decide(deadline)
     assert isinstance(failed, RoundFailed)
     assert failed.reason.endswith("; clients left 1 task undone after this error: out of memory")

@@ -10,7 +10,7 @@ from rich.console import Console
 import fedbus
 from fedbus.agents.core.schemas.fits import FitAnswer
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.runtime import driver
+from fedbus.statistics import fit_sum
 from fedbus.statistics.studies.method import method_sentences, without_false_claim
 from fedbus.statistics.studies.model import first_model
 from fedbus.statistics.studies.reasons import Circumstances
@@ -138,7 +138,7 @@ def test_derived_groups_have_words_for_readers_and_the_names_of_r_for_programs(t
 def test_a_result_keeps_its_version_and_replays_under_another(tmp_path, monkeypatch):
     run = fedbus.simulate(**write_trial(tmp_path, VARIABLES + MAIN), updates=True)
     recording = run.record(tmp_path / "run.jsonl")
-    monkeypatch.setattr(driver, "installed_version", lambda: "99.0")
+    monkeypatch.setattr(fit_sum, "installed_version", lambda: "99.0")
     assert recording.replay().differences == []
     assert f"computed with fedbus {fedbus.__version__}." in recording._repr_html_()
 

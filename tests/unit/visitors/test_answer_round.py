@@ -62,7 +62,7 @@ def test_updates_after_the_period_leave_the_earlier_one_in_the_round():
     round_.fold(closed)
 
     assert round_.counted == ["a1", "b1"]
-    assert [each.update.user for each in round_.state.unpublished_rejections()] == ["a2", "a3"]
+    assert [each.update.user for each in round_.state.rejections.unpublished()] == ["a2", "a3"]
 
 
 def test_rejected_updates_leave_the_earlier_one_in_the_round():

@@ -322,20 +322,19 @@ class RunConfig(Frozen):
         return Criterion.parse(self.best_by)
 
     @property
-    def population(self) -> run_kinds.Population:
+    def population(self) -> run_kinds.PopulationTraits:
         """Whose examples the run learns from."""
         if self.visitors:
-            return run_kinds.VISITORS
-        return run_kinds.SITES if self.sites else run_kinds.SIMULATED_USERS
+            return run_kinds.populations()["visitors"]
+        return run_kinds.populations()["sites" if self.sites else "simulated"]
 
     @property
-    def learning(self) -> run_kinds.Learning:
+    def learning(self) -> run_kinds.LearningTraits:
         """How the run makes its models. ``check_settings`` refuses settings that ask for several ways."""
+        learnings = run_kinds.learnings()
         if self.fit:
-            return run_kinds.BY_PLAN if self.is_study else run_kinds.BY_FIT
-        if self.has_class_sums:
-            return run_kinds.BY_CLASS_SUMS
-        return run_kinds.BY_OWN_CODE if self.code_digest else run_kinds.BY_ENGINE
+            return learnings["plan" if self.is_study else "fit"]
+        return learnings.get(f"strategy={self.strategy}") or learnings["own-code" if self.code_digest else "engine"]
 
     @property
     def allows_revisions(self) -> bool:

@@ -73,7 +73,7 @@ class DispatcherReplay:
         elif isinstance(data, ImagesLabelled) and self._tasks:
             # The round has begun during the labelling. It can fail before this user's task is published.
             self._assign()
-        elif isinstance(data, UpdateSubmitted) and self.state.further_places.of_round(data.round):
+        elif isinstance(data, UpdateSubmitted) and self.state.further_users.of_round(data.round):
             # If a website's visitor sends several updates in a round, the dispatcher adds a task (a further place) for
             # each extra one. Compute it now, because the round can end before that task is published.
             self._assign()

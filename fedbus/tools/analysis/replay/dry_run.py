@@ -50,7 +50,7 @@ class DryRun(Driver):
         try:
             if not aggregation.is_over:
                 # Check the base model's size first, because a malformed ``round.planned`` could exhaust the memory.
-                await self.objects.expect(aggregation.required_plan().base_model)
+                await self.objects.expect(aggregation.require_planned().base_model)
             if await self.aggregate(aggregation):
                 return self.events[-1]
         except FedbusError as error:

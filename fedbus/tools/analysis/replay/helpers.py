@@ -131,13 +131,13 @@ class _HelpersReplay:
         if data.helper not in self._terms.helpers:
             return [(what, "an answer", "no such helper")]
         # Seals are checked after the round has closed. Its users are final only when all helpers have done that.
-        if state.plan is None or state.closed is None or (is_sum and not state.helper_replies.are_checked):
+        if state.planned is None or state.closed is None or (is_sum and not state.helper_replies.are_checked):
             return [(what, "an answer", "none before the round's users are final")]
         if not isinstance(data, MasksSummed):
             return []
         findings: list[ComparedValues] = [
             (f"{what} (inputs)", data.inputs, state.inputs_digest()),
-            (f"{what} (bytes)", data.sum.size, encoded_size(MASKED, state.plan.values)),
+            (f"{what} (bytes)", data.sum.size, encoded_size(MASKED, state.planned.values)),
         ]
         if len(state.counted) < self._terms.min_users:
             findings.append((f"{what} (users)", len(state.counted), f"at least {self._terms.min_users}"))
@@ -161,7 +161,7 @@ class _HelpersReplay:
         where = f"of round {data.round}"
         missing = ", ".join(name for name in terms.helpers if name not in state.helper_replies.sums)
         findings: list[ComparedValues] = [(f"helpers without a sum for the model {where}", missing or None, None)]
-        planned = state.plan.protection if state.plan else None
+        planned = state.planned.protection if state.planned else None
         if data.privacy is None or planned is None:
             return [*findings, (f"the privacy {where}", None, "that of a round with secure aggregation")]
         # ``round.planned`` counts each user's tasks, even those whose updates reached no sum. So the run may report

@@ -95,7 +95,7 @@ class AggregatorReplay:
             case RoundFailed(code="went_back"):
                 # The operator has returned to an earlier model. That is no decision of the aggregator.
                 return data
-            case RoundFailed(code=None | "too_few") if aggregation.state.plan is None:
+            case RoundFailed(code=None | "too_few") if aggregation.state.planned is None:
                 # If a round could not be planned, the dispatcher has published round.failed.
                 return data
             case RoundFailed() if data.code is not None:
@@ -105,7 +105,7 @@ class AggregatorReplay:
             case _:
                 # What remains is an extended deadline, or a failure for lack of updates, which has no code.
                 # Clients' reports of progress are not recorded, so trust an extension that says that there were some.
-                aggregation.state.has_progress = isinstance(data, RoundExtended) and data.progress
+                aggregation.state.timer.has_progress = isinstance(data, RoundExtended) and data.progress
                 # A failure's reason is compared only up to its first semicolon, because that part contains the numbers.
                 # Other versions of fedbus word the rest differently.
                 decided = aggregation.decide(self._driver.time)
@@ -136,7 +136,7 @@ class AggregatorReplay:
         """Repeat a failure with a code. The strategy must fail with the same code, but may give another reason."""
         state = aggregation.state
         failed = f"it failed with {data.code}"
-        if state.plan is None:
+        if state.planned is None:
             return f"{failed}, but was never planned"
         if not data.reason:
             return f"{failed}, but without a reason"
@@ -210,8 +210,8 @@ class AggregatorReplay:
             return None
         # Some fields follow only from the updates' bytes: the privacy figures, the progress of a statistical fit, and
         # the numbers of examples behind a linear head. Copy them for now. They are compared after aggregating, below.
-        expected = aggregation.published(data.model, data.server_state, data.negative_variances, data.fit)
-        expected = expected.model_copy(update={"privacy": data.privacy, "head": data.head})
+        expected = aggregation.published(data.model, data.server_state, negative_variances=data.negative_variances)
+        expected = expected.model_copy(update={"privacy": data.privacy, "fit": data.fit, "head": data.head})
         compare("the inputs", data.inputs_digest, expected.inputs_digest)
         # Leave the digest of the inputs out of this comparison, so that its difference is not reported twice.
         compare("the event", data, expected.model_copy(update={"inputs_digest": data.inputs_digest}))

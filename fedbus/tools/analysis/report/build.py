@@ -24,6 +24,7 @@ from fedbus.agents.core.views.round import RoundView, TaskView, seconds_between
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_statistics import UserResults, summary_of
 from fedbus.bus.errors import FedbusError
+from fedbus.tools.analysis.fit_result import study_of
 from fedbus.tools.analysis.report.content import (
     BestModel,
     ClassReport,
@@ -125,7 +126,7 @@ def build_report(
         real_users=tuple(_real_user(user, criterion, view.base) for user in view.real_users.values()),
         visitors=visitors_report(view),
         fit=view.fit_result,
-        study=view.study_result,
+        study=study_of(view),
         is_rehearsal=view.has.study and view.started.simulated is not None,
     )
 

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from watchfiles import awatch
 
+from fedbus.agents.core.extensions import extension_modules
 from fedbus.agents.runtime.bundled_files import PACKAGES
 from fedbus.tools.system import AGENTS
 from fedbus.tools.system.local_system import System, role_of
@@ -17,6 +18,7 @@ from fedbus.tools.system.local_system import System, role_of
 TOOLS = Path(__file__).resolve().parents[2]
 USED_BY: dict[Path, Sequence[str]] = {
     **{PACKAGES / name: AGENTS for name in ("bus", "agents", "artifacts", "data")},
+    **{Path(str(kinds.__file__)).resolve().parent: AGENTS for kinds in extension_modules("run_kinds")},
     **{PACKAGES / "agents" / agent: [agent] for agent in AGENTS},
     PACKAGES / "agents" / "client": [],
     PACKAGES / "agents" / "helper": [],

@@ -141,12 +141,12 @@ def test_progress_extends_only_a_round_without_any_update() -> None:
     world = new_world(buffer=3)
     aggregator = Aggregator(world)
     aggregator.act()
-    aggregator.rounds[1].state.has_progress = True
+    aggregator.rounds[1].state.timer.has_progress = True
     aggregator.act(after_s=1_000)
     assert [extended.progress for extended in world.all(RoundExtended)] == [True]
     train(world, "u1")
     aggregator.act()
-    aggregator.rounds[1].state.has_progress = True
+    aggregator.rounds[1].state.timer.has_progress = True
     aggregator.act(after_s=2_000)
     assert [(closed.reason, closed.accepted) for closed in world.all(RoundClosed)] == [("deadline", 1)]
 

@@ -103,9 +103,9 @@ def test_a_deadline_without_quorum_extends_as_often_as_allowed_and_then_fails() 
 
 def extend(round_: Round, *, progress: bool) -> RoundExtended:
     """Let the deadline pass, and return the extension that follows."""
-    assert round_.state.deadline is not None
-    round_.state.has_progress = progress
-    extended = round_.state.decide(round_.state.deadline)
+    assert round_.state.timer.deadline is not None
+    round_.state.timer.has_progress = progress
+    extended = round_.state.decide(round_.state.timer.deadline)
     assert isinstance(extended, RoundExtended)
     round_.fold(extended)
     return extended
@@ -116,8 +116,8 @@ def test_progress_extends_the_deadline_without_limit_and_gives_the_clients_furth
     for number, progress in enumerate([True, True, False, True, True, False], 1):
         extended = extend(round_, progress=progress)
         assert (extended.extension, extended.progress) == (number, progress)
-    assert round_.state.deadline is not None
-    failed = round_.state.decide(round_.state.deadline)
+    assert round_.state.timer.deadline is not None
+    failed = round_.state.decide(round_.state.timer.deadline)
     assert isinstance(failed, RoundFailed)
     assert "within 2 times 10 s" in failed.reason
 
@@ -135,12 +135,12 @@ def test_a_round_of_a_week_needs_few_extensions_and_each_gives_at_least_a_period
         deadline = extend(round_, progress=True).deadline
         assert deadline >= before + timedelta(seconds=10)
         before = deadline
-    assert round_.state.extensions < 100
+    assert round_.state.timer.extensions < 100
 
 
 def test_the_deadline_closes_a_round_with_a_quorum_although_its_clients_make_progress() -> None:
     round_ = Round(users=3, quorum=2, deadline_s=5, grace_s=100)
-    round_.state.has_progress = True
+    round_.state.timer.has_progress = True
     round_.fold(submitted("u0"))
     round_.fold(submitted("u1"))
     closed = round_.decide(5)
@@ -151,10 +151,10 @@ def test_the_deadline_closes_a_round_with_a_quorum_although_its_clients_make_pro
 def test_a_round_with_as_many_extensions_as_events_can_number_fails_with_this_reason() -> None:
     round_ = Round(users=3, quorum=2, deadline_s=10)
     extended = extend(round_, progress=True)
-    round_.state.extensions = MAX_EXTENSIONS - 1
+    round_.state.timer.extensions = MAX_EXTENSIONS - 1
     last = extend(round_, progress=True)
     assert last.extension == MAX_EXTENSIONS
-    round_.state.has_progress = True
+    round_.state.timer.has_progress = True
     failed = round_.state.decide(last.deadline)
     assert last.deadline > extended.deadline
     assert isinstance(failed, RoundFailed)
@@ -196,7 +196,7 @@ def test_a_round_that_fails_at_its_deadline_suggests_other_settings(extensions: 
 
 def test_a_round_whose_clients_have_stopped_does_not_blame_the_deadline() -> None:
     round_ = Round(users=3, quorum=2, deadline_s=600, extensions=0)
-    round_.state.has_progress = True
+    round_.state.timer.has_progress = True
     extended = round_.decide(600)
     assert extended is not None
     round_.fold(extended)
@@ -254,7 +254,7 @@ def test_an_update_without_an_open_task_is_rejected(update: Payload, code: str) 
     assert isinstance(rejection, Rejection)
     assert rejection.code == code
     assert list(round_.state.accepted()) == ["u0"]
-    assert round_.state.unpublished_rejections() == [rejection]
+    assert round_.state.rejections.unpublished() == [rejection]
 
 
 def test_an_update_after_the_close_is_stale() -> None:
@@ -277,7 +277,7 @@ def test_an_update_between_the_decision_and_its_event_does_not_count() -> None:
     assert isinstance(round_.fold(submitted("u1")), PendingUpdate)
     round_.fold(closed)
     assert list(round_.state.accepted()) == ["u0"]
-    assert [rejection.code for rejection in round_.state.unpublished_rejections()] == ["stale"]
+    assert [rejection.code for rejection in round_.state.rejections.unpublished()] == ["stale"]
 
 
 def test_a_rejection_is_published_once() -> None:
@@ -285,7 +285,7 @@ def test_a_rejection_is_published_once() -> None:
     rejection = round_.fold(submitted("stranger"))
     assert isinstance(rejection, Rejection)
     round_.fold(rejection.as_event())
-    assert round_.state.unpublished_rejections() == []
+    assert round_.state.rejections.unpublished() == []
 
 
 def test_the_round_does_not_wait_for_a_user_with_an_invalid_update() -> None:

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+import fedbus
 import fedbus.agents.core.strategies as package
 from fedbus.agents.core.strategies.median import Median
 from fedbus.agents.core.strategies.registry import (
@@ -72,7 +73,8 @@ def test_a_new_run_uses_the_edited_file_of_a_strategy(tmp_path: Path, monkeypatc
 
 
 def test_every_strategy_of_the_package_is_found_by_its_own_name() -> None:
-    files = [file.read_text() for file in Path(package.__path__[0]).glob("*.py")]
+    paths = [*Path(package.__path__[0]).glob("*.py"), *Path(fedbus.__path__[0]).glob("*/strategies.py")]
+    files = [file.read_text() for file in paths]
     assert len(built_in()) == sum(text.count("\n    NAME = ") for text in files)
     assert {"fedavg", "median", "fedadam"} <= set(built_in())
 

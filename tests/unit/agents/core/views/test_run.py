@@ -45,7 +45,7 @@ def check_sums(round_: RoundView) -> None:
     assert {task.user for task in tasks if task.counts} == set(round_.rules.counted)
     assert round_.mismatched_examples == sum(task.mismatched_examples for task in tasks if task.counts)
     assert round_.trained_examples == sum(task.trained_examples for task in tasks if task.counts)
-    assert round_.refused == len(round_.rules.refused)
+    assert round_.refused == len(round_.rules.rejections.by_sequence)
 
 
 def test_the_status_of_a_run() -> None:
@@ -139,9 +139,9 @@ def test_each_extension_moves_the_deadline() -> None:
     case = begun()
     round_ = case.view.rounds[1]
     case.add(extended(2))
-    assert round_.rules.deadline == START + timedelta(seconds=60)
+    assert round_.rules.timer.deadline == START + timedelta(seconds=60)
     case.add(extended(1))
-    assert round_.rules.deadline == START + timedelta(seconds=120)
+    assert round_.rules.timer.deadline == START + timedelta(seconds=120)
     assert round_.extended_at == [case.stream.now]
 
 

@@ -1,0 +1,51 @@
+"""Find what the packages beside the kernel add to it, without naming any of them.
+
+An *extension* is a package in ``fedbus`` with a module ``run_kinds``, ``strategies`` or ``routes``. It imports the
+kernel, and the kernel never imports it by name.
+"""
+
+from __future__ import annotations
+
+import importlib
+import pkgutil
+from collections.abc import Iterable
+from pathlib import Path
+from types import ModuleType
+from typing import ClassVar, Literal, Protocol, TypeVar
+
+
+class _Named(Protocol):
+    NAME: ClassVar[str]
+
+
+Named = TypeVar("Named", bound=_Named)
+
+
+def extension_modules(name: Literal["run_kinds", "strategies", "routes"]) -> list[ModuleType]:
+    """Import the module with this name from each extension that has one."""
+    folder = Path(importlib.import_module("fedbus").__path__[0])
+    files = sorted(folder.glob(f"*/{name}.py"))
+    return [importlib.import_module(f"fedbus.{file.parent.name}.{name}") for file in files]
+
+
+def modules_in(package: str) -> list[ModuleType]:
+    """Import all modules of a package."""
+    names = [module.name for module in pkgutil.iter_modules(importlib.import_module(package).__path__)]
+    return [importlib.import_module(f"{package}.{name}") for name in names]
+
+
+def named_classes(base: type[Named], modules: Iterable[ModuleType]) -> dict[str, type[Named]]:
+    """Return the subclasses of ``base`` that these modules define with a ``NAME``, sorted by that name.
+
+    Raises:
+        TypeError: two classes have the same name, so one would silently replace the other.
+    """
+    found: dict[str, type[Named]] = {}
+    for module in modules:
+        for value in vars(module).values():
+            is_defined_here = isinstance(value, type) and value.__module__ == module.__name__
+            if not (is_defined_here and issubclass(value, base) and value.NAME):
+                continue
+            if (other := found.setdefault(value.NAME, value)) is not value:
+                raise TypeError(f"{value} and {other} have the same NAME, {value.NAME!r}")
+    return dict(sorted(found.items()))
