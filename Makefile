@@ -45,7 +45,7 @@ setup-dev:      ## Install what tests and building artifacts need too (torch).
 chromium-for-%:
 	@sh .ci/needs.sh chromium $* "$(ARGS)"
 
-demo:           ## Run the main job with a small bundled model, and write its report.
+demo:           ## Train a small bundled model with simulated users, and write its report.
 	@sh .ci/needs.sh demo "$(ARGS)"
 	@echo "On two cores, the default demo takes about 2 minutes. The first time, it needs 1 minute more, and 2 GB of disk."
 	@$(MAKE) $(AT_ONCE) --keep-going chromium-for-demo setup || { \
@@ -60,7 +60,7 @@ export TYPED_VARIABLES := $(foreach name,$(.VARIABLES),$(if $(findstring command
 $(foreach name,$(TYPED_VARIABLES),$(eval override $(name) := $$(value $(name))))
 $(foreach name,$(TYPED_VARIABLES),$(eval export $(name)))
 endif
-scenario:       ## Run the main job with ViT-base. Takes PHOTOS=folder, CLASSES=a,b, LABELLER=openai, USERS=10.
+scenario:       ## Distil a teacher into ViT-base. Takes PHOTOS=folder, CLASSES=a,b, LABELLER=openai, USERS=10.
 	@sh .ci/scenario.sh
 
 example: setup-dev  ## Run an example of the documentation: make example NAME=logistic_regression.

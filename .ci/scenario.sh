@@ -122,7 +122,7 @@ case $options in *--users* | *--examples* | *--images*) used=${found:-$used} ;; 
 model=ViT-base model_size=" (350 MB)"
 case $options in *--model*) model="your model" model_size="" ;; esac
 
-echo "The main job: $model learns ${classes:+your classes }from the photos of simulated users."
+echo "Distillation: $model learns ${classes:+your classes }from the photos of simulated users."
 printf '  downloads, once: PyTorch and other packages (1 GB, or 4 GB with CUDA), %s' "$model$model_size"
 case $labeller in
 "") printf ', %s' "$default_labeller" ;;

@@ -63,8 +63,10 @@ section { margin: 0 !important }
 section:nth-child(4) { grid-row: span 2 }
 section:nth-child(-n + 3), section:nth-child(n + 7) { display: none }
 """
-SHOP = ("--name", "shop", "--users", "40", "--rounds", "6", "--seed", "7")
-BAZAAR = ("--name", "bazaar", "--users", "40", "--rounds", "6", "--seed", "7", "--augmentations", "0")
+TRUE_LABELS = ("--label-noise", "0")
+"""By default, some labels of the bundled sample are wrong on purpose. In a picture, that looks like a fault."""
+SHOP = ("--name", "shop", "--users", "40", "--rounds", "6", "--seed", "7", *TRUE_LABELS)
+BAZAAR = ("--name", "bazaar", "--users", "40", "--rounds", "6", "--seed", "7", *TRUE_LABELS, "--augmentations", "0")
 CLINICS = ("--name", "clinics", "--users", "100", "--examples", "5", "--rounds", "6", "--train-on", "all")
 PROTECTED = ("--helper", "own", "--helper", "north", "--epsilon", "8")
 STREET = ("--name", "street", "--users", "100", "--rounds", "1000", "--seed", "7")
