@@ -450,7 +450,7 @@ async def sites() -> None:
         fedbus = await stack.enter_async_context(started("native:1"))
         playwright = await stack.enter_async_context(async_playwright())
         browser = await playwright.chromium.launch(executable_path=find_chromium(), args=["--no-sandbox"])
-        page = await browser.new_page(viewport={"width": 1320, "height": 1060}, color_scheme="light")
+        page = await browser.new_page(viewport={"width": 1320, "height": 1190}, color_scheme="light")
         invitations = re.findall(r"site join \S+ --token \S+", await fedbus("site", "invite", *rows))
         for (name, count), invitation in zip(rows.items(), invitations, strict=True):
             patients = [[round(draw.gauss(0, 1), 2) for _ in range(40)] for _ in range(count)]

@@ -42,7 +42,7 @@ METHOD_NOTES = (
     "The attack reads only the recorded updates and the model's description. It gets one candidate from each neuron of "
     "the first layer. The true images only pick the closest candidate and score it, by correlation.",
     "A match is closer to the true image than random pixels get, and closer to it than to any of {strangers} of "
-    f"strangers (test images). From {REBUILT_CORRELATION} it counts as rebuilt, and below as traces. As a control, "
+    f"strangers (the test set). From {REBUILT_CORRELATION} it counts as rebuilt, and below as traces. As a control, "
     "the strangers' images are scored in the same way. The mean image needs no attack.",
 )
 

@@ -59,7 +59,7 @@ const OTHER_MODEL = 'another model …';
 /** Labels and help of the options. A question can be about any of them. */
 const TEXTS: Readonly<Record<string, readonly [string, string]>> = {
   label: ['Predicted column', 'The model learns to predict this column from the others.'],
-  predict: ['Predict as', 'One of several classes, or an amount.'],
+  predict: ['Predict as', 'One of several classes, or a number.'],
   user: ['Column with users', 'The rows of one person or place train together, as on their own device.'],
   split: ['Test set', 'A model does better for users that it has trained on than for new ones.'],
   text: ['Column with texts', 'The model learns to classify these texts.'],

@@ -184,7 +184,7 @@ function SiteScores({ run, site, criterion, until }: SiteProps): JSX.Element | n
         {bestAlone && (
           <Figure
             value={metric.text(aloneValue)}
-            label={`${isMoreBetter(criterion) === null ? '' : 'best '}local-only, round ${aloneRound}`}
+            label={`${isMoreBetter(criterion) === null ? '' : 'best '}local-only, round\u00a0${aloneRound}`}
           />
         )}
       </dl>

@@ -159,7 +159,7 @@ function ofCriterion(evidence: Evidence, criterion: string): Reading[] {
 
   const sites = meanOfSites(evidence, criterion);
   if (sites === null) return [reading(evidence, pooled, baselines)];
-  const alone = { name: 'local-only', value: sites.alone };
+  const alone = { name: 'the local-only baseline', value: sites.alone };
   // One reading is enough if the sites' mean and the pooled value look the same after rounding.
   if (metric.text(sites.together) === metric.text(value)) return [reading(evidence, pooled, [alone, ...baselines])];
   // A pooled AUC or R² is not the mean of those of the sites, so only two means can be compared.

@@ -93,4 +93,6 @@ def clock(seconds: float) -> str:
 def rate(count: int, seconds: float, unit: str) -> str:
     """Format a rate per second, or per minute if it is below one per second."""
     per_second = count / max(seconds, 1.0)
+    if per_second >= 100:
+        return f"{per_second:,.0f} {unit}/s"
     return f"{per_second:.3g} {unit}/s" if per_second >= 1 or not count else f"{60 * per_second:.3g} {unit}/min"

@@ -52,9 +52,10 @@ def test_entries_are_not_broken() -> None:
 
 def test_times_and_rates_are_short() -> None:
     assert [clock(seconds) for seconds in (-1, 7.9, 272, 3723)] == ["0:00", "0:07", "4:32", "1:02:03"]
-    assert [rate(count, 60, "updates") for count in (0, 6, 60, 7200)] == [
+    assert [rate(count, 60, "updates") for count in (0, 6, 60, 7200, 64200)] == [
         "0 updates/s",
         "6 updates/min",
         "1 updates/s",
         "120 updates/s",
+        "1,070 updates/s",
     ]
