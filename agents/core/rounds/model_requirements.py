@@ -7,7 +7,7 @@ from fedbus.agents.core.rounds.kinds import learning_of, population_of
 from fedbus.agents.core.rounds.settings import SettingsConflictError, refuse
 from fedbus.agents.core.schemas.corrections import SHORTCUTS
 from fedbus.agents.core.schemas.run_config import LocalMethods, RunConfig
-from fedbus.agents.core.strategies.registry import create_strategy
+from fedbus.agents.core.strategies.registry import class_of, create_strategy
 from fedbus.agents.core.strategies.strategy import attributed_to_strategy
 from fedbus.artifacts.manifest import VIT_PREFIX, ArtifactManifest
 
@@ -22,7 +22,7 @@ def uses_methods(config: RunConfig) -> bool:
 
 def depends_on_model(config: RunConfig) -> bool:
     """Return whether ``check_methods`` can refuse such a run. It checks only models that clients train with ONNX."""
-    strategy = create_strategy(config.strategy, config.strategy_settings)
+    strategy = class_of(config.strategy)
     return config.has_graph and (strategy.NEEDS_PLAIN_SGD or strategy.NEEDS_LAYERS or uses_methods(config))
 
 
@@ -37,7 +37,7 @@ def check_methods(config: RunConfig, manifest: ArtifactManifest) -> None:
     """
     training = config.training
     optimizer = manifest.optimizer
-    strategy = create_strategy(config.strategy, config.strategy_settings)
+    strategy = class_of(config.strategy)
     needs_sgd = strategy.NEEDS_PLAIN_SGD or any(
         getattr(training, name) for name in LocalMethods.model_fields if name != "personal"
     )
@@ -51,8 +51,9 @@ def check_methods(config: RunConfig, manifest: ArtifactManifest) -> None:
         )
     learning_of(config).check_model(config, manifest)
     if strategy.NEEDS_LAYERS:
+        configured = create_strategy(config.strategy, config.strategy_settings)
         with attributed_to_strategy(config.strategy, "conflict_with_model"):
-            refuse(strategy.conflict_with_model(manifest))
+            refuse(configured.conflict_with_model(manifest))
     # Engines can skip patches only for a ViT whose frozen layers are also in the file ``VIT_PREFIX``, in int8.
     if SHORTCUTS[training.corrections].thinning > 1 and VIT_PREFIX not in manifest.files:
         raise SettingsConflictError(

@@ -70,6 +70,11 @@ def built_in() -> Mapping[str, type[AnyStrategy]]:
     return named_classes(Strategy, modules)  # type: ignore[type-abstract]
 
 
+def class_of(name: str) -> type[AnyStrategy]:
+    """Return the class of a strategy, whose constants say what it needs. Raise as ``create_strategy`` does."""
+    return built_in().get(name) or _user_class(name)
+
+
 def create_strategy(name: str, settings: Mapping[str, object]) -> AnyStrategy:
     """Create the strategy ``name``, which is a built-in name or ``module:Class``, with these settings.
 
@@ -78,7 +83,7 @@ def create_strategy(name: str, settings: Mapping[str, object]) -> AnyStrategy:
         UnknownStrategyError: no strategy has this name, or the class cannot be imported or is not a valid strategy.
         StrategySettingsError: a setting is unknown or has an invalid value, or the constructor of the class fails.
     """
-    strategy_class = built_in().get(name) or _user_class(name)
+    strategy_class = class_of(name)
     if not _has_valid_constants(strategy_class):
         raise UnknownStrategyError(
             f"{name} is not a valid strategy", hint="VECTORS is a tuple of different names, CLIPS is True or False"

@@ -6,12 +6,13 @@ import contextlib
 
 from pydantic import ValidationError
 
+from fedbus.agents.core.rounds.protected_settings import check_protection
 from fedbus.agents.core.rounds.protection_notices import Notice, check_protected_start, protection_notices
 from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.rounds.running_statistics import batch_norms_of
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.core.strategies.registry import built_in
+from fedbus.agents.core.strategies.registry import built_in, create_strategy
 from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import Objects
@@ -61,6 +62,9 @@ async def start_notices(
         has_edges = bool(files.edges)
         notices = data_notices(config, files)
         parameters = manifest.trainable_count if manifest else 0
+    if config.protection is not None:
+        # A run file is checked only when it starts, and the notices need valid terms.
+        check_protection(config, create_strategy(config.strategy, config.strategy_settings))
     # Edges send their labels in the clear. A protected run refuses them.
     check_protected_start(config, parameters, has_edges=has_edges, max_upload=max_upload)
     if manifest:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from fedbus.agents.core.rounds.protection_notices import check_protected_start
 from fedbus.agents.core.rounds.run_state import RunState
+from fedbus.agents.core.rounds.settings import check_workable
 from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
     RunStarted,
@@ -57,6 +58,7 @@ async def start_population(
     bus: MemoryBus, run: str, config: RunConfig, sources: RunSources, simulated: Simulated
 ) -> RunStarted:
     """Publish the start of a run whose users have no examples. The held-out examples are those of ``sources``."""
+    check_workable(config)
     manifest = load_manifest(sources.artifacts)
     check_protected_start(config, manifest.trainable_count)
     held_out = load_dataset(sources.evaluated_on)
