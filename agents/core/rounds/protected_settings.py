@@ -28,9 +28,9 @@ _NOISE = field_in(PROTECTION, lambda table: table.noise)
 
 
 class ProtectionConflictError(FedbusError):
-    """A setting cannot work in a protected run. The message gives the reason.
+    """A setting cannot work with secure aggregation. The message gives the reason.
 
-    The server of such a run has only the sum of a round, and everything that needs single updates is impossible.
+    The server then has only the sum of a round, and everything that needs single updates is impossible.
     """
 
     code = "protection_conflict"

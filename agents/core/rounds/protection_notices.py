@@ -36,7 +36,7 @@ REFUSED_NOISE_SHARE = 3.0
 
 
 class NoiseTooStrongError(FedbusError):
-    """The noise of a protected run is much larger than all that its users can teach the model.
+    """The noise of differential privacy is much larger than all that the users can teach the model.
 
     Use more users, a model with fewer trainable parameters, or a larger `--epsilon`. `--force` starts the run anyway.
     """

@@ -26,7 +26,7 @@ T = TypeVar("T")
 
 
 class NoSingleUpdatesError(FedbusError):
-    """The recording is of a protected run, so it has only the sum of each round.
+    """The run used secure aggregation, so its recording has only the sum of each round.
 
     `fedbus replay --strategy` works with strategies that need only this sum. For the rest, simulate a plain run.
     """

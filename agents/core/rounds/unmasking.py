@@ -30,7 +30,7 @@ MAX_REPORT_DEVIATION = 0.1
 
 
 class UnusableSumError(FedbusError):
-    """The unmasked sum of a protected round cannot come from clipped updates, so a client or a helper sent wrong bytes.
+    """The unmasked sum of a round cannot come from clipped updates, so a client or a helper sent wrong bytes.
 
     The masks hide who it was. Continue with `fedbus fork`, and invite only people whom you know.
     """
