@@ -18,12 +18,12 @@ from statistics import median
 from benchmarks.common import report
 from benchmarks.runs import synthetic_run
 from fedbus.agents.core.schemas.events import TaskAssigned, UpdateSubmitted
-from fedbus.agents.core.views.run import RunView
 from fedbus.bus.broker.pipelining import Publication
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import OPERATOR
+from fedbus.tools.views.run import RunView
 
 
 async def broker_alone(events: Sequence[Stored], rounds: int) -> float:

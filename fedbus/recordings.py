@@ -13,9 +13,6 @@ from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.strategies.registry import register_strategy
 from fedbus.agents.core.strategies.strategy import Strategy
-from fedbus.agents.core.views.doubts import earlier_result
-from fedbus.agents.core.views.run import RunView
-from fedbus.agents.core.views.user_results import user_results
 from fedbus.bus.recording import files
 from fedbus.results import Event, Report, public_event, report_of, study_html
 from fedbus.tools.analysis.fit_result import note_result
@@ -25,6 +22,9 @@ from fedbus.tools.analysis.saved_report import save_report
 from fedbus.tools.analysis.tables import TableName, table_of
 from fedbus.tools.analysis.what_if import Influence, OtherAggregation, OtherRound, WhatIf
 from fedbus.tools.simulation.blocking import run_to_end
+from fedbus.tools.views.doubts import earlier_result
+from fedbus.tools.views.run import RunView
+from fedbus.tools.views.user_results import user_results
 
 if TYPE_CHECKING:
     from pandas import DataFrame

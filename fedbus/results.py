@@ -11,8 +11,6 @@ from typing import Any
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.views.best import name_of
-from fedbus.agents.core.views.run import RunView
-from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
 from fedbus.bus.manual import with_local_pages
 from fedbus.bus.process.logs import escaped
 from fedbus.bus.schemas.envelope import Stored
@@ -27,6 +25,8 @@ from fedbus.tools.analysis.report.rounds_text import model_headings, model_rows
 from fedbus.tools.analysis.report.text import choice_line, result_line
 from fedbus.tools.analysis.report.visitor_text import visitor_lines
 from fedbus.tools.analysis.text_tables import NONE, TextTable, as_html
+from fedbus.tools.views.run import RunView
+from fedbus.tools.views.user_results import NoUserResultsError, user_results
 
 
 @dataclass(frozen=True)

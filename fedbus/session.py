@@ -18,8 +18,6 @@ from typing import TYPE_CHECKING, Any, Literal, Unpack
 
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, UserJoined
 from fedbus.agents.core.schemas.obstacles import Obstacle
-from fedbus.agents.core.views.refusals import refusal_of
-from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.connection import BrokerDiscovery, dashboard_url
 from fedbus.agents.runtime.retention import expired_in
 from fedbus.bus.broker.settings import BusSettings
@@ -53,6 +51,8 @@ from fedbus.tools.system.chromium import check_clients
 from fedbus.tools.system.client_mix import parse_clients
 from fedbus.tools.system.local_system import GatewayNotReadyError, running_system
 from fedbus.tools.system.processes import ProcessFailedError
+from fedbus.tools.views.refusals import refusal_of
+from fedbus.tools.views.run import RunView
 
 if TYPE_CHECKING:
     from pandas import DataFrame

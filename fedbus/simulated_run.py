@@ -8,7 +8,6 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from fedbus.agents.core.views.run import RunView
 from fedbus.bus.recording import files
 from fedbus.bus.recording.lines import Include
 from fedbus.recordings import Recording
@@ -20,6 +19,7 @@ from fedbus.tools.analysis.tables import TableName, results_table
 from fedbus.tools.analysis.users import measure_users
 from fedbus.tools.simulation.blocking import run_to_end
 from fedbus.tools.simulation.simulate import SimulatedBus
+from fedbus.tools.views.run import RunView
 
 if TYPE_CHECKING:
     from pandas import DataFrame

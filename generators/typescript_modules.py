@@ -48,18 +48,9 @@ from fedbus.agents.core.schemas.site_limits import MIN_COUNT
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND, SURVIVED_FAILURES, VISITOR_ROUNDS
 from fedbus.agents.core.views.chance import AXIS_MARGINS, FEWEST_EXAMPLES
-from fedbus.agents.core.views.classes import FEW_CLASS_EXAMPLES, RARE_SHARE, SHOWN_RARE_CLASSES
 from fedbus.agents.core.views.clearly_worse import STANDARD_ERRORS
-from fedbus.agents.core.views.comparison import ADVICE_ON_LABELS, ADVICE_ON_OWN_CLASSES, LITTLE_LEFT, WEAK_ACCURACY
-from fedbus.agents.core.views.doubts import BETTER_RECALL, GUESSED_AUC, USEFUL_AUC
-from fedbus.agents.core.views.label_doubts import ADVICE_ON_BACKBONE, FEW_LABELS, LOPSIDED_SHARE, NAMED_CLASSES
 from fedbus.agents.core.views.metric import HIDDEN_GAP
-from fedbus.agents.core.views.pauses import RECURRING, SHORTEST_FIRST_PAUSE_S, SHORTEST_PAUSE_S, SHORTEST_SITE_PAUSE_S
-from fedbus.agents.core.views.photos import Photos
-from fedbus.agents.core.views.privacy import BLANK_METRICS, NOTES
 from fedbus.agents.core.views.status import RunStatus
-from fedbus.agents.core.views.user_statistics import BINS, MOST_LISTED_USERS, UserSummary
-from fedbus.agents.core.views.visitors import MOST_POOLS, POOLED_EXAMPLES
 from fedbus.agents.gateway.routes.client_paths import ClientInfo
 from fedbus.artifacts.building.folder import WEIGHTS_FILE
 from fedbus.artifacts.engines import head_graphs
@@ -95,6 +86,15 @@ from fedbus.tools.experiments.state_file import SweepState
 from fedbus.tools.lesson import messages as lesson
 from fedbus.tools.review import messages as review
 from fedbus.tools.run_control.data_summary import SMALL_MODEL, DataSummary
+from fedbus.tools.views.classes import FEW_CLASS_EXAMPLES, RARE_SHARE, SHOWN_RARE_CLASSES
+from fedbus.tools.views.comparison import ADVICE_ON_LABELS, ADVICE_ON_OWN_CLASSES, LITTLE_LEFT, WEAK_ACCURACY
+from fedbus.tools.views.doubts import BETTER_RECALL, GUESSED_AUC, USEFUL_AUC
+from fedbus.tools.views.label_doubts import ADVICE_ON_BACKBONE, FEW_LABELS, LOPSIDED_SHARE, NAMED_CLASSES
+from fedbus.tools.views.pauses import RECURRING, SHORTEST_FIRST_PAUSE_S, SHORTEST_PAUSE_S, SHORTEST_SITE_PAUSE_S
+from fedbus.tools.views.photos import Photos
+from fedbus.tools.views.privacy import BLANK_METRICS, NOTES
+from fedbus.tools.views.user_statistics import BINS, MOST_LISTED_USERS, UserSummary
+from fedbus.tools.views.visitors import MOST_POOLS, POOLED_EXAMPLES
 from fedbus.visitors.run_kinds import UPDATES_PER_EXAMPLE
 
 

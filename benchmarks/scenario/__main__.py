@@ -31,7 +31,6 @@ from benchmarks.scenario.simpler_heads import refitted, restricted, with_raised_
 from fedbus.agents.core.schemas.events import ImagesLabelled
 from fedbus.agents.core.schemas.run_config import CONVNEXT
 from fedbus.agents.core.schemas.setting_tables import Settings, tables_merged
-from fedbus.agents.core.views.run import RunView
 from fedbus.data.dataset import load_dataset
 from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.tools.run_control.resolving import PreparedRun
@@ -39,6 +38,7 @@ from fedbus.tools.scenario.photos import example_photos
 from fedbus.tools.simulation.simulate import SimulationOptions, simulate
 from fedbus.tools.starting.preparer import RunPreparer
 from fedbus.tools.starting.request import DEMO, RunRequest
+from fedbus.tools.views.run import RunView
 
 _TWENTY_USERS = {"users": 20, "examples_per_user": 20}
 _FEDAVG = {"strategy": "fedavg"}

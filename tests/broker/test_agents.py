@@ -29,7 +29,6 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.strategies.registry import StrategyNotAllowedError, built_in
-from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.heartbeats import FAILING, heartbeat_values, reasons_in
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
@@ -40,6 +39,7 @@ from fedbus.bus.schemas.values import Ref
 from fedbus.tools.analysis.replay import replay_run
 from fedbus.tools.analysis.verify import verify_run
 from fedbus.tools.run_control.run_setup import start_run
+from fedbus.tools.views.run import RunView
 from tests.broker.agents_at_work import (
     BODIES,
     DEADLINE_S,

@@ -12,7 +12,6 @@ from typing import Any
 import pytest
 
 from fedbus.agents.core.schemas.events import ModelEvaluated
-from fedbus.agents.core.views.run import RunView
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.installation import PackageMissingError, install_command
@@ -35,6 +34,7 @@ from fedbus.tools.exports.otel import CollectorError
 from fedbus.tools.exports.tracked_settings import settings
 from fedbus.tools.exports.trackers import TrackerRefusedError, TrackerUnavailableError
 from fedbus.tools.run_control.run_lookup import RunUnknownError
+from fedbus.tools.views.run import RunView
 from tests.conftest import wait_for
 from tests.support.collector import collecting, tree
 from tests.support.exporting import foreign

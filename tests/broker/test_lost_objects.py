@@ -19,7 +19,6 @@ from fedbus.agents.core.schemas.events import (
     UpdateSubmitted,
 )
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.core.views.run import RunView
 from fedbus.agents.evaluator import service as evaluator
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
@@ -29,6 +28,7 @@ from fedbus.bus.schemas.values import Ref
 from fedbus.tools.analysis.replay import replay_run
 from fedbus.tools.analysis.verify import verify_run
 from fedbus.tools.run_control.run_setup import start_run
+from fedbus.tools.views.run import RunView
 from tests.broker.agents_at_work import BODIES, DEADLINE_S, Trainer, answer_all, events, of, running, small, until_event
 from tests.conftest import wait_for
 from tests.support.builders import planned

@@ -12,7 +12,6 @@ import pytest_asyncio
 
 from fedbus.agents.core.schemas.events import Heartbeat, RoundStarted, RunStarted, SealsChecked
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
-from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime import process
 from fedbus.agents.runtime.heartbeats import DECLINED
 from fedbus.agents.runtime.location import edge_ref
@@ -29,6 +28,7 @@ from fedbus.tools.status.diagnosis import Diagnosis
 from fedbus.tools.status.liveness import QUIET_S, RECOVERED_S, SILENT_S, Liveness
 from fedbus.tools.status.recent_view import RecentView
 from fedbus.tools.system import AGENTS
+from fedbus.tools.views.run import RunView
 from tests.conftest import wait_for
 from tests.support.builders import config, labelled, planned, run_started
 from tests.vectors.run_views import join, masked_round, protected_start

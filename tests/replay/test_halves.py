@@ -12,7 +12,6 @@ import pytest
 
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.schemas.results import Halves
-from fedbus.agents.core.views.run import RunView
 from fedbus.bus.recording.files import RecordingContent, load_recording, record
 from fedbus.tools.analysis.replay import replay_run
 from fedbus.tools.analysis.replay_evaluation import recorded_held_out
@@ -21,6 +20,7 @@ from fedbus.tools.experiments.scores import read_scores
 from fedbus.tools.run_control.run_file import resolve_settings
 from fedbus.tools.simulation.blocking import run_to_end
 from fedbus.tools.simulation.simulate import SimulationOptions, simulate
+from fedbus.tools.views.run import RunView
 from tests.support.small_data import sources
 
 

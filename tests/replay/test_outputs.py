@@ -18,7 +18,6 @@ from rich.console import Console
 from typer.testing import CliRunner
 
 import fedbus
-from fedbus.agents.core.views.run import RunView
 from fedbus.bus.recording.files import load_recording
 from fedbus.tools.analysis.result_table import as_csv
 from fedbus.tools.analysis.tables import TABLES, round_rows, table_of
@@ -32,6 +31,7 @@ from fedbus.tools.experiments.scores import read_scores
 from fedbus.tools.experiments.sweep_file import sweep_of
 from fedbus.tools.exports.tracked_settings import settings
 from fedbus.tools.exports.tracked_values import round_metrics
+from fedbus.tools.views.run import RunView
 
 FOLDER = Path(__file__).with_name("outputs")
 RUNS = ("two-classes", "many-classes", "regression", "text", "protected", "no-predictions")

@@ -14,7 +14,6 @@ from typer.testing import CliRunner
 import fedbus
 from fedbus.agents.core.schemas.events import ModelEvaluated, UserEvaluated, UserJoined
 from fedbus.agents.core.schemas.results import Score
-from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.status import RunSummary
 from fedbus.artifacts.code_manifest import CodeManifest, CodeTensor
 from fedbus.artifacts.exported.code_model import write_tensors
@@ -27,6 +26,7 @@ from fedbus.tools.cli.main import app
 from fedbus.tools.cli.watching.event_lines import log_line
 from fedbus.tools.cli.watching.waiting_lines import waiting_line
 from fedbus.tools.exports.tracked_values import round_metrics
+from fedbus.tools.views.run import RunView
 from tests.support.builders import RUN
 from tests.unit.tools.cli.watching.test_watch_view import drawn
 from tests.vectors.run_views import at_sites

@@ -7,8 +7,6 @@ import re
 import pytest
 
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished
-from fedbus.agents.core.views.run import RunView
-from fedbus.agents.core.views.visitors import MOST_POOLS, Pool
 from fedbus.results import report_of
 from fedbus.tools.analysis.tables import table_of
 from fedbus.tools.cli.shared.listed_runs import update_summaries
@@ -16,6 +14,8 @@ from fedbus.tools.cli.watching.event_lines import detailed_line, log_line
 from fedbus.tools.exports.exporter import settled
 from fedbus.tools.exports.tracked_values import round_metrics
 from fedbus.tools.status.needs import awaited
+from fedbus.tools.views.run import RunView
+from fedbus.tools.views.visitors import MOST_POOLS, Pool
 from tests.support.builders import RUN, planned
 from tests.unit.tools.cli.watching.test_watch_view import drawn
 from tests.vectors.visitor_views import KINDS, UNTRUE, model_of, visit, waiting, with_visitors

@@ -10,10 +10,10 @@ from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.measures import ACCURACY, LOSS, MEAN_ERROR, R2, Measure
 from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.views.chance import shown_change, verdict_on
-from fedbus.agents.core.views.classes import rare_classes
 from fedbus.agents.core.views.metric import metric_of
-from fedbus.agents.core.views.pace import about
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE, REGRESSION
+from fedbus.tools.views.classes import rare_classes
+from fedbus.tools.views.pace import about
 from tests.support.builders import config
 
 KINDS = (DEFAULT_TASK_TYPE, "vectors", REGRESSION)

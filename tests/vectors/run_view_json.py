@@ -14,12 +14,12 @@ from itertools import islice
 from typing import Any, get_args
 
 from fedbus.agents.core.schemas.results import Score
-from fedbus.agents.core.views.agreement import agreement_of
 from fedbus.agents.core.views.best import best_json
-from fedbus.agents.core.views.privacy import privacy_of
-from fedbus.agents.core.views.round import RoundView, TaskState, TaskView
-from fedbus.agents.core.views.run import ClientView, LabelsView, RunView
 from fedbus.tools.analysis.report.build import visitors_report
+from fedbus.tools.views.agreement import agreement_of
+from fedbus.tools.views.privacy import privacy_of
+from fedbus.tools.views.round import RoundView, TaskState, TaskView
+from fedbus.tools.views.run import ClientView, LabelsView, RunView
 
 Json = dict[str, Any]
 

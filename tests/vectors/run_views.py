@@ -24,8 +24,8 @@ from fedbus.agents.core.schemas.protection import ProtectionSpec, RoundPrivacy, 
 from fedbus.agents.core.schemas.real_users import EXCUSED, PROBLEMS
 from fedbus.agents.core.schemas.results import DroppedImage, Halves, Score, UnseenCounts, blank_metrics
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec, LabellingSpec
-from fedbus.agents.core.views.run import RunView
 from fedbus.bus.recording.files import load_recording
+from fedbus.tools.views.run import RunView
 from tests.conftest import SMALL_RUN
 from tests.support.asynchronous_run import World, simulate
 from tests.support.builders import ANY_REF, BASE_REF, RUN, assigned, config, labelled, planned, run_started

@@ -25,9 +25,9 @@ from fedbus.agents.core.schemas.events import (
     UpdateSubmitted,
 )
 from fedbus.agents.core.schemas.results import Score
-from fedbus.agents.core.views.pace import time_left
-from fedbus.agents.core.views.run import RunView
 from fedbus.bus.schemas.envelope import Stored
+from fedbus.tools.views.pace import time_left
+from fedbus.tools.views.run import RunView
 from tests.support.builders import (
     ANY_REF,
     BASE_REF,

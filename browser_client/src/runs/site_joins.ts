@@ -23,7 +23,7 @@ export function newRealUser(user: string): RealUser {
   return { user, joined: null, announced: null, doubts: new Set(), evaluations: new Map() };
 }
 
-/** Record a site's `user.joined`. Mirrors agents/core/views/real_user.py. */
+/** Record a site's `user.joined`. Mirrors fedbus/tools/views/real_user.py. */
 export function joinUser(user: RealUser, data: UserJoined): void {
   user.joined = data;
   // A site that reports a problem does not take part, so its data affect no result.

@@ -6,12 +6,12 @@ from collections.abc import Iterable
 
 from fedbus.agents.core.schemas.events import ModelPublished, RunStarted
 from fedbus.agents.core.schemas.fits import FitResult
-from fedbus.agents.core.views.run import RunView
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import Objects
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.values import Ref
 from fedbus.statistics.studies.results import StudyResult
+from fedbus.tools.views.run import RunView
 
 
 class NotForStudiesError(FedbusError):

@@ -22,8 +22,6 @@ from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.best import ScoredRound
 from fedbus.agents.core.views.contents import contents_of
-from fedbus.agents.core.views.own_labeller import own_labeller_of
-from fedbus.agents.core.views.privacy import model_privacy_in_words
 from fedbus.agents.core.views.wording import wording_of
 from fedbus.artifacts.code_manifest import CodeManifest, parse_manifest
 from fedbus.artifacts.errors import ManifestError
@@ -42,6 +40,8 @@ from fedbus.tools.analysis.fit_result import read_result, refuse_study
 from fedbus.tools.run_control.run_lookup import events_so_far
 from fedbus.tools.run_control.run_models import RoundChoice, find_models
 from fedbus.tools.run_control.stored_doubts import find_doubts
+from fedbus.tools.views.own_labeller import own_labeller_of
+from fedbus.tools.views.privacy import model_privacy_in_words
 
 
 class ExportFormat(StrEnum):

@@ -10,10 +10,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from fedbus.agents.core.views.photos import Photos
-from fedbus.agents.core.views.run import RunView
-from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
-from fedbus.agents.core.views.user_statistics import UserResults
 from fedbus.agents.runtime.bundled_files import missing_page_hint
 from fedbus.bus.interface import EventBus
 from fedbus.data.wording import number_of
@@ -34,6 +30,10 @@ from fedbus.tools.analysis.tables import table_of
 from fedbus.tools.run_control.photos import read_photos
 from fedbus.tools.run_control.run_lookup import RECORDING, RunSource, events_so_far
 from fedbus.tools.system.client_mix import ClientMix
+from fedbus.tools.views.photos import Photos
+from fedbus.tools.views.run import RunView
+from fedbus.tools.views.user_results import NoUserResultsError, user_results
+from fedbus.tools.views.user_statistics import UserResults
 
 
 @dataclass(frozen=True)

@@ -14,11 +14,6 @@ from typing import Any, Literal, NamedTuple, get_args, get_type_hints
 
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
 from fedbus.agents.core.schemas.measures import ACCURACY, MEASURES, Measure, ModelFigures
-from fedbus.agents.core.views.doubts import result_warnings
-from fedbus.agents.core.views.round import TaskView
-from fedbus.agents.core.views.run import RunView
-from fedbus.agents.core.views.user_results import NoUserResultsError
-from fedbus.agents.core.views.user_statistics import UserResults
 from fedbus.bus.errors import FedbusError
 from fedbus.tools.analysis.fit_result import study_of
 from fedbus.tools.analysis.fit_tables import coefficients_table
@@ -26,6 +21,11 @@ from fedbus.tools.analysis.paper.data_tables import StudyTableName, study_table
 from fedbus.tools.analysis.report import build_report
 from fedbus.tools.analysis.report.content import RoundReport
 from fedbus.tools.analysis.result_table import ResultTable
+from fedbus.tools.views.doubts import result_warnings
+from fedbus.tools.views.round import TaskView
+from fedbus.tools.views.run import RunView
+from fedbus.tools.views.user_results import NoUserResultsError
+from fedbus.tools.views.user_statistics import UserResults
 
 TableName = Literal["rounds", "users", "clients", "classes", "user_results", StudyTableName]
 TABLES: tuple[TableName, ...] = ("rounds", "users", "clients", "classes")

@@ -40,15 +40,6 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.views.contents import contents_of
-from fedbus.agents.core.views.run import RunView
-from fedbus.agents.core.views.user_results import (
-    LabelledUsers,
-    NoUserResultsError,
-    labelled_users,
-    results_of,
-    user_results,
-)
-from fedbus.agents.core.views.user_statistics import UserResults
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus
@@ -61,6 +52,15 @@ from fedbus.tools.simulation.copied_sources import copy_sources
 from fedbus.tools.simulation.learner import EngineLearner, RunData
 from fedbus.tools.simulation.round_data import RoundInputs, TrainedUpdate, Vector, failed_update
 from fedbus.tools.simulation.workers import Elastic
+from fedbus.tools.views.run import RunView
+from fedbus.tools.views.user_results import (
+    LabelledUsers,
+    NoUserResultsError,
+    labelled_users,
+    results_of,
+    user_results,
+)
+from fedbus.tools.views.user_statistics import UserResults
 
 _SHARED_METHODS = {"proximal": 0.0, "personal": (), "ditto": 0.0, "has_control": False, "control": None}
 """Values that switch off FedProx, personal layers, Ditto and SCAFFOLD, which make no sense for a user alone."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.statistics.studies.expressions import SiteIndex, nodes_of
 from fedbus.statistics.studies.plan import Entry, SiteEffectsEntry, StudyPlan
@@ -10,6 +9,7 @@ from fedbus.statistics.studies.plan_checks import variables_of
 from fedbus.statistics.studies.results import AnalysisResult, RefusedResult
 from fedbus.tools.analysis.fit_result import study_of
 from fedbus.tools.analysis.paper.document import Paper
+from fedbus.tools.views.run import RunView
 
 _REFUSED = RefusedResult(reasons=("It has no result. The study's coordinator knows why.",))
 """The real reasons say which site has few rows of which kind."""

@@ -10,8 +10,8 @@ import asyncio
 from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response
 
-from fedbus.agents.runtime.privacy_audit import audit_user
 from fedbus.bus.interface import JSON_TYPE, EventBus
+from fedbus.tools.analysis.privacy_audit import audit_user
 from fedbus.tools.run_control.run_lookup import find_run
 
 AUDIT_S = 30.0

@@ -29,8 +29,6 @@ from fedbus.agents.core.schemas.events import ImagesLabelled, ModelEvaluated, Ru
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.views.best import best_round, rounds_in
-from fedbus.agents.core.views.cost import COST_EVENTS, RunCost
-from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
 from fedbus.agents.core.views.wording import DEFAULT_WORDING, wording_of
 from fedbus.bus.errors import FedbusError, MalformedRecordingError
 from fedbus.bus.recording.lines import line_error, numbered_lines, parse_header, upgrade_event
@@ -38,6 +36,8 @@ from fedbus.bus.schemas.envelope import Stored, event_of
 from fedbus.tools.analysis.replay.recorded import first_start
 from fedbus.tools.experiments.run_scores import Curve, RunScores, size_of
 from fedbus.tools.experiments.user_scores import read_users
+from fedbus.tools.views.cost import COST_EVENTS, RunCost
+from fedbus.tools.views.user_results import NoUserResultsError, user_results
 
 Name = TypeVar("Name")
 _NEEDED_TYPES = {event.TYPE.encode() for event in (*COST_EVENTS, ModelEvaluated, RunFinished)}

@@ -10,7 +10,6 @@ from collections.abc import Callable, Collection, Sequence
 
 from fedbus.agents.core.learning.task_types import traits_of
 from fedbus.agents.core.schemas.criterion import Criterion
-from fedbus.agents.core.views.classes import rare_classes
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.task_type_names import OWN_CODE
 from fedbus.tools.experiments.experiment_run import ExperimentRun
@@ -18,6 +17,7 @@ from fedbus.tools.experiments.measures import FINAL, USERS, RunMeasure
 from fedbus.tools.experiments.run_scores import RunScores
 from fedbus.tools.experiments.scores import MAX_CLASSES
 from fedbus.tools.run_control.parsing import RunFileError
+from fedbus.tools.views.classes import rare_classes
 
 AnyRun = ExperimentRun | RunScores
 """A run that is still to be simulated, or the scores of a finished one."""

@@ -11,7 +11,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from fedbus.agents.core.views.user_results import NoUserResultsError
 from fedbus.bus.errors import MalformedRecordingError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.process.files import write_atomically
@@ -20,6 +19,7 @@ from fedbus.tools.analysis.result_table import as_csv
 from fedbus.tools.analysis.tables import results_table
 from fedbus.tools.analysis.users import measure_users
 from fedbus.tools.simulation.blocking import run_to_end
+from fedbus.tools.views.user_results import NoUserResultsError
 
 
 def users_file(recording: Path) -> Path:

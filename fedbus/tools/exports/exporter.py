@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import Literal, Protocol, get_args
 
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunFinished, RunStarted, TaskAssigned, UpdateSubmitted
-from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.start_position import find_start_position, run_boundaries
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError, ObjectMissingError
@@ -25,6 +24,7 @@ from fedbus.tools.analysis.report.details import note_details
 from fedbus.tools.analysis.tables import round_rows
 from fedbus.tools.exports.trackers import TrackerUnavailableError
 from fedbus.tools.run_control.run_lookup import end_of, find_run
+from fedbus.tools.views.run import RunView
 
 ExportTarget = Literal["csv", "mlflow", "otel", "parquet", "tensorboard", "wandb"]
 EXPORT_TARGETS: tuple[ExportTarget, ...] = get_args(ExportTarget)

@@ -8,12 +8,12 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import ClassVar
 
-from fedbus.agents.core.views.run import RunView
 from fedbus.bus.process.files import write_atomically
 from fedbus.tools.analysis.report.content import RoundReport
 from fedbus.tools.analysis.result_table import ResultTable
 from fedbus.tools.analysis.tables import TABLES, table_of
 from fedbus.tools.exports.trackers import ExportOccupiedError
+from fedbus.tools.views.run import RunView
 
 KEYS = {
     "rounds": {"round", "model_sha256"},

@@ -13,7 +13,6 @@ from itertools import islice
 from pathlib import Path
 from typing import Any
 
-from fedbus.agents.core.views.run import RunView
 from fedbus.bus.process.installation import import_package
 from fedbus.bus.process.logs import without_login
 from fedbus.bus.process.usage_reports import command_without_reports
@@ -21,6 +20,7 @@ from fedbus.tools.analysis.report.content import RoundReport
 from fedbus.tools.exports.tracked_settings import settings
 from fedbus.tools.exports.tracked_values import round_metrics, time_of
 from fedbus.tools.exports.trackers import TrackerRefusedError, connect_directly, errors_of
+from fedbus.tools.views.run import RunView
 
 EXTRA = "fedbus[mlflow]"
 EXPERIMENT = "fedbus"

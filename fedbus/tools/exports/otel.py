@@ -13,14 +13,14 @@ from itertools import islice
 from pathlib import Path
 from typing import Any
 
-from fedbus.agents.core.views.run import RunView
-from fedbus.agents.core.views.spans import Span, spans_of
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.installation import import_package
 from fedbus.bus.process.logs import without_login
 from fedbus.tools.analysis.report.content import RoundReport
 from fedbus.tools.exports.trackers import connect_directly
 from fedbus.tools.system.settings import TRACE_EXTRA, TRACE_SENDER, TraceSettings
+from fedbus.tools.views.run import RunView
+from fedbus.tools.views.spans import Span, spans_of
 
 BATCH_SIZE = 512
 """Maximum number of spans in a request. OpenTelemetry's own span processors have the same default."""

@@ -9,11 +9,11 @@ from itertools import islice
 from pathlib import Path
 from typing import Any
 
-from fedbus.agents.core.views.run import RunView
 from fedbus.bus.process.installation import import_package
 from fedbus.tools.analysis.report.content import RoundReport
 from fedbus.tools.exports.tracked_settings import settings
 from fedbus.tools.exports.tracked_values import round_metrics, time_of
+from fedbus.tools.views.run import RunView
 
 EXTRA = "fedbus[tensorboard]"
 CONFIG_TAG = "config"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from fedbus.agents.core.schemas.setting_tables import flat
-from fedbus.agents.core.views.run import RunView
+from fedbus.tools.views.run import RunView
 
 Setting = bool | int | float | str
 SKIPPED_SETTINGS = "training.augmentation"

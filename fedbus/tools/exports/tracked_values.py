@@ -9,10 +9,10 @@ import re
 from datetime import datetime
 
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
-from fedbus.agents.core.views.run import RunView
 from fedbus.tools.analysis.report.class_text import MAX_CLASSES
 from fedbus.tools.analysis.report.content import RoundReport
 from fedbus.tools.analysis.tables import classes_table, rounds_table
+from fedbus.tools.views.run import RunView
 
 LONGEST_CLASS_NAME = 100
 """Characters of a class's name that the name of a metric keeps."""

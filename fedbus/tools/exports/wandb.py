@@ -14,7 +14,6 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any
 
-from fedbus.agents.core.views.run import RunView
 from fedbus.bus.process.installation import import_package
 from fedbus.bus.process.usage_reports import command_without_reports
 from fedbus.tools.analysis.report.content import RoundReport
@@ -22,6 +21,7 @@ from fedbus.tools.exports.tracked_settings import settings
 from fedbus.tools.exports.tracked_values import round_metrics
 from fedbus.tools.exports.trackers import ExportOccupiedError, causes_of, errors_of
 from fedbus.tools.exports.wandb_offline import EXTRA, IDENTITY_FILE, earlier_folders
+from fedbus.tools.views.run import RunView
 
 PROJECT = "fedbus"
 START_TIME_KEY = "fedbus.started"

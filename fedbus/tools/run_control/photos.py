@@ -30,19 +30,7 @@ from fedbus.agents.core.schemas.corrections import SHORTCUTS
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunFinished, RunStarted, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.run_dataset import RunDataset, on_server
 from fedbus.agents.core.schemas.task_spec import TaskSpec
-from fedbus.agents.core.views.agreement import reports_agreement
 from fedbus.agents.core.views.contents import contents_of
-from fedbus.agents.core.views.photos import Correction, Photo, PhotoGroup, Photos
-from fedbus.agents.core.views.predictions import (
-    Compared,
-    Outcome,
-    Predictions,
-    compared,
-    predicted_rounds,
-    predictions_of,
-    sample_of,
-    with_true_label,
-)
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.bus.errors import ObjectMissingError
@@ -54,6 +42,18 @@ from fedbus.bus.schemas.subjects import filter_of
 from fedbus.data.user_dataset import decode_examples
 from fedbus.tools.run_control.run_models import RunModels, find_models
 from fedbus.tools.run_control.truth import read_truth
+from fedbus.tools.views.agreement import reports_agreement
+from fedbus.tools.views.photos import Correction, Photo, PhotoGroup, Photos
+from fedbus.tools.views.predictions import (
+    Compared,
+    Outcome,
+    Predictions,
+    compared,
+    predicted_rounds,
+    predictions_of,
+    sample_of,
+    with_true_label,
+)
 
 MAX_PHOTOS = 12
 """Most photos of a group. A report embeds them, and should stay small."""

@@ -16,12 +16,12 @@ from fedbus.agents.core.schemas.events import (
     UserJoined,
 )
 from fedbus.agents.core.views.contents import contents_of
-from fedbus.agents.core.views.doubts import doubts_of_labels, model_doubts
-from fedbus.agents.core.views.real_user import RealUserView, doubts_of_users
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus, stored_events
 from fedbus.bus.schemas.subjects import events_of_type, filter_of
 from fedbus.tools.run_control.lineage import withdrawn_sites_in
+from fedbus.tools.views.doubts import doubts_of_labels, model_doubts
+from fedbus.tools.views.real_user import RealUserView, doubts_of_users
 
 
 async def find_doubts(bus: EventBus, started: RunStarted, number: int) -> tuple[str, ...]:

@@ -20,7 +20,6 @@ from fedbus.agents.core.schemas.events import EvaluationFailed, ModelEvaluated, 
 from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.core.views.refusals import IN_REHEARSAL, refusal_lines
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.pooling import pooled_evaluation
 from fedbus.bus.errors import FedbusError
@@ -47,6 +46,7 @@ from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
 from fedbus.tools.sites.opening import first_summary, open_learner, participant_with
 from fedbus.tools.sites.participant import Participant
 from fedbus.tools.sites.studies.screen import requested_study
+from fedbus.tools.views.refusals import IN_REHEARSAL, refusal_lines
 
 _OF_INVALID_VALUES = ("unfit", "missing_column", "missing_misfits", "may_be_unlisted")
 _LOGGED_INVALID_VALUES = 10

@@ -8,10 +8,10 @@ from fedbus.agents.core.rounds.run_state import quorum_of
 from fedbus.agents.core.rounds.task_specs import learning_rate_of
 from fedbus.agents.core.schemas.protection import OWN_HELPER
 from fedbus.agents.core.schemas.real_users import PROBLEMS
-from fedbus.agents.core.views.refusals import refusal_of
-from fedbus.agents.core.views.run import RunView
 from fedbus.bus.client import Bus
 from fedbus.tools.run_control.site_lookup import SiteDirectory, site_states
+from fedbus.tools.views.refusals import refusal_of
+from fedbus.tools.views.run import RunView
 
 _OF_EARLIER_RULES = ("one_class", "no_events")
 """Problems of a site of 9026a199, for which later versions have ways on."""

@@ -11,7 +11,6 @@ from pydantic import ValidationError
 
 from fedbus.agents.core.schemas.obstacles import Obstacle
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.heartbeats import (
     CRASHED,
     DECLINED,
@@ -36,6 +35,7 @@ from fedbus.tools.status.needs import awaited_helpers, collecting_round, needed,
 from fedbus.tools.status.recent_view import RecentView
 from fedbus.tools.status.replacements import is_overdue, last_foreign_result, own_agent_of
 from fedbus.tools.system import AGENTS
+from fedbus.tools.views.run import RunView
 
 POLL_S = 0.1
 """Seconds between two looks at the heartbeats during a wait."""

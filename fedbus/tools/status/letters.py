@@ -7,12 +7,12 @@ import time
 
 from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.core.schemas.obstacles import Obstacle
-from fedbus.agents.core.views.run import RunView
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.subjects import events_of, events_of_type, matches
 from fedbus.bus.stream.dead_letters import DeadLetter
 from fedbus.tools.status import advice
 from fedbus.tools.status.needs import REPLACEABLE, awaited, needed
+from fedbus.tools.views.run import RunView
 
 LETTERS_READ = 100
 """Number of the oldest open dead letters that are read, and of the newest. A flood must not slow the diagnosis."""

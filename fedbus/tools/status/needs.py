@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from fedbus.agents.core.rounds.stopping import StopRule
 from fedbus.agents.core.schemas.events import ImagesLabelled, ModelEvaluated
-from fedbus.agents.core.views.round import RoundView
-from fedbus.agents.core.views.run import RunView
 from fedbus.bus.schemas.payload import Payload
 from fedbus.tools.system import AGENTS
+from fedbus.tools.views.round import RoundView
+from fedbus.tools.views.run import RunView
 
 REPLACEABLE: dict[str, type[Payload]] = {"labeller": ImagesLabelled, "evaluator": ModelEvaluated}
 """The agents that users replace with their own programs, each with the event that is its result."""

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from fedbus.agents.core.schemas.events import HelperJoined, ImagesLabelled, RoundPlanned, RunFinished, RunStarted
-from fedbus.agents.core.views.run import RunView
 from fedbus.bus.client import Bus
 from fedbus.bus.interface import stored_events
 from fedbus.bus.schemas.subjects import events_of, events_of_type
+from fedbus.tools.views.run import RunView
 
 _LASTING = (RunStarted, HelperJoined, ImagesLabelled, RunFinished)
 """The events that still matter in later rounds."""

@@ -8,13 +8,13 @@ from statistics import median_low
 
 from fedbus.agents.core.schemas.events import EVALUATOR, LABELLER, ModelEvaluated, ModelPublished, RunStarted
 from fedbus.agents.core.schemas.run_config import OWN_LABELLER
-from fedbus.agents.core.views.own_labeller import own_labeller_of
-from fedbus.agents.core.views.run import RunView
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of_type, filter_of
 from fedbus.tools.status.liveness import Liveness
 from fedbus.tools.status.needs import REPLACEABLE, awaited
+from fedbus.tools.views.own_labeller import own_labeller_of
+from fedbus.tools.views.run import RunView
 
 LEAST_PATIENCE_S = 10.0
 """Seconds that a result may always take. With this, a fast program that has ended is still named within 15 seconds."""

@@ -25,7 +25,6 @@ from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, Ro
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import TaskSpec
-from fedbus.agents.core.views.run import RunView
 from fedbus.agents.helper.folder import HelperFolder
 from fedbus.agents.helper.service import Helper
 from fedbus.agents.runtime.address import Address
@@ -46,6 +45,7 @@ from fedbus.tools.run_control.parsing import RunFileError
 from fedbus.tools.run_control.run_commands import RoundRefusedError, cancel_run
 from fedbus.tools.run_control.run_models import find_models
 from fedbus.tools.run_control.undo import go_back, take_out
+from fedbus.tools.views.run import RunView
 from tests.broker.commands import run_command
 from tests.broker.gateway import test_visitor_store, test_visitors
 from tests.broker.gateway.test_visitor_store import prune, replayed

@@ -18,6 +18,7 @@ SOURCES = [
 
 DISPLAYS = (
     "agents/core/views/",
+    "fedbus/tools/views/",
     "fedbus/tools/analysis/",
     "fedbus/tools/cli/",
     "fedbus/tools/exports/",
@@ -35,6 +36,7 @@ MAY_READ_THE_KIND = (
     # These repeat what agents compute, or load a model.
     "fedbus/tools/analysis/replay/",
     "fedbus/tools/analysis/replay_evaluation.py",
+    "fedbus/tools/analysis/privacy_audit.py",
     "fedbus/tools/analysis/run_model.py",
     "fedbus/tools/analysis/verify.py",
     "browser_client/src/runs/model_choice.ts",

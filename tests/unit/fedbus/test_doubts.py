@@ -17,8 +17,6 @@ from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.learning.scores import ClassScores
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import LabellingSpec
-from fedbus.agents.core.views.doubts import advice_on_rounds, model_doubts
-from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.data.dataset import load_dataset, write_dataset
 from fedbus.data.findings import Finding
@@ -26,6 +24,8 @@ from fedbus.tools.analysis.model_export import check_model_outputs
 from fedbus.tools.analysis.saved_report import save_report
 from fedbus.tools.cli.main import app
 from fedbus.tools.run_control.data_findings import doubtful_findings
+from fedbus.tools.views.doubts import advice_on_rounds, model_doubts
+from fedbus.tools.views.run import RunView
 
 FINDINGS = (
     Finding(kind="leak", evidence="<b>kind\ndecides", advice="--without kind helps", options=("--without", "kind")),

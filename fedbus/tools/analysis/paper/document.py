@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from fedbus.agents.core.views.run import RunView
 from fedbus.data.wording import number_of
 from fedbus.statistics.studies.method import without_false_claim
 from fedbus.statistics.studies.plan import ModelEntry
@@ -23,6 +22,7 @@ from fedbus.tools.analysis.paper.entries import finished, sentences, tally
 from fedbus.tools.analysis.paper.markup import Markup, element
 from fedbus.tools.analysis.paper.models import model_table
 from fedbus.tools.analysis.paper.names import with_readable_names
+from fedbus.tools.views.run import RunView
 
 _TOPICS = (("flow", "baseline", "curves"), ("model",), ("site_effects",), ("validation", "calibration"))
 """The kinds of results in each paragraph of the methods. The first begins with the run itself."""

@@ -5,13 +5,13 @@ from __future__ import annotations
 from pathlib import PurePath
 
 from fedbus.agents.core.schemas.measures import ACCURACY
-from fedbus.agents.core.views.agreement import Agreement, Group, GroupAgreement
 from fedbus.agents.core.views.chance import change_text
-from fedbus.agents.core.views.comparison import Baseline, gains_in_words
 from fedbus.data.labeller_score import LabellerScore
 from fedbus.data.wording import number_of
 from fedbus.tools.analysis.report.content import RunReport
 from fedbus.tools.analysis.report.label_text import labels_in_a_line, weight_in_words
+from fedbus.tools.views.agreement import Agreement, Group, GroupAgreement
+from fedbus.tools.views.comparison import Baseline, gains_in_words
 
 _TITLES: dict[Group, str] = {
     "own": "users' photos",

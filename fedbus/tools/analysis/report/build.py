@@ -12,17 +12,7 @@ from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.engine_kinds import KINDS
 from fedbus.agents.core.schemas.results import Score
-from fedbus.agents.core.views.agreement import agreement_of
-from fedbus.agents.core.views.classes import ClassResults, rare_classes
-from fedbus.agents.core.views.comparison import baseline_of, comparison_of
-from fedbus.agents.core.views.cost import MEGABYTE
-from fedbus.agents.core.views.doubts import run_doubts
 from fedbus.agents.core.views.metric import leading_measure
-from fedbus.agents.core.views.privacy import privacy_of
-from fedbus.agents.core.views.real_user import RealUserView
-from fedbus.agents.core.views.round import RoundView, TaskView, seconds_between
-from fedbus.agents.core.views.run import RunView
-from fedbus.agents.core.views.user_statistics import UserResults, summary_of
 from fedbus.bus.errors import FedbusError
 from fedbus.tools.analysis.fit_result import study_of
 from fedbus.tools.analysis.report.content import (
@@ -39,6 +29,16 @@ from fedbus.tools.analysis.report.content import (
     TimeReport,
     VisitorsReport,
 )
+from fedbus.tools.views.agreement import agreement_of
+from fedbus.tools.views.classes import ClassResults, rare_classes
+from fedbus.tools.views.comparison import baseline_of, comparison_of
+from fedbus.tools.views.cost import MEGABYTE
+from fedbus.tools.views.doubts import run_doubts
+from fedbus.tools.views.privacy import privacy_of
+from fedbus.tools.views.real_user import RealUserView
+from fedbus.tools.views.round import RoundView, TaskView, seconds_between
+from fedbus.tools.views.run import RunView
+from fedbus.tools.views.user_statistics import UserResults, summary_of
 
 MOST_LEFT_OUT = 10
 """Most rejected updates that the report of a round names."""

@@ -17,18 +17,18 @@ from fedbus.agents.core.schemas.measures import ACCURACY, AGREEMENT, Measure, Mo
 from fedbus.agents.core.schemas.protection import RoundPrivacy
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import Select
-from fedbus.agents.core.views.agreement import Agreement
 from fedbus.agents.core.views.best import is_outdone, marks_for
-from fedbus.agents.core.views.comparison import Baseline, Comparison
 from fedbus.agents.core.views.metric import leading_measure, metric_of
-from fedbus.agents.core.views.privacy import Privacy
 from fedbus.agents.core.views.result import RunResult
-from fedbus.agents.core.views.user_statistics import UserSummary
-from fedbus.agents.core.views.visitors import Pool
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.bus.schemas.values import Frozen, optional
 from fedbus.data.labeller_score import LabellerScore
 from fedbus.statistics.studies.results import StudyResult
+from fedbus.tools.views.agreement import Agreement
+from fedbus.tools.views.comparison import Baseline, Comparison
+from fedbus.tools.views.privacy import Privacy
+from fedbus.tools.views.user_statistics import UserSummary
+from fedbus.tools.views.visitors import Pool
 
 
 class _Numbered(Frozen):
@@ -195,7 +195,7 @@ class TimeReport(Frozen):
 
 
 class CostReport(Frozen):
-    """What the rounds with a model cost in all. ``agents/core/views/cost.py`` defines what counts."""
+    """What the rounds with a model cost in all. ``fedbus/tools/views/cost.py`` defines what counts."""
 
     megabytes_up: float = 0.0
     megabytes_down: float = 0.0

@@ -6,11 +6,11 @@ import contextlib
 
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.events import ModelEvaluated
-from fedbus.agents.core.views.doubts import earlier_result
-from fedbus.agents.core.views.run import RunView
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import EventBus
 from fedbus.tools.analysis.fit_result import note_result
+from fedbus.tools.views.doubts import earlier_result
+from fedbus.tools.views.run import RunView
 
 
 async def read_details(bus: EventBus, view: RunView) -> EvaluationDetails | None:

@@ -11,12 +11,12 @@ from rich.table import Table
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
 from fedbus.agents.core.schemas.measures import ACCURACY, MEASURES
 from fedbus.agents.core.views.best import name_of
-from fedbus.agents.core.views.classes import FEW_CLASS_EXAMPLES, SHOWN_RARE_CLASSES, ClassResults, rare_classes
-from fedbus.agents.core.views.run import RunView
 from fedbus.data.wording import number_of
 from fedbus.tools.analysis.report.class_text import quoted_name, shown_name
 from fedbus.tools.analysis.terminal_tables import ruled_table
 from fedbus.tools.analysis.text_tables import NONE
+from fedbus.tools.views.classes import FEW_CLASS_EXAMPLES, SHOWN_RARE_CLASSES, ClassResults, rare_classes
+from fedbus.tools.views.run import RunView
 
 
 def _cells(values: dict[str, float | None]) -> list[str]:

@@ -15,13 +15,13 @@ from fedbus.agents.core.views.metric import (
     measures_text,
     metric_of,
 )
-from fedbus.agents.core.views.own_labeller import own_labeller_of
-from fedbus.agents.core.views.privacy import BLANK_METRICS
 from fedbus.data.wording import number_of
 from fedbus.tools.analysis.report.content import RunReport
 from fedbus.tools.analysis.report.real_text import MAX_MEASURES
 from fedbus.tools.analysis.report.rounds_text import duration
 from fedbus.tools.analysis.report.visitor_text import download_clause, visitor_lines
+from fedbus.tools.views.own_labeller import own_labeller_of
+from fedbus.tools.views.privacy import BLANK_METRICS
 
 _SAME_SITES = "only rounds that the same sites have scored compete"
 

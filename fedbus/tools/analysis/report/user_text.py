@@ -10,9 +10,9 @@ from rich.table import Table
 
 from fedbus.agents.core.schemas.measures import ACCURACY
 from fedbus.agents.core.views.chance import shown_change
-from fedbus.agents.core.views.user_statistics import MeasuredOn, UserSummary
 from fedbus.data.wording import number_of
 from fedbus.tools.analysis.terminal_tables import ruled_table
+from fedbus.tools.views.user_statistics import MeasuredOn, UserSummary
 
 _MEASURED_EXAMPLES: dict[MeasuredOn, str] = {
     "held-back": "each user's local test set",

@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from fedbus.agents.core.schemas.measures import Measure
 from fedbus.agents.core.views.best import name_of
 from fedbus.agents.core.views.metric import epsilon_text
-from fedbus.agents.core.views.visitors import Pool
 from fedbus.data.wording import number_of
 from fedbus.tools.analysis.report.content import RoundReport, VisitorsReport
 from fedbus.tools.analysis.text_tables import TextTable
+from fedbus.tools.views.visitors import Pool
 
 MAX_ROUNDS = 20
 """Most rounds in the table of a run with visitors."""

@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from html import escape
 from pathlib import Path
 
-from fedbus.agents.core.views.photos import Photos
-from fedbus.agents.core.views.user_statistics import UserSummary
 from fedbus.agents.runtime.bundled_files import PAGE
 from fedbus.bus.process.outputs import check_output
 from fedbus.tools.analysis.report.content import RunReport
+from fedbus.tools.views.photos import Photos
+from fedbus.tools.views.user_statistics import UserSummary
 
 VIEWER = PAGE / "viewer.html"
 """The dashboard as a single file that works offline. The build of the browser client creates it."""

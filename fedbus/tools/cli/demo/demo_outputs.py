@@ -8,7 +8,6 @@ from pathlib import Path
 
 from fedbus.agents.core.learning.encodings import encoded_size
 from fedbus.agents.core.schemas.events import RunStarted
-from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA
 from fedbus.bus.client import Bus
 from fedbus.bus.process.files import link_or_copy
@@ -21,6 +20,7 @@ from fedbus.tools.cli.shared.console import console
 from fedbus.tools.cli.shared.progress_bar import busy_with
 from fedbus.tools.run_control.pretrained_artifacts import all_pretrained
 from fedbus.tools.run_control.run_sources import RunSources
+from fedbus.tools.views.run import RunView
 
 MOST_RECORDED_BYTES = 256 << 20
 """Largest size of all updates that a demo records."""

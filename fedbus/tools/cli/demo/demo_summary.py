@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from pathlib import Path
 
-from fedbus.agents.core.views.comparison import shortfall_of
-from fedbus.agents.core.views.doubts import advice_on_rounds
 from fedbus.agents.core.views.metric import further_criterion
 from fedbus.artifacts.exported.pretrained import CARD
 from fedbus.bus.process.systems import shell_line
@@ -20,6 +18,8 @@ from fedbus.tools.analysis.saved_report import SavedReport
 from fedbus.tools.cli.results.report import classes_line, timing_in_words
 from fedbus.tools.cli.watching.run_phrases import noun_of
 from fedbus.tools.run_control.run_lookup import RECORDING
+from fedbus.tools.views.comparison import shortfall_of
+from fedbus.tools.views.doubts import advice_on_rounds
 
 
 def closing_lines(saved: SavedReport, out: Path, models: Mapping[Path, int]) -> list[str]:

@@ -11,13 +11,13 @@ from typing import NamedTuple
 
 from fedbus.agents.core.schemas.corrections import SHORTCUTS
 from fedbus.agents.core.schemas.run_config import RunConfig, noun_for_examples
-from fedbus.agents.core.views.pace import about
 from fedbus.artifacts.manifest import ENCODER_KEY, ENCODER_PREFIX, VIT_PREFIX, ArtifactManifest, load_manifest
 from fedbus.data.dataset import load_dataset
 from fedbus.data.true_classes import classes_of_folders
 from fedbus.tools.cli.demo.machine_pace import PRODUCT_SIDE, Pace, measure_pace
 from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.system.client_mix import ClientMix
+from fedbus.tools.views.pace import about
 
 LABELLED_SHARE = 0.8
 """Share of the photos about which a labeller is sure."""

@@ -19,8 +19,6 @@ import typer
 
 from fedbus.agents.core.schemas.events import ModelEvaluated, RoundPlanned, RunStarted, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.views.contents import BEFORE_START, contents_of
-from fedbus.agents.core.views.user_results import NoUserResultsError
-from fedbus.agents.core.views.user_statistics import UserResults
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.artifacts.progress import repeating
@@ -55,6 +53,8 @@ from fedbus.tools.simulation.copied_sources import CopiedSources, copy_sources
 from fedbus.tools.simulation.devices import FLEETS
 from fedbus.tools.simulation.engine_choice import named_device, torch_device
 from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions, reason_for_predictions, simulate
+from fedbus.tools.views.user_results import NoUserResultsError
+from fedbus.tools.views.user_statistics import UserResults
 
 Devices = Annotated[
     str | None,

@@ -14,10 +14,10 @@ from rich.table import Table
 
 from fedbus.agents.core.privacy.audit import Audit
 from fedbus.agents.core.schemas.protection import DEFAULT_NOISE
-from fedbus.agents.runtime.privacy_audit import audit_user
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.outputs import check_output
 from fedbus.tools.analysis.fit_result import refuse_study
+from fedbus.tools.analysis.privacy_audit import audit_user
 from fedbus.tools.cli.shared.console import console
 from fedbus.tools.cli.shared.run_source import RunOrRecording, opened_run
 

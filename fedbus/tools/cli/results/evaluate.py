@@ -85,7 +85,7 @@ def _add_change(table: Table, metric: Measure, a: float | None, b: float | None,
 def rare_tables(result: ModelComparison) -> list[Table]:
     """Return a table with precision, recall, F1 and AUC of the rarest classes, if the examples have rare classes."""
     # Import them here, because they take long, and fedbus --help imports this module.
-    from fedbus.agents.core.views.classes import SHOWN_RARE_CLASSES, rare_classes
+    from fedbus.tools.views.classes import SHOWN_RARE_CLASSES, rare_classes
 
     examples = result.a.by_class.examples
     rare = rare_classes(examples)

@@ -10,7 +10,6 @@ from typing import Annotated
 
 import typer
 
-from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.connection import use_running_fedbus
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
@@ -26,6 +25,7 @@ from fedbus.tools.cli.shared.interruption import INTERRUPTED, until_interrupted
 from fedbus.tools.cli.shared.run_source import recording_path
 from fedbus.tools.exports.exporter import EXPORT_TARGETS, Exporter, export_run, export_runs, exporter, settled
 from fedbus.tools.run_control.run_lookup import CONNECT_S
+from fedbus.tools.views.run import RunView
 
 STREAMS_PAUSE_S = 2.0
 """Seconds between two checks whether a new broker has its streams yet."""

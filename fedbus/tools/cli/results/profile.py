@@ -10,15 +10,15 @@ import typer
 from rich.bar import Bar
 from rich.table import Table
 
-from fedbus.agents.core.views.round import RoundView, seconds_between
-from fedbus.agents.core.views.round_profile import Profile, newest_complete, profile_of
-from fedbus.agents.core.views.run import RunView
 from fedbus.bus.errors import FedbusError
 from fedbus.data.wording import number_of
 from fedbus.tools.cli.shared.async_commands import asynchronous
 from fedbus.tools.cli.shared.console import console
 from fedbus.tools.cli.shared.run_source import RunOrRecording, opened_run
 from fedbus.tools.run_control.run_lookup import events_so_far
+from fedbus.tools.views.round import RoundView, seconds_between
+from fedbus.tools.views.round_profile import Profile, newest_complete, profile_of
+from fedbus.tools.views.run import RunView
 
 MIN_BAR = 1 / 200
 """Smallest length of a bar, as a fraction of the column, so that short steps are visible too."""

@@ -10,11 +10,7 @@ from typing import Annotated
 import typer
 
 from fedbus.agents.core.schemas.fits import FitResult
-from fedbus.agents.core.views.doubts import advice_on_rounds, earlier_result
 from fedbus.agents.core.views.metric import measures_text
-from fedbus.agents.core.views.refusals import refusal_of
-from fedbus.agents.core.views.run import RunView
-from fedbus.agents.core.views.user_statistics import UserResults
 from fedbus.bus.interface import EventBus
 from fedbus.data.wording import number_of, one_line
 from fedbus.statistics.studies.results import StudyResult
@@ -45,6 +41,10 @@ from fedbus.tools.cli.shared.listed_labels import listed_labels
 from fedbus.tools.cli.shared.run_source import RunOrRecording, opened_run
 from fedbus.tools.cli.shared.token_options import for_researchers
 from fedbus.tools.run_control.run_lookup import RunSource
+from fedbus.tools.views.doubts import advice_on_rounds, earlier_result
+from fedbus.tools.views.refusals import refusal_of
+from fedbus.tools.views.run import RunView
+from fedbus.tools.views.user_statistics import UserResults
 
 
 @for_researchers

@@ -14,8 +14,6 @@ import typer
 
 from fedbus.agents.core.schemas.measures import ACCURACY
 from fedbus.agents.core.views.contents import RunContents, contents_of
-from fedbus.agents.core.views.run import RunView
-from fedbus.agents.core.views.user_statistics import UserResults, summary_of
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.outputs import check_output
@@ -35,6 +33,8 @@ from fedbus.tools.cli.shared.run_source import RunOrRecording, opened_run
 from fedbus.tools.cli.shared.shared_options import Workers
 from fedbus.tools.cli.shared.token_options import for_researchers
 from fedbus.tools.run_control.run_lookup import events_so_far
+from fedbus.tools.views.run import RunView
+from fedbus.tools.views.user_statistics import UserResults, summary_of
 
 
 @for_researchers

@@ -31,7 +31,6 @@ from fedbus.agents.core.views.metric import (
     means_text,
     measures_text,
 )
-from fedbus.agents.core.views.own_labeller import own_labeller_of
 from fedbus.agents.core.views.result import RunResult
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.data.wording import number_of
@@ -41,6 +40,7 @@ from fedbus.tools.cli.shared.listed_runs import ListedRun, read_summaries
 from fedbus.tools.cli.shared.shared_options import RunArgument
 from fedbus.tools.cli.shared.token_options import for_researchers
 from fedbus.tools.run_control.run_lookup import events_so_far, users_at_edges
+from fedbus.tools.views.own_labeller import own_labeller_of
 
 _OTHER_ROWS: dict[str, Any] = {
     **dict.fromkeys(("seed", "rounds", "users", "images_per_user", "fraction", "kind", "strategy", "attack"), True),
@@ -208,9 +208,9 @@ def _for_fit(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
 async def _for_visitors(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
     """Adapt the rows to a run with visitors, whose rounds have no deadline, and add what the visitors report."""
     # Import them here, because they take long and other runs do not need them.
-    from fedbus.agents.core.views.run import RunView
     from fedbus.tools.analysis.report.build import visitors_report
     from fedbus.tools.analysis.report.visitor_text import visitor_lines
+    from fedbus.tools.views.run import RunView
 
     config = summary.started.config
     async with reached("cli") as bus:
@@ -253,8 +253,8 @@ async def _users_row(started: RunStarted) -> str:
 async def _privacy_rows(run: str) -> dict[str, str]:
     """Return the run's privacy figures, what they promise, and the key of each helper."""
     # Import them here, because they take long and plain runs do not need them.
-    from fedbus.agents.core.views.privacy import privacy_of
-    from fedbus.agents.core.views.run import RunView
+    from fedbus.tools.views.privacy import privacy_of
+    from fedbus.tools.views.run import RunView
 
     async with reached("cli") as bus:
         privacy = privacy_of(RunView.of(await events_so_far(bus, run)))

@@ -9,7 +9,6 @@ from datetime import datetime
 from rich.console import Console, ConsoleOptions, Group, RenderableType, RenderResult
 
 from fedbus.agents.core.views.metric import list_heading
-from fedbus.agents.core.views.round import seconds_between
 from fedbus.agents.core.views.wording import DEFAULT_WORDING
 from fedbus.agents.runtime.heartbeats import DELAY
 from fedbus.data.wording import number_of
@@ -19,6 +18,7 @@ from fedbus.tools.cli.shared.terminal_layout import Listing, frame
 from fedbus.tools.cli.shared.terminal_text import clock, columns
 from fedbus.tools.status.advice import delays_of
 from fedbus.tools.system import AGENTS
+from fedbus.tools.views.round import seconds_between
 
 WIDE = 130
 """Columns of a terminal from which tables are drawn side by side."""

@@ -29,10 +29,6 @@ from fedbus.agents.core.schemas.real_users import EXCUSED
 from fedbus.agents.core.views.best import name_of
 from fedbus.agents.core.views.chance import change_text
 from fedbus.agents.core.views.metric import criterion_text, leading_measure
-from fedbus.agents.core.views.privacy import privacy_of
-from fedbus.agents.core.views.round import RoundView, seconds_between
-from fedbus.agents.core.views.run import RunView
-from fedbus.agents.core.views.visitors import VisitorsView
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.data.wording import first_of, number_of
 from fedbus.tools.cli.watching.run_phrases import (
@@ -44,6 +40,10 @@ from fedbus.tools.cli.watching.run_phrases import (
     noun_of,
     result_text,
 )
+from fedbus.tools.views.privacy import privacy_of
+from fedbus.tools.views.round import RoundView, seconds_between
+from fedbus.tools.views.run import RunView
+from fedbus.tools.views.visitors import VisitorsView
 from fedbus.visitors.removal_words import parts_in
 
 SHOWN_REJECTIONS = 3

@@ -10,9 +10,9 @@ from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.views.best import ScoredRound, choice_note
 from fedbus.agents.core.views.metric import criterion_text, further_criterion
-from fedbus.agents.core.views.run import RunView
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.data.wording import first_of, number_of
+from fedbus.tools.views.run import RunView
 
 SHOWN_USERS = 8
 """Most sites that a line of either display names."""

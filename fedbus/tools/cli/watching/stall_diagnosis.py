@@ -9,8 +9,6 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from fedbus.agents.core.schemas.obstacles import Obstacle
-from fedbus.agents.core.views.round import seconds_between
-from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.address import GatewayUnreachableError
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
@@ -23,6 +21,8 @@ from fedbus.tools.status.diagnosis import POLL_S, diagnosing, site_obstacles
 from fedbus.tools.status.liveness import QUIET_S, Liveness
 from fedbus.tools.status.needs import awaited, waits_for_first_round
 from fedbus.tools.status.recent_view import RecentView
+from fedbus.tools.views.round import seconds_between
+from fedbus.tools.views.run import RunView
 
 if TYPE_CHECKING:
     from fedbus.tools.run_control.gateway_bus import GatewayBus

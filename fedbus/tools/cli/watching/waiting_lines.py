@@ -8,15 +8,15 @@ from __future__ import annotations
 from datetime import datetime
 from statistics import fmean
 
-from fedbus.agents.core.views.pace import about, time_left
-from fedbus.agents.core.views.round import RoundView
-from fedbus.agents.core.views.run import RunView
 from fedbus.data.wording import first_of, number_of
 from fedbus.tools.cli.watching.run_phrases import (
     SHOWN_USERS,
     noun_of,
 )
 from fedbus.tools.status.needs import awaited_helpers
+from fedbus.tools.views.pace import about, time_left
+from fedbus.tools.views.round import RoundView
+from fedbus.tools.views.run import RunView
 
 
 def progress_line(view: RunView, now: datetime) -> str:

@@ -18,9 +18,6 @@ from rich.live import Live
 
 from fedbus.agents.core.schemas.events import Progress, RunFinished
 from fedbus.agents.core.schemas.obstacles import Obstacle
-from fedbus.agents.core.views.comparison import comparison_of, gains_in_words
-from fedbus.agents.core.views.doubts import run_doubts
-from fedbus.agents.core.views.run import RunView
 from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
 from fedbus.bus.interface import EventBus
@@ -44,6 +41,9 @@ from fedbus.tools.cli.watching.watch_view import RunPicture
 from fedbus.tools.run_control.run_lookup import find_run
 from fedbus.tools.status.changes import ObstacleLog, report_changes
 from fedbus.tools.status.diagnosis import diagnosing
+from fedbus.tools.views.comparison import comparison_of, gains_in_words
+from fedbus.tools.views.doubts import run_doubts
+from fedbus.tools.views.run import RunView
 
 if TYPE_CHECKING:
     from fedbus.tools.run_control.gateway_bus import GatewayBus

@@ -14,7 +14,6 @@ from fedbus.agents.core.schemas.measures import LOSS, Measure
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.best import comparable_rounds, name_of
 from fedbus.agents.core.views.chance import change_text, least_span
-from fedbus.agents.core.views.run import RunView
 from fedbus.tools.cli.shared.console import one_line
 from fedbus.tools.cli.shared.terminal_text import sparkline
 from fedbus.tools.cli.watching.run_phrases import (
@@ -23,6 +22,7 @@ from fedbus.tools.cli.watching.run_phrases import (
     further_of,
     noun_of,
 )
+from fedbus.tools.views.run import RunView
 
 LABEL_WIDTH = 9
 """Columns of the label before a row."""

@@ -13,8 +13,6 @@ from fedbus.agents.core.schemas.measures import MEASURES
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.best import marks_for
 from fedbus.agents.core.views.metric import MetricColumns, epsilon_text
-from fedbus.agents.core.views.round import RoundView
-from fedbus.agents.core.views.run import RunView
 from fedbus.data.wording import number_of
 from fedbus.tools.analysis.report import build_report
 from fedbus.tools.analysis.report.build import round_report
@@ -28,6 +26,8 @@ from fedbus.tools.cli.watching.run_phrases import (
     marked_user,
     task_type_of,
 )
+from fedbus.tools.views.round import RoundView
+from fedbus.tools.views.run import RunView
 
 WORK = {"predict": "predicting", "train": "training", "upload": "uploading"}
 

@@ -16,10 +16,6 @@ from rich.console import Console, ConsoleOptions, RenderableType, RenderResult
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.obstacles import Obstacle
 from fedbus.agents.core.views.metric import BEST_MARK
-from fedbus.agents.core.views.pace import about, time_left
-from fedbus.agents.core.views.privacy import privacy_of
-from fedbus.agents.core.views.round import RoundView, seconds_between
-from fedbus.agents.core.views.run import RunView
 from fedbus.data.wording import number_of
 from fedbus.tools.analysis.report.build import visitors_report
 from fedbus.tools.analysis.report.visitor_text import visitor_lines
@@ -34,6 +30,10 @@ from fedbus.tools.cli.watching.stall_diagnosis import status_with
 from fedbus.tools.cli.watching.waiting_lines import waiting_line
 from fedbus.tools.cli.watching.watch_charts import LABEL_WIDTH, labelled_row, score_rows
 from fedbus.tools.cli.watching.watch_tables import latest_listing, rounds_listing, site_listings, work_listing
+from fedbus.tools.views.pace import about, time_left
+from fedbus.tools.views.privacy import privacy_of
+from fedbus.tools.views.round import RoundView, seconds_between
+from fedbus.tools.views.run import RunView
 
 TWO_COLUMN_WIDTH = 116
 """Terminal width, in columns, from which the table of rounds is drawn next to the clients and the latest events."""

@@ -7,12 +7,12 @@ import json
 import pytest
 
 from fedbus.agents.core.schemas.events import RunFinished
-from fedbus.agents.core.views.privacy import NOTES, privacy_of
-from fedbus.agents.core.views.spans import spans_of
 from fedbus.tools.analysis.report import build_report, privacy_in_words, summary_table
 from fedbus.tools.analysis.tables import TABLES, round_rows, table_of
 from fedbus.tools.cli.watching.waiting_lines import waiting_line
 from fedbus.tools.exports.tracked_values import round_metrics
+from fedbus.tools.views.privacy import NOTES, privacy_of
+from fedbus.tools.views.spans import spans_of
 from tests.support.builders import ANY_REF, RUN
 from tests.unit.tools.cli.watching.test_watch_view import drawn
 from tests.vectors.run_views import join, masked_round, promises, protected, protected_start

@@ -1,8 +1,8 @@
 """The table of a run's rounds."""
 
-from fedbus.agents.core.views.run import RunView
 from fedbus.tools.analysis.tables import round_rows, table_of
 from fedbus.tools.exports.tracked_values import round_metrics
+from fedbus.tools.views.run import RunView
 
 
 def test_a_round_has_the_accuracy_of_its_base_model_on_the_users_own_examples(recorded_run):

@@ -8,7 +8,6 @@ import numpy as np
 from rich.console import RenderableType
 
 from fedbus.agents.core.learning.task_types import open_task_type
-from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.tools.analysis.model_comparison import compare
@@ -16,6 +15,7 @@ from fedbus.tools.analysis.report import build_report, summary_table
 from fedbus.tools.cli.results.evaluate import comparison_table
 from fedbus.tools.cli.server.doctor import CheckResult, lines_about
 from fedbus.tools.cli.shared.console import PlainConsole
+from fedbus.tools.views.run import RunView
 from tests.unit.tools.analysis.report.runs import a_run
 
 NARROW = 60

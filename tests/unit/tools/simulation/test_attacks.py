@@ -13,7 +13,6 @@ from fedbus.agents.core.schemas.attacks import AttackKind, AttackSpec
 from fedbus.agents.core.schemas.events import ImagesLabelled, TaskAssigned
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.core.views.run import RunView
 from fedbus.data.user_dataset import decode_examples
 from fedbus.tools.analysis.replay import replay_run
 from fedbus.tools.analysis.tables import table_of
@@ -23,6 +22,7 @@ from fedbus.tools.simulation.blocking import run_to_end
 from fedbus.tools.simulation.custom_training import UserTask
 from fedbus.tools.simulation.round_data import Vector
 from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
+from fedbus.tools.views.run import RunView
 from tests.support.builders import config as run_config
 from tests.support.small_data import sources
 from tests.support.verified import problems_of

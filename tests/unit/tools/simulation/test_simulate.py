@@ -22,7 +22,6 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.protection import ProtectionSpec
 from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec, QuorumSpec, RunConfig, StragglerSpec
-from fedbus.agents.core.views.run import RunView
 from fedbus.artifacts.errors import ManifestError
 from fedbus.bus.schemas.payload import Payload
 from fedbus.tools.analysis.replay import replay_run
@@ -40,6 +39,7 @@ from fedbus.tools.simulation.simulate import (
     reason_for_predictions,
     simulate,
 )
+from fedbus.tools.views.run import RunView
 from tests.support.builders import config as run_config
 from tests.support.small_data import sources
 

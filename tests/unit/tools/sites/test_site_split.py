@@ -15,7 +15,6 @@ import pytest
 import fedbus
 from fedbus.agents.core.learning.scores import halves_of
 from fedbus.agents.core.schemas.events import UserJoined
-from fedbus.agents.core.views.real_user import RealUserView, doubts_of_users
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.sites.reading import open_source
 from fedbus.data.sites.split import halves_by_content
@@ -25,6 +24,7 @@ from fedbus.tools.sites.doubts import doubts_of
 from fedbus.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.tools.sites.site_data import read_site_examples
 from fedbus.tools.sites.split_history import choose_split
+from fedbus.tools.views.real_user import RealUserView, doubts_of_users
 from tests.support.builders import ANY_REF
 from tests.unit.tools.sites.test_site_data import SCHEMA, agree, code_run, own_folder, patients, photos, site
 

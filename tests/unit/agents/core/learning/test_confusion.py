@@ -14,10 +14,10 @@ from fedbus.agents.core.learning.confusion import MAX_DENSE_CLASSES
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.learning.scores import ClassScores
 from fedbus.agents.core.schemas.events import ModelEvaluated
-from fedbus.agents.core.views.run import RunView
 from fedbus.bus.recording.files import load_recording
 from fedbus.tools.analysis.report.build import build_report
 from fedbus.tools.analysis.report.write import write_report
+from fedbus.tools.views.run import RunView
 from tests.conftest import SMALL_RUN
 from tests.support.imagenet_names import imagenet_like_names
 from tests.unit.tools.analysis.report.runs import a_run

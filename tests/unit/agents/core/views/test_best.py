@@ -9,7 +9,7 @@ import pytest
 from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.schemas.results import Halves, Score
 from fedbus.agents.core.views.best import ScoredRound, best_json, best_round, choice_note, is_clearly_worse
-from fedbus.agents.core.views.run import RunView
+from fedbus.tools.views.run import RunView
 from tests.support.builders import RUN, Stream, config, run_started
 from tests.vectors.view_case import evaluated
 

@@ -8,7 +8,6 @@ from rich.console import Console
 
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.metric import list_heading
-from fedbus.agents.core.views.run import RunView
 from fedbus.bus.schemas.envelope import Stored, new_event
 from fedbus.results import report_of
 from fedbus.tools.analysis.report import build_report, summary_table
@@ -17,6 +16,7 @@ from fedbus.tools.cli.shared.listed_runs import ListedRun, result_note, update_s
 from fedbus.tools.cli.watching.event_lines import log_line
 from fedbus.tools.cli.watching.watch_view import RunPicture
 from fedbus.tools.exports.tracked_values import round_metrics
+from fedbus.tools.views.run import RunView
 from tests.support.builders import RUN, START, config, planned, run_started
 from tests.vectors.view_case import closed, evaluated, published
 

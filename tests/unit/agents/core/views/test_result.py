@@ -6,10 +6,10 @@ import pytest
 
 from fedbus.agents.core.schemas.events import RunFinished
 from fedbus.agents.core.schemas.setting_list import all_settings
-from fedbus.agents.core.views.doubts import earlier_result
-from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.status import RunSummary
 from fedbus.bus.recording.files import load_recording
+from fedbus.tools.views.doubts import earlier_result
+from fedbus.tools.views.run import RunView
 from tests.replay.test_outputs import FOLDER, RUNS
 from tests.support.builders import RUN, config, run_started
 from tests.vectors.run_views import at_sites, with_labeller

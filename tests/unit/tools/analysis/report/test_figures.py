@@ -9,7 +9,6 @@ from fedbus.agents.core.learning.scores import halves_of, scores
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted, UpdateSubmitted
 from fedbus.agents.core.schemas.results import Simulated
-from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.status import RunSummary
 from fedbus.tools.analysis.model_comparison import compare
 from fedbus.tools.analysis.report import (
@@ -25,6 +24,7 @@ from fedbus.tools.cli.shared.console import PlainConsole
 from fedbus.tools.cli.watching.event_lines import log_line
 from fedbus.tools.cli.watching.watch_view import RunPicture
 from fedbus.tools.exports.tracked_values import round_metrics
+from fedbus.tools.views.run import RunView
 from tests.conftest import SMALL_RUN
 from tests.support.builders import Stream
 from tests.unit.agents.core.learning.test_scores import GREY

@@ -12,7 +12,6 @@ from rich.console import Console
 
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.events import RoundFailed, RoundStarted, UpdateSubmitted
-from fedbus.agents.core.views.run import RunView
 from fedbus.tools.analysis.report import (
     RunReport,
     best_in_words,
@@ -23,6 +22,7 @@ from fedbus.tools.analysis.report import (
 )
 from fedbus.tools.analysis.report.build import NoSuchRunError
 from fedbus.tools.analysis.report.write import render_html
+from fedbus.tools.views.run import RunView
 from tests.support.builders import RUN, Stream, config, planned, run_started
 from tests.unit.tools.analysis.report.runs import CLASSES, IMAGES, a_run, evaluated, model_of
 

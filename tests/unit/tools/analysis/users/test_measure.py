@@ -8,8 +8,6 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from fedbus.agents.core.views.user_results import NoUserResultsError
-from fedbus.agents.core.views.user_statistics import UserResults
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.tools.analysis.summary_recording import record_run
 from fedbus.tools.analysis.users import measure_users, results_from_events
@@ -17,6 +15,8 @@ from fedbus.tools.cli.main import app
 from fedbus.tools.simulation.custom_training import UserTask
 from fedbus.tools.simulation.round_data import Vector
 from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
+from fedbus.tools.views.user_results import NoUserResultsError
+from fedbus.tools.views.user_statistics import UserResults
 from tests.support.builders import config
 from tests.support.small_data import sources
 

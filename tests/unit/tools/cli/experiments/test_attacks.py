@@ -7,10 +7,10 @@ import typer
 
 from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.events import RoundStarted
-from fedbus.agents.core.views.run import RunView
 from fedbus.tools.cli.shared.options import option_of
 from fedbus.tools.cli.watching.event_lines import detailed_line, log_line
 from fedbus.tools.cli.watching.run_phrases import attack_text
+from fedbus.tools.views.run import RunView
 from tests.support.builders import RUN, Stream, assigned, config, planned, run_started, submitted
 from tests.support.run_options import config_of_options
 

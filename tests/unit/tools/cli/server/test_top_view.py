@@ -10,7 +10,6 @@ import pytest
 from rich.cells import cell_len
 
 from fedbus.agents.core.schemas.events import Heartbeat, RoundStarted, RunFinished
-from fedbus.agents.core.views.run import RunView
 from fedbus.bus.workers.backlogs import Backlog
 from fedbus.bus.workers.measuring import BusFigures
 from fedbus.tools.cli.server.bus_picture import BusPicture
@@ -19,6 +18,7 @@ from fedbus.tools.cli.shared.console import PlainConsole
 from fedbus.tools.cli.shared.listed_runs import update_summaries
 from fedbus.tools.status.liveness import QUIET_S
 from fedbus.tools.system import AGENTS
+from fedbus.tools.views.run import RunView
 from tests.support.builders import RUN, START, config, labelled, run_started
 from tests.vectors.view_case import Case, evaluated
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from fedbus.agents.core.schemas.events import RoundClosed, RoundFailed, RoundStarted
-from fedbus.agents.core.views.run import RunView
 from fedbus.tools.cli.results.profile import why_no_model
 from fedbus.tools.cli.results.report import timing_in_words
+from fedbus.tools.views.run import RunView
 from tests.support.builders import RUN, Stream, assigned, config, planned, run_started, submitted
 
 

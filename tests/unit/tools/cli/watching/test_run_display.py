@@ -11,7 +11,6 @@ import pytest
 from fedbus.agents.core.schemas.events import ModelEvaluated, RoundFailed, RunFinished
 from fedbus.agents.core.schemas.results import DroppedImage
 from fedbus.agents.core.schemas.run_config import LabellingSpec
-from fedbus.agents.core.views.run import RunView
 from fedbus.bus.process.tasks import background
 from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.envelope import Stored, new_event
@@ -19,6 +18,7 @@ from fedbus.tools.cli.watching import watch as run_display_module
 from fedbus.tools.cli.watching.event_lines import detailed_line, log_line
 from fedbus.tools.cli.watching.watch import longest_silence, run_display
 from fedbus.tools.status.advice import NO_BROKER, NO_CLIENT
+from fedbus.tools.views.run import RunView
 from tests.conftest import wait_for
 from tests.support.builders import RUN, START, config, labelled, run_started
 from tests.unit.tools.analysis.report.runs import a_run

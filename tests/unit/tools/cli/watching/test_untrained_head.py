@@ -8,13 +8,13 @@ import pytest
 
 from fedbus.agents.core.schemas.events import RunFinished
 from fedbus.agents.core.schemas.run_config import LabellingSpec
-from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.status import RunSummary
 from fedbus.tools.analysis.report import build_report, results_in_words, summary_table
 from fedbus.tools.analysis.report.agreement_text import agreement_in_words
 from fedbus.tools.cli.shared.console import PlainConsole
 from fedbus.tools.cli.watching.event_lines import detailed_line, log_line
 from fedbus.tools.cli.watching.watch_view import RunPicture
+from fedbus.tools.views.run import RunView
 from tests.support.builders import RUN, START, Stream, config, run_started
 from tests.unit.tools.cli.watching.test_watch_view import base_scored
 from tests.vectors.view_case import OTHER_REF, Case, closed, evaluated, plan_round, published, update

@@ -13,13 +13,13 @@ from rich.cells import cell_len
 
 from fedbus.agents.core.schemas.events import ModelEvaluated, RoundFailed, RoundStarted, RunFinished
 from fedbus.agents.core.schemas.results import Score
-from fedbus.agents.core.views.pace import time_left
-from fedbus.agents.core.views.run import RunView
 from fedbus.bus.recording.files import RecordingContent
 from fedbus.tools.cli.shared.console import PlainConsole
 from fedbus.tools.cli.watching.waiting_lines import progress_line, waiting_line
 from fedbus.tools.cli.watching.watch_view import RunPicture
 from fedbus.tools.status.advice import NO_CLIENT
+from fedbus.tools.views.pace import time_left
+from fedbus.tools.views.run import RunView
 from tests.support.builders import ANY_REF, RUN, START
 from tests.unit.tools.analysis.report.runs import a_run
 from tests.vectors.run_views import interrupted

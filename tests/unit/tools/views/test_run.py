@@ -12,10 +12,10 @@ from hypothesis import strategies as st
 
 from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.schemas.events import Progress, RoundStarted, RunFinished, UpdateSubmitted
-from fedbus.agents.core.views.round import RoundView
-from fedbus.agents.core.views.run import LATEST_UPDATES, RunView
 from fedbus.bus.recording.files import RecordingContent
 from fedbus.tools.cli.shared.listed_runs import update_summaries
+from fedbus.tools.views.round import RoundView
+from fedbus.tools.views.run import LATEST_UPDATES, RunView
 from tests.support.builders import RUN, START, assigned, config, labelled, planned, run_started
 from tests.vectors.run_view_json import round_json, run_json, tasks_json
 from tests.vectors.run_views import storm

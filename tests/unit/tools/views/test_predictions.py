@@ -7,7 +7,7 @@ import pytest
 from fedbus.agents.core.schemas.events import UpdateSubmitted
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.best import ScoredRound
-from fedbus.agents.core.views.predictions import compared, predicted_rounds, predictions_of, sample_of
+from fedbus.tools.views.predictions import compared, predicted_rounds, predictions_of, sample_of
 from tests.support.builders import ANY_REF, BASE_REF, assigned, submitted
 
 

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from datetime import datetime
 from typing import Literal, NamedTuple, get_args
 
-from fedbus.agents.core.views.round import RoundView, TaskView, seconds_between
+from fedbus.tools.views.round import RoundView, TaskView, seconds_between
 
 StepName = Literal[
     "planned",

@@ -12,8 +12,8 @@ from fedbus.agents.core.learning.scores import ClassScores
 from fedbus.agents.core.rounds.task_labels import with_task_labels
 from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished
 from fedbus.agents.core.schemas.results import Score, UpdateMetrics
-from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
-from fedbus.agents.core.views.user_statistics import UserResults, distribution, summary_of
+from fedbus.tools.views.user_results import NoUserResultsError, user_results
+from fedbus.tools.views.user_statistics import UserResults, distribution, summary_of
 from tests.support.builders import (
     ANY_REF,
     BASE_REF,

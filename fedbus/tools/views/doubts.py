@@ -11,11 +11,11 @@ from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
 from fedbus.agents.core.schemas.measures import ACCURACY, R2
 from fedbus.agents.core.schemas.run_dataset import lines_of
-from fedbus.agents.core.views.comparison import compare_model
 from fedbus.agents.core.views.contents import contents_of, is_for_estimates
-from fedbus.agents.core.views.label_doubts import ClassCount, label_doubts
-from fedbus.agents.core.views.real_user import doubts_of_users
-from fedbus.agents.core.views.run import RunView
+from fedbus.tools.views.comparison import compare_model
+from fedbus.tools.views.label_doubts import ClassCount, label_doubts
+from fedbus.tools.views.real_user import doubts_of_users
+from fedbus.tools.views.run import RunView
 
 BETTER_RECALL = 1.1
 """A model with more than this multiple of a guess's mean recall finds smaller classes, whatever its accuracy is."""

@@ -19,8 +19,6 @@ from fedbus.agents.core.privacy.audit import MAX_SHOWN_IMAGES, NO_PROOF_NOTE, Au
 from fedbus.agents.core.privacy.reconstruction import best_matches, exceeds_chance
 from fedbus.agents.core.schemas.events import RunStarted, UpdateSubmitted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.runtime import privacy_audit
-from fedbus.agents.runtime.privacy_audit import AuditRefusedError, UpdateUnknownError, audit_user
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_specs import VectorSpec
 from fedbus.bus.errors import FedbusError, ObjectMissingError
@@ -30,7 +28,9 @@ from fedbus.bus.recording.documents import read_document
 from fedbus.bus.recording.files import RecordingContent, bus_of
 from fedbus.bus.schemas.values import bucket_of
 from fedbus.data.dataset import load_dataset
+from fedbus.tools.analysis import privacy_audit
 from fedbus.tools.analysis.audit_picture import audit_picture
+from fedbus.tools.analysis.privacy_audit import AuditRefusedError, UpdateUnknownError, audit_user
 from fedbus.tools.analysis.summary_recording import record_run
 from fedbus.tools.cli.main import app
 from fedbus.tools.run_control.run_file import resolve_choices

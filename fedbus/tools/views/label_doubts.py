@@ -11,8 +11,8 @@ from typing import NamedTuple
 from fedbus.agents.core.schemas.measures import ACCURACY
 from fedbus.agents.core.schemas.run_config import SIGLIP
 from fedbus.agents.core.views.chance import verdict_on
-from fedbus.agents.core.views.comparison import Comparison, has_weak_labeller
 from fedbus.data.wording import some_of
+from fedbus.tools.views.comparison import Comparison, has_weak_labeller
 
 FEW_LABELS = 5
 """With fewer labels, the mean of a class's features is mostly noise."""

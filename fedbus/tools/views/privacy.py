@@ -14,9 +14,9 @@ from fedbus.agents.core.privacy.accounting import LARGEST_USEFUL_EPSILON, Terms,
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.protection import DEFAULT_DELTA
 from fedbus.agents.core.views.contents import contents_of
-from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.wording import wording_of
 from fedbus.bus.schemas.values import Frozen
+from fedbus.tools.views.run import RunView
 
 NOTES = {
     "simulated": "This run only simulates privacy, with no protection: its seed determines masks and noise.",

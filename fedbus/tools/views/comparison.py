@@ -16,8 +16,8 @@ from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
 from fedbus.agents.core.schemas.measures import ACCURACY
 from fedbus.agents.core.views.chance import Verdict, shown_change, verdict_on
 from fedbus.agents.core.views.contents import contents_of
-from fedbus.agents.core.views.run import RunView
 from fedbus.bus.schemas.values import Frozen
+from fedbus.tools.views.run import RunView
 
 WEAK_ACCURACY = 0.8
 """A labeller below this accuracy gets a warning. Correcting its labels then pays more than anything else."""

@@ -44,7 +44,6 @@ from fedbus.agents.core.schemas.protection import (
 from fedbus.agents.core.schemas.run_dataset import RunDataset, on_server
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.views.contents import contents_of
-from fedbus.agents.core.views.run import RunView
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.bus.errors import FedbusError, ObjectMissingError
@@ -55,6 +54,7 @@ from fedbus.bus.schemas.subjects import events_of, filter_of
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.user_dataset import decode_examples
 from fedbus.data.wording import number_of
+from fedbus.tools.views.run import RunView
 
 MAX_EVENTS = 50_000
 """Most events that an audit reads."""

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from fedbus.agents.core.views.predictions import (
+from fedbus.bus.schemas.values import Frozen, optional
+from fedbus.tools.views.predictions import (
     Outcome,
 )
-from fedbus.bus.schemas.values import Frozen, optional
 
 
 class Photo(Frozen):

@@ -9,9 +9,9 @@ from __future__ import annotations
 from datetime import datetime
 from typing import NamedTuple
 
-from fedbus.agents.core.views.pauses import SHORTEST_PAUSE_S, collecting_s, paused_s, server_s
-from fedbus.agents.core.views.round import RoundView, seconds_between
-from fedbus.agents.core.views.run import RunView
+from fedbus.tools.views.pauses import SHORTEST_PAUSE_S, collecting_s, paused_s, server_s
+from fedbus.tools.views.round import RoundView, seconds_between
+from fedbus.tools.views.run import RunView
 
 
 class TimeLeft(NamedTuple):

@@ -14,11 +14,11 @@ from fedbus.agents.core.schemas.events import (
     LABELLER,
     RoundPayload,
 )
-from fedbus.agents.core.views.round import RoundView
-from fedbus.agents.core.views.run import RunView
-from fedbus.agents.core.views.steps import STEPS, StepName, TimedStep, round_steps, task_steps
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import GATEWAY
+from fedbus.tools.views.round import RoundView
+from fedbus.tools.views.run import RunView
+from fedbus.tools.views.steps import STEPS, StepName, TimedStep, round_steps, task_steps
 
 AGENTS = (LABELLER, DISPATCHER, GATEWAY, AGGREGATOR, EVALUATOR)
 """The agents whose CPU time is reported, in this order."""

@@ -40,16 +40,16 @@ from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.core.schemas.real_users import EXCUSED
 from fedbus.agents.core.schemas.results import Halves, Score
 from fedbus.agents.core.views.best import ScoredRound, best_round, comparable_rounds, name_of, rounds_in
-from fedbus.agents.core.views.classes import ClassResults
-from fedbus.agents.core.views.cost import RunCost
-from fedbus.agents.core.views.real_user import RealUserView
 from fedbus.agents.core.views.result import RunResult, result_model, result_of
-from fedbus.agents.core.views.round import RoundView
 from fedbus.agents.core.views.status import RunPhase
-from fedbus.agents.core.views.visitors import VisitorsView
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref
+from fedbus.tools.views.classes import ClassResults
+from fedbus.tools.views.cost import RunCost
+from fedbus.tools.views.real_user import RealUserView
+from fedbus.tools.views.round import RoundView
+from fedbus.tools.views.visitors import VisitorsView
 
 LATEST_UPDATES = 6
 """Number of latest updates that a view keeps for display."""

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from fedbus.agents.core.schemas.events import RoundFailed, RoundStarted
-from fedbus.agents.core.views.run import RunView
-from fedbus.agents.core.views.spans import Span, spans_of
 from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.envelope import Stored, new_event
+from fedbus.tools.views.run import RunView
+from fedbus.tools.views.spans import Span, spans_of
 from tests.support.builders import RUN, Stream, assigned, config, labelled, planned, run_started
-from tests.unit.agents.core.views.test_profile import TIMES, stream_of_round, update
+from tests.unit.tools.views.test_profile import TIMES, stream_of_round, update
 
 
 def spans(events: list[Stored], number: int = 1) -> list[Span]:

@@ -15,8 +15,8 @@ from pydantic import Field
 
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
 from fedbus.agents.core.views.contents import contents_of
-from fedbus.agents.core.views.run import RunView
 from fedbus.bus.schemas.values import Frozen
+from fedbus.tools.views.run import RunView
 
 Group = Literal["own", "held_out", "seen", "unseen"]
 """The users' own photos, and the held-out ones. If the run knows which things these show, ``held_out`` is divided into

@@ -11,11 +11,11 @@ from hypothesis import strategies as st
 
 from fedbus.agents.core.schemas.events import RoundStarted, UpdateSubmitted
 from fedbus.agents.core.schemas.results import UploadTimings
-from fedbus.agents.core.views.round_profile import Profile, newest_complete, profile_of
-from fedbus.agents.core.views.run import RunView
-from fedbus.agents.core.views.steps import STEPS, TimedStep, task_steps
 from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.envelope import Stored
+from fedbus.tools.views.round_profile import Profile, newest_complete, profile_of
+from fedbus.tools.views.run import RunView
+from fedbus.tools.views.steps import STEPS, TimedStep, task_steps
 from tests.support.builders import RUN, Stream, assigned, config, labelled, planned, run_started, submitted
 from tests.vectors.view_case import closed, evaluated, published
 

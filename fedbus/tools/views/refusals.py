@@ -10,8 +10,8 @@ from fedbus.agents.core.schemas.events import UserJoined
 from fedbus.agents.core.schemas.fits import BEYOND_APPROVAL, BEYOND_TOTAL, OBSTACLES, PLAN_ADVICE, FitAnswer, Remark
 from fedbus.agents.core.schemas.protection import FEWEST_MASKED_SITES
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.core.views.run import RunView
 from fedbus.data.wording import and_more, number_of, one_line, quoted, some_of
+from fedbus.tools.views.run import RunView
 
 _SHOWN_SITES = 8
 _SHOWN_COLUMNS = 20

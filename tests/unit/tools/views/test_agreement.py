@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.core.views.agreement import GroupAgreement, agreement_of
 from fedbus.tools.cli.demo.demo_outputs import written_models
+from fedbus.tools.views.agreement import GroupAgreement, agreement_of
 from tests.vectors.run_views import with_labeller
 
 

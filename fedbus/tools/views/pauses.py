@@ -11,7 +11,7 @@ from datetime import datetime
 from statistics import median_low
 from typing import NamedTuple
 
-from fedbus.agents.core.views.round import RoundView, seconds_between
+from fedbus.tools.views.round import RoundView, seconds_between
 
 SHORTEST_PAUSE_S = 5.0
 """Seconds without work on a round from which they count as a pause. Shorter ones are transfers and other overhead."""

@@ -8,8 +8,8 @@ from fedbus.agents.core.schemas.events import RoundPlanned, TaskAssigned, Update
 from fedbus.agents.core.schemas.protection import ProtectionSpec
 from fedbus.agents.core.schemas.run_config import SCAFFOLD, AsynchronousSpec, QuorumSpec
 from fedbus.agents.core.schemas.task_spec import TaskSpec
-from fedbus.agents.core.views.cost import COST_EVENTS, Cost, RunCost
-from fedbus.agents.core.views.run import RunView
+from fedbus.tools.views.cost import COST_EVENTS, Cost, RunCost
+from fedbus.tools.views.run import RunView
 from tests.unit.tools.simulation.test_simulate import events_of, shifted, simulated, small
 
 

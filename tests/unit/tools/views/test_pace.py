@@ -7,7 +7,7 @@ from datetime import timedelta
 
 import pytest
 
-from fedbus.agents.core.views.pace import TimeLeft, time_left
+from fedbus.tools.views.pace import TimeLeft, time_left
 from tests.vectors.paced_views import ROUNDS, paced
 from tests.vectors.view_case import Case
 

@@ -22,11 +22,11 @@ from fedbus.agents.core.schemas.events import (
     TaskAssigned,
     UpdateSubmitted,
 )
-from fedbus.agents.core.views.round import RoundView, TaskView, seconds_between
-from fedbus.agents.core.views.steps import StepName, TimedStep, round_steps, task_steps
 from fedbus.bus.schemas.envelope import span_id, trace_id
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import filter_of
+from fedbus.tools.views.round import RoundView, TaskView, seconds_between
+from fedbus.tools.views.steps import StepName, TimedStep, round_steps, task_steps
 
 EVENTS: Mapping[StepName, type[Payload]] = {
     "planned": RoundPlanned,

@@ -36,14 +36,14 @@ from fedbus.agents.core.schemas.events import (
     UpdateSubmitted,
 )
 from fedbus.agents.core.views.contents import contents_of
-from fedbus.agents.core.views.user_statistics import (
+from fedbus.agents.core.views.wording import wording_of
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.schemas.envelope import Stored
+from fedbus.tools.views.user_statistics import (
     Floats,
     MeasuredOn,
     UserResults,
 )
-from fedbus.agents.core.views.wording import wording_of
-from fedbus.bus.errors import FedbusError
-from fedbus.bus.schemas.envelope import Stored
 
 Labels = tuple[int | None, ...]
 
