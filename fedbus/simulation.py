@@ -18,7 +18,6 @@ from fedbus.results import Event, public_event
 from fedbus.run_failure import RunFailedError
 from fedbus.run_settings import Settings, WrongArgumentError, log_doubts, prepared_run, warn_of, write_label_list
 from fedbus.simulated_run import Simulation
-from fedbus.tools.analysis.fit_result import study_of
 from fedbus.tools.run_control.data_notices import DataNotice
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_commands import new_run_name
@@ -156,7 +155,7 @@ def simulate(
             simulated = simulate_run(run, prepared.config, prepared.sources, options)
     run_to_end(write_label_list(simulated.bus, simulated.started))
     simulation = Simulation(simulated, has_updates=updates)
-    study = study_of(simulation.recording.view) if prepared.config.is_study else None
+    study = simulation.recording.view.study_result if prepared.config.is_study else None
     refusals = study.refusals if study else []
     if simulated.finished.status == "failed":
         reasons = "\n".join([simulated.finished.reason, *refusals])

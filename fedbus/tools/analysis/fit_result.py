@@ -40,11 +40,6 @@ def note_result(view: RunView, content: bytes) -> None:
         view.fit_result = FitResult.model_validate_json(content)
 
 
-def study_of(view: RunView) -> StudyResult | None:
-    """Return the results of an analysis plan, once ``note_result`` has given them to the view."""
-    return view.study_result if isinstance(view.study_result, StudyResult) else None
-
-
 def refuse_study(started: RunStarted, lacking: str) -> None:
     """Raise NotForStudiesError if the run is a study. ``lacking`` is what the caller needs, such as "model"."""
     if started.config.is_study:

@@ -15,7 +15,6 @@ from typing import Any, Literal, NamedTuple, get_args, get_type_hints
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
 from fedbus.agents.core.schemas.measures import ACCURACY, MEASURES, Measure, ModelFigures
 from fedbus.bus.errors import FedbusError
-from fedbus.tools.analysis.fit_result import study_of
 from fedbus.tools.analysis.fit_tables import coefficients_table
 from fedbus.tools.analysis.paper.data_tables import StudyTableName, study_table
 from fedbus.tools.analysis.report import build_report
@@ -289,9 +288,9 @@ def table_of(view: RunView, name: str, results: Callable[[], UserResults] | None
 
 def _named_table(view: RunView, name: str, results: Callable[[], UserResults] | None) -> ResultTable:
     if view.has.study and name in get_args(StudyTableName):
-        if (study := study_of(view)) is None:
+        if view.study_result is None:
             raise TableUnknownError("the study has no result", hint=f"fedbus watch {view.run} shows why")
-        return study_table(study, name)
+        return study_table(view.study_result, name)
     match name:
         case "rounds":
             return rounds_table(view, round_rows(view))

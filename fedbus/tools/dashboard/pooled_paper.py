@@ -7,7 +7,6 @@ from fedbus.statistics.studies.expressions import SiteIndex, nodes_of
 from fedbus.statistics.studies.plan import Entry, SiteEffectsEntry, StudyPlan
 from fedbus.statistics.studies.plan_checks import variables_of
 from fedbus.statistics.studies.results import AnalysisResult, RefusedResult
-from fedbus.tools.analysis.fit_result import study_of
 from fedbus.tools.analysis.paper.document import Paper
 from fedbus.tools.views.run import RunView
 
@@ -18,7 +17,7 @@ _BY_SITE = RefusedResult(reasons=("It is about single sites, which this report d
 
 def pooled_paper(view: RunView) -> Paper:
     """Return the paper of a finished plan. Raise WrongUsageError for any other run."""
-    if (study := study_of(view)) is None:
+    if (study := view.study_result) is None:
         raise WrongUsageError(
             f"only a finished analysis plan has a report for viewers, and {view.run} is none",
             hint="open the run's page on the dashboard, and print that",

@@ -9,10 +9,9 @@ This module reads no clock. ``browser_client/src/runs/run_view.ts`` implements t
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Protocol
 
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.learning.rivals import Ranked
@@ -45,6 +44,7 @@ from fedbus.agents.core.views.status import RunPhase
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref
+from fedbus.statistics.studies.results import StudyResult
 from fedbus.tools.views.classes import ClassResults
 from fedbus.tools.views.cost import RunCost
 from fedbus.tools.views.real_user import RealUserView
@@ -53,14 +53,6 @@ from fedbus.tools.views.visitors import VisitorsView
 
 LATEST_UPDATES = 6
 """Number of latest updates that a view keeps for display."""
-
-
-class ResultWithWarnings(Protocol):
-    """All that views need of a result whose class an extension defines."""
-
-    @property
-    def warnings(self) -> Sequence[str]:
-        """What readers must see before any number."""
 
 
 @dataclass(slots=True)
@@ -149,7 +141,7 @@ class RunView(RunPhase):
     result_details: EvaluationDetails | None = None
     fit_result_ref: Ref | None = None
     fit_result: FitResult | None = None
-    study_result: ResultWithWarnings | None = None
+    study_result: StudyResult | None = None
     real_users: dict[str, RealUserView] = field(default_factory=dict)
     visitors: VisitorsView | None = None
     _router: RoundRouter | None = field(default=None, repr=False)

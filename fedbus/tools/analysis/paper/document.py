@@ -13,7 +13,6 @@ from fedbus.statistics.studies.plan import ModelEntry
 from fedbus.statistics.studies.results import StudyResult
 from fedbus.statistics.studies.results.inference import Described
 from fedbus.statistics.studies.results.models import ModelResult
-from fedbus.tools.analysis.fit_result import study_of
 from fedbus.tools.analysis.paper.appendix import plan_table
 from fedbus.tools.analysis.paper.blocks import Block, block_html
 from fedbus.tools.analysis.paper.comparisons import exposure_figures, site_figures, validation_blocks
@@ -74,10 +73,9 @@ class Paper:
 
 def paper_of(view: RunView) -> Paper | None:
     """Return the paper of a study whose result the view has, and None for any other run."""
-    study = study_of(view)
-    if study is None or view.started is None:
+    if view.study_result is None or view.started is None:
         return None
-    return Paper(study, view.run, is_rehearsal=view.started.simulated is not None)
+    return Paper(view.study_result, view.run, is_rehearsal=view.started.simulated is not None)
 
 
 def methods_of(study: StudyResult) -> list[str]:

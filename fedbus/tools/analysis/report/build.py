@@ -14,7 +14,6 @@ from fedbus.agents.core.schemas.engine_kinds import KINDS
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.metric import leading_measure
 from fedbus.bus.errors import FedbusError
-from fedbus.tools.analysis.fit_result import study_of
 from fedbus.tools.analysis.report.content import (
     BestModel,
     ClassReport,
@@ -126,7 +125,7 @@ def build_report(
         real_users=tuple(_real_user(user, criterion, view.base) for user in view.real_users.values()),
         visitors=visitors_report(view),
         fit=view.fit_result,
-        study=study_of(view),
+        study=view.study_result,
         is_rehearsal=view.has.study and view.started.simulated is not None,
     )
 

@@ -14,7 +14,6 @@ from fedbus.agents.core.views.metric import measures_text
 from fedbus.bus.interface import EventBus
 from fedbus.data.wording import number_of, one_line
 from fedbus.statistics.studies.results import StudyResult
-from fedbus.tools.analysis.fit_result import study_of
 from fedbus.tools.analysis.fit_tables import effects_table, title_with_rows
 from fedbus.tools.analysis.paper.terminal import study_summary
 from fedbus.tools.analysis.report import (
@@ -109,8 +108,8 @@ def _print_fit(saved: SavedReport) -> None:
     print_warnings(on_estimates if view.fit_result else doubts_before_result(view, on_scores))
     reason = f": {view.finished.reason}" if view.finished and view.finished.reason else ""
     console.print(one_line(f"{view.run} {view.status}{reason}"), soft_wrap=True)
-    if study := study_of(view):
-        print_study(study)
+    if view.study_result:
+        print_study(view.study_result)
         return
     if view.fit_result is None:
         for line in refusal_of(view) or absences(saved.report):

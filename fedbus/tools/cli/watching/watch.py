@@ -24,7 +24,6 @@ from fedbus.bus.interface import EventBus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
-from fedbus.tools.analysis.fit_result import study_of
 from fedbus.tools.analysis.report import read_details
 from fedbus.tools.cli.results.report import doubts_before_result, print_estimates, print_rare_classes, print_study
 from fedbus.tools.cli.shared.async_commands import asynchronous
@@ -89,8 +88,8 @@ async def watch(
             with contextlib.suppress(ObjectMissingError, ObjectCorruptError):
                 details = await read_details(bus, display.view)
             print_warnings(doubts_before_result(display.view, run_doubts(display.view, details)))
-            if study := study_of(display.view):
-                print_study(study)
+            if display.view.study_result:
+                print_study(display.view.study_result)
                 console.print(f"for all tables and figures: fedbus report {run}", soft_wrap=True)
             elif display.view.fit_result:
                 print_estimates(display.view.fit_result)
