@@ -16,15 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.errors import PreparationError
-from fedbus.data.owner_groups import (
-    TINY_CLASS_SIZE,
-    Counts,
-    Owner,
-    choose_owners,
-    counts_of,
-    owners_of,
-    total_of,
-)
+from fedbus.data.owner_groups import TINY_CLASS_SIZE, Counts, Owner, choose_owners, counts_of, owners_of, total_of
 from fedbus.data.tables.origin import Origin
 from fedbus.data.tables.spellings import folded
 from fedbus.data.wording import Note, some_of

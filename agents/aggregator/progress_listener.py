@@ -5,9 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
-from fedbus.agents.core.schemas.events import (
-    Progress,
-)
+from fedbus.agents.core.schemas.events import Progress
 from fedbus.bus.client import Bus
 
 

@@ -10,10 +10,7 @@ import logging
 
 from fedbus.agents.core.rounds.run_sentences import finished_run_sentence, unknown_run_sentence
 from fedbus.agents.core.rounds.run_state import RunState
-from fedbus.agents.core.schemas.events import (
-    RoundStarted,
-    RunFinished,
-)
+from fedbus.agents.core.schemas.events import RoundStarted, RunFinished
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of_type

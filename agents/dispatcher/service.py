@@ -9,12 +9,7 @@ from datetime import datetime
 
 from fedbus.agents.core.rounds.open_runs import OpenRuns
 from fedbus.agents.core.rounds.run_state import RunState
-from fedbus.agents.core.schemas.events import (
-    RoundPlanned,
-    RunFinished,
-    RunStarted,
-    TaskAssigned,
-)
+from fedbus.agents.core.schemas.events import RoundPlanned, RunFinished, RunStarted, TaskAssigned
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.dispatcher.round_requests import RoundRequests
 from fedbus.agents.dispatcher.store_damage import StoreDamage

@@ -5,11 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from fedbus.agents.core.rounds.run_state import RunState
-from fedbus.agents.core.schemas.events import (
-    OpenRunsCheckpoint,
-    RoundStarted,
-    RunFinished,
-)
+from fedbus.agents.core.schemas.events import OpenRunsCheckpoint, RoundStarted, RunFinished
 from fedbus.agents.runtime.driver import Driver
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Event, Stored

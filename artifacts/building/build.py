@@ -24,9 +24,7 @@ from fedbus.artifacts.building.step.files import frozen_encoder, write_step
 from fedbus.artifacts.building.step.float16 import write_float16
 from fedbus.artifacts.building.step.memory import estimate_memory
 from fedbus.artifacts.building.step.model_parts import SplitModel, describe_norms, split_model
-from fedbus.artifacts.building.step.parity_check import (
-    MaskedGradientError,
-)
+from fedbus.artifacts.building.step.parity_check import MaskedGradientError
 from fedbus.artifacts.building.step.vit import describe_encoder, write_vit
 from fedbus.artifacts.building.trainable_model import TrainableModel, count_dropouts, count_fixed_norms
 from fedbus.artifacts.building.verification import Verification, check_against_torch, check_reduced_backbone

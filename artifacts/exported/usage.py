@@ -10,10 +10,7 @@ from fedbus.artifacts.manifest import POOLING_KEY, TOKENIZER, ArtifactManifest
 from fedbus.artifacts.model_input import input_of
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TextClassifierSpec, TextSpec, target_scale_in
 from fedbus.bus.process.usage_reports import HUGGING_FACE, ONNXRUNTIME, code_without_reports
-from fedbus.data.tables.schema import (
-    Scaling,
-    TableSchema,
-)
+from fedbus.data.tables.schema import Scaling, TableSchema
 from fedbus.data.tokens import TOKENIZER_NAME
 from fedbus.data.wording import markdown_text, some_of
 

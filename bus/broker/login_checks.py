@@ -11,9 +11,7 @@ from fedbus.bus.broker.settings import BusSettings, inbox_prefix
 from fedbus.bus.errors import BrokerOutdatedError, NoWordsError
 from fedbus.bus.schemas.buckets import buckets_of
 from fedbus.bus.schemas.payload import EDGE, GC, OPERATOR, READER, roles
-from fedbus.bus.schemas.subjects import (
-    matches,
-)
+from fedbus.bus.schemas.subjects import matches
 
 _ADDED_ROLES = (EDGE, GC, READER)
 """Logins that the brokers of some earlier versions lack."""

@@ -11,14 +11,7 @@ from collections.abc import Iterator
 import numpy as np
 
 from fedbus.data.checks.advice import finding
-from fedbus.data.checks.survey import (
-    Column,
-    Indices,
-    Survey,
-    adjacent,
-    chance_margin,
-    typical_distance,
-)
+from fedbus.data.checks.survey import Column, Indices, Survey, adjacent, chance_margin, typical_distance
 from fedbus.data.findings import Finding
 from fedbus.data.splits import ROW
 

@@ -10,12 +10,7 @@ import numpy as np
 
 from fedbus.data.checks.advice import MAX_NAMED, finding, repeated
 from fedbus.data.checks.far_codes import far_codes, is_usual_code, may_be_code
-from fedbus.data.checks.survey import (
-    Column,
-    Indices,
-    Numbers,
-    Survey,
-)
+from fedbus.data.checks.survey import Column, Indices, Numbers, Survey
 from fedbus.data.findings import CODES, Finding
 from fedbus.data.tables.schema import ContinuousLabel, NumberColumn
 from fedbus.data.tables.table import as_text

@@ -10,12 +10,7 @@ from collections.abc import Iterator
 import numpy as np
 
 from fedbus.data.checks.advice import finding
-from fedbus.data.checks.survey import (
-    Indices,
-    Mask,
-    Survey,
-    sketch_of,
-)
+from fedbus.data.checks.survey import Indices, Mask, Survey, sketch_of
 from fedbus.data.findings import Finding
 
 _PROBES = 400

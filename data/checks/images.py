@@ -11,11 +11,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.checks.advice import finding
-from fedbus.data.checks.survey import (
-    Mask,
-    Survey,
-    sketch_of,
-)
+from fedbus.data.checks.survey import Mask, Survey, sketch_of
 from fedbus.data.findings import Finding
 
 _Images = NDArray[np.uint8]

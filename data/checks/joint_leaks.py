@@ -8,13 +8,7 @@ from typing import NamedTuple
 import numpy as np
 
 from fedbus.data.checks.advice import MAX_NAMED
-from fedbus.data.checks.survey import (
-    MIN_PAIRS,
-    Column,
-    Indices,
-    Mask,
-    Survey,
-)
+from fedbus.data.checks.survey import MIN_PAIRS, Column, Indices, Mask, Survey
 from fedbus.data.wording import listed, quoted
 
 _SUM_ROWS = 500

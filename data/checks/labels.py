@@ -10,9 +10,7 @@ import numpy as np
 
 from fedbus.data.checks.advice import finding
 from fedbus.data.checks.amounts import FEW_CLASSES, are_amounts
-from fedbus.data.checks.survey import (
-    Survey,
-)
+from fedbus.data.checks.survey import Survey
 from fedbus.data.checks.survival import survival_finding
 from fedbus.data.findings import Finding
 from fedbus.data.tables.marks import is_value

@@ -15,12 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.checks.advice import finding, repeated
-from fedbus.data.checks.survey import (
-    Indices,
-    Mask,
-    Numbers,
-    Survey,
-)
+from fedbus.data.checks.survey import Indices, Mask, Numbers, Survey
 from fedbus.data.findings import Finding
 
 _PROBES = 200

@@ -13,14 +13,7 @@ import numpy as np
 
 from fedbus.data.checks.advice import finding
 from fedbus.data.checks.persons import MAX_GROUP_SHARE, MIN_GROUPS, MIN_SHARED, TELLING
-from fedbus.data.checks.survey import (
-    MIN_PAIRS,
-    Indices,
-    Survey,
-    adjacent,
-    chance_margin,
-    numbered,
-)
+from fedbus.data.checks.survey import MIN_PAIRS, Indices, Survey, adjacent, chance_margin, numbered
 from fedbus.data.findings import Finding
 from fedbus.data.tables.useless_columns import ID, UNIQUE_WORDS
 from fedbus.data.unseen_things import thing_of

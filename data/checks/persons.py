@@ -14,14 +14,7 @@ from collections.abc import Iterator
 import numpy as np
 
 from fedbus.data.checks.advice import finding
-from fedbus.data.checks.survey import (
-    MIN_PAIRS,
-    Column,
-    Numbers,
-    Survey,
-    typical_distance,
-    words_of,
-)
+from fedbus.data.checks.survey import MIN_PAIRS, Column, Numbers, Survey, typical_distance, words_of
 from fedbus.data.findings import Finding
 from fedbus.data.splits import MIN_USERS
 from fedbus.data.tables.useless_columns import PERSON_COLUMN, is_id, may_be_id

@@ -9,10 +9,7 @@ from __future__ import annotations
 import re
 
 from fedbus.data.checks.advice import finding
-from fedbus.data.checks.survey import (
-    Survey,
-    words_of,
-)
+from fedbus.data.checks.survey import Survey, words_of
 from fedbus.data.findings import Finding
 from fedbus.data.wording import OTHER_DATA
 

@@ -4,14 +4,7 @@ from __future__ import annotations
 
 import re
 
-from fedbus.data.formats.dialects import (
-    BLANKS,
-    LINE,
-    filled_rows,
-    find_dialect,
-    rows_in,
-    usual_width,
-)
+from fedbus.data.formats.dialects import BLANKS, LINE, filled_rows, find_dialect, rows_in, usual_width
 from fedbus.data.tables.marks import is_value
 from fedbus.data.wording import number_of, quoted
 

@@ -9,9 +9,7 @@ from pathlib import Path
 from typing import IO
 
 from fedbus.data.class_names import FolderLookup
-from fedbus.data.dataset import (
-    DatasetManifest,
-)
+from fedbus.data.dataset import DatasetManifest
 from fedbus.data.errors import ImageFileError
 from fedbus.data.tables.origin import Origin
 

@@ -25,14 +25,7 @@ from fedbus.data.tables.labelled_cells import declared_cells
 from fedbus.data.tables.labelled_cells import names_listed as names_listed
 from fedbus.data.tables.marks import NO, NONE, YES
 from fedbus.data.tables.notation import Notation, numbers_in, without_unit
-from fedbus.data.tables.schema import (
-    CategoryColumn,
-    ClassLabel,
-    ContinuousLabel,
-    DateColumn,
-    NumberColumn,
-    YesNoColumn,
-)
+from fedbus.data.tables.schema import CategoryColumn, ClassLabel, ContinuousLabel, DateColumn, NumberColumn, YesNoColumn
 from fedbus.data.tables.spellings import folded, plain_label, spelling, without_stop
 from fedbus.data.tables.spellings import word_key as word_key
 from fedbus.data.tables.table import Cells, Table, as_text, distinct_cells

@@ -14,13 +14,7 @@ from fedbus.data.findings import Finding
 from fedbus.data.formats.text_files import Texts
 from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.sites.content_keys import Keys, image_keys, key_columns, key_of, row_keys, text_keys, value_keys
-from fedbus.data.sites.split import (
-    Rows,
-    divide_texts,
-    shuffled_positions,
-    sides_by_content,
-    sides_by_position,
-)
+from fedbus.data.sites.split import Rows, divide_texts, shuffled_positions, sides_by_content, sides_by_position
 from fedbus.data.sites.split_rule import Split
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.notation import find_notation

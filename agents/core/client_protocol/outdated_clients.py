@@ -8,9 +8,7 @@ from __future__ import annotations
 
 import re
 
-from fedbus.agents.core.client_protocol.messages import (
-    Hello,
-)
+from fedbus.agents.core.client_protocol.messages import Hello
 
 _BROWSER_ENGINE = re.compile(r"onnxruntime-web \S* ?wasm, [0-9]+ threads?")
 _NATIVE_ENGINES = frozenset({"onnxruntime-training native", "synthetic native"})

@@ -37,13 +37,7 @@ from fedbus.agents.core.client_protocol.site_data import SiteDataIndex
 from fedbus.agents.core.rounds.model_requirements import uses_methods
 from fedbus.agents.core.rounds.run_protection import STRICTEST_PROTECTION, Protection, protection_of
 from fedbus.agents.core.rounds.update_checks import Expected
-from fedbus.agents.core.schemas.events import (
-    ModelEvaluated,
-    RunDeleted,
-    RunFinished,
-    RunStarted,
-    TaskAssigned,
-)
+from fedbus.agents.core.schemas.events import ModelEvaluated, RunDeleted, RunFinished, RunStarted, TaskAssigned
 from fedbus.agents.core.schemas.manifest_files import ManifestFiles
 from fedbus.agents.core.schemas.run_config import QuorumSpec, RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset

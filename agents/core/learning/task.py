@@ -21,11 +21,7 @@ from fedbus.agents.core.learning.encodings import encode_state, encode_update
 from fedbus.agents.core.learning.features import UserFeatures
 from fedbus.agents.core.learning.interfaces import Batch, Engine, Predictor, Tensor
 from fedbus.agents.core.learning.label_weights import as_matrix, weights_problem
-from fedbus.agents.core.learning.local_method import (
-    NO_VECTORS,
-    LocalMethod,
-    UserVectors,
-)
+from fedbus.agents.core.learning.local_method import NO_VECTORS, LocalMethod, UserVectors
 from fedbus.agents.core.learning.selection import choose
 from fedbus.agents.core.learning.task_type import TaskType
 from fedbus.agents.core.schemas.corrections import NOT_PREDICTED, SHORTCUTS

@@ -13,11 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.interfaces import Predictor, Tensor
-from fedbus.agents.core.learning.local_method import (
-    LocalMethod,
-    StepCorrection,
-    corrects_steps,
-)
+from fedbus.agents.core.learning.local_method import LocalMethod, StepCorrection, corrects_steps
 from fedbus.agents.core.learning.task import (
     Predicted,
     StepBatch,

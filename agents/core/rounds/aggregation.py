@@ -22,12 +22,7 @@ from fedbus.agents.core.rounds.round_states import round_state
 from fedbus.agents.core.rounds.round_sum import RoundSum, SumInputs
 from fedbus.agents.core.rounds.router import RoundRouter
 from fedbus.agents.core.rounds.running_statistics import averaging_statistics
-from fedbus.agents.core.rounds.server_update import (
-    NewArray,
-    NewModel,
-    in_memory,
-    server_update,
-)
+from fedbus.agents.core.rounds.server_update import NewArray, NewModel, in_memory, server_update
 from fedbus.agents.core.rounds.submissions import PendingUpdate, Rejection, code_of
 from fedbus.agents.core.rounds.unmasking import UnusableSumError
 from fedbus.agents.core.rounds.user_selection import round_since_origin
@@ -40,9 +35,7 @@ from fedbus.agents.core.schemas.events import (
     UserJoined,
 )
 from fedbus.agents.core.strategies.registry import AnyStrategy, create_strategy
-from fedbus.agents.core.strategies.strategy import (
-    StrategyBrokenError,
-)
+from fedbus.agents.core.strategies.strategy import StrategyBrokenError
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload

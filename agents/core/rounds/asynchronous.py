@@ -17,13 +17,7 @@ from datetime import datetime, timedelta
 
 from fedbus.agents.core.rounds.state import RoundState
 from fedbus.agents.core.rounds.submissions import PendingUpdate, Rejection
-from fedbus.agents.core.schemas.events import (
-    RejectionCode,
-    RoundPayload,
-    RoundPlanned,
-    UpdateRejected,
-    UpdateSubmitted,
-)
+from fedbus.agents.core.schemas.events import RejectionCode, RoundPayload, RoundPlanned, UpdateRejected, UpdateSubmitted
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 

@@ -6,9 +6,7 @@ absurdly large norm.
 
 from __future__ import annotations
 
-from fedbus.agents.core.schemas.run_config import (
-    RunConfig,
-)
+from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.strategies.accumulators import StoringStrategy
 from fedbus.agents.core.strategies.registry import built_in
 

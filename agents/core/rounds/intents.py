@@ -8,12 +8,7 @@ from typing import Final
 
 from fedbus.agents.core.rounds.privacy_budget import RoundTerms
 from fedbus.agents.core.schemas.class_sums import Removal
-from fedbus.agents.core.schemas.events import (
-    RoundFailed,
-    RoundPlanned,
-    RoundStarted,
-    TaskAssigned,
-)
+from fedbus.agents.core.schemas.events import RoundFailed, RoundPlanned, RoundStarted, TaskAssigned
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import MAX_SHORT_TEXT, Ref
 

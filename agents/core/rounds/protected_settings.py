@@ -9,11 +9,7 @@ from fedbus.agents.core.rounds.kinds import learning_of, population_of
 from fedbus.agents.core.rounds.privacy_budget import largest_clip_norm
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.fields import field, field_in
-from fedbus.agents.core.schemas.protection import (
-    MAX_NOISE,
-    MIN_CLIP_NORM,
-    ProtectionSpec,
-)
+from fedbus.agents.core.schemas.protection import MAX_NOISE, MIN_CLIP_NORM, ProtectionSpec
 from fedbus.agents.core.schemas.run_config import Conflict, RunConfig
 from fedbus.agents.core.strategies.accumulators import RunningMean
 from fedbus.agents.core.strategies.registry import AnyStrategy

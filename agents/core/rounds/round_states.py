@@ -7,9 +7,7 @@ from dataclasses import replace
 from fedbus.agents.core.rounds.helper_replies import HelperReplies
 from fedbus.agents.core.rounds.kinds import population_of
 from fedbus.agents.core.rounds.state import RoundState
-from fedbus.agents.core.schemas.events import (
-    RunStarted,
-)
+from fedbus.agents.core.schemas.events import RunStarted
 
 
 def round_state(started: RunStarted, number: int, *, rejects_outliers: bool = False) -> RoundState:

@@ -4,11 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from fedbus.agents.core.schemas.events import (
-    RejectionCode,
-    UpdateRejected,
-    UpdateSubmitted,
-)
+from fedbus.agents.core.schemas.events import RejectionCode, UpdateRejected, UpdateSubmitted
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError
 
 _STREAM_ATTEMPT = "seq-"

@@ -6,9 +6,7 @@ import numpy as np
 
 from fedbus.agents.core.learning.local_method import corrects_steps
 from fedbus.agents.core.rounds.intents import PlanRound
-from fedbus.agents.core.schemas.events import (
-    RunStarted,
-)
+from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_config import LocalMethods, RunConfig
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.schemas.values import Ref

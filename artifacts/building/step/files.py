@@ -42,13 +42,7 @@ from fedbus.artifacts.building.step.encoder_graph import encoder_graph
 from fedbus.artifacts.building.step.encoders import Encoder, read_encoder
 from fedbus.artifacts.building.step.loops import LOOP, write_scan
 from fedbus.artifacts.building.step.model_parts import SplitModel
-from fedbus.artifacts.building.step.trace import (
-    Traced,
-    frozen_tensors,
-    trace_prediction,
-    trace_prefix,
-    trace_step,
-)
+from fedbus.artifacts.building.step.trace import Traced, frozen_tensors, trace_prediction, trace_prefix, trace_step
 from fedbus.artifacts.building.torch_internals import mutates
 from fedbus.artifacts.errors import ExportError, TrainModeError
 from fedbus.artifacts.graph_names import exported_name

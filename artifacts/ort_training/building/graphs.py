@@ -18,14 +18,7 @@ from onnxruntime import SessionOptions
 
 from fedbus.artifacts.engines.sessions import ort
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.graph_names import (
-    ACTIVATIONS,
-    LABELS,
-    LOGITS,
-    LOSS,
-    PIXELS,
-    exported_name,
-)
+from fedbus.artifacts.graph_names import ACTIVATIONS, LABELS, LOGITS, LOSS, PIXELS, exported_name
 from fedbus.artifacts.graphs import IR_VERSION, needed_nodes, rename_values, replace_all
 from fedbus.data.wording import some_of
 

@@ -10,9 +10,7 @@ from typing import Any, Literal
 import numpy as np
 from onnx import TensorProto, helper, numpy_helper
 
-from fedbus.artifacts.graph_names import (
-    LEARNING_RATE_INITIALIZER,
-)
+from fedbus.artifacts.graph_names import LEARNING_RATE_INITIALIZER
 from fedbus.artifacts.graphs import IR_VERSION
 from fedbus.artifacts.options import BETAS, EPSILON
 

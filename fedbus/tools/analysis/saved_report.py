@@ -17,13 +17,7 @@ from fedbus.tools.analysis.fit_result import refuse_study
 from fedbus.tools.analysis.fit_tables import write_coefficients
 from fedbus.tools.analysis.paper.document import paper_of
 from fedbus.tools.analysis.paper.files import remove_paper, write_paper
-from fedbus.tools.analysis.report import (
-    RunReport,
-    build_report,
-    read_details,
-    recorded_to_view,
-    write_report,
-)
+from fedbus.tools.analysis.report import RunReport, build_report, read_details, recorded_to_view, write_report
 from fedbus.tools.analysis.report.write import write_json
 from fedbus.tools.analysis.result_table import as_csv
 from fedbus.tools.analysis.tables import table_of

@@ -53,13 +53,7 @@ from fedbus.tools.simulation.learner import EngineLearner, RunData
 from fedbus.tools.simulation.round_data import RoundInputs, TrainedUpdate, Vector, failed_update
 from fedbus.tools.simulation.workers import Elastic
 from fedbus.tools.views.run import RunView
-from fedbus.tools.views.user_results import (
-    LabelledUsers,
-    NoUserResultsError,
-    labelled_users,
-    results_of,
-    user_results,
-)
+from fedbus.tools.views.user_results import LabelledUsers, NoUserResultsError, labelled_users, results_of, user_results
 from fedbus.tools.views.user_statistics import UserResults
 
 _SHARED_METHODS = {"proximal": 0.0, "personal": (), "ditto": 0.0, "has_control": False, "control": None}

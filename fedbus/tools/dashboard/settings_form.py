@@ -31,12 +31,7 @@ from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.errors import PartitionError
-from fedbus.tools.run_control.data_defaults import (
-    PARTITION_PATHS,
-    PartitionChoice,
-    partition_for,
-    partition_of_all,
-)
+from fedbus.tools.run_control.data_defaults import PARTITION_PATHS, PartitionChoice, partition_for, partition_of_all
 from fedbus.tools.run_control.manifest_cache import manifest_in
 from fedbus.tools.run_control.parsing import RunFileError
 from fedbus.tools.run_control.resolving import STORED_OBJECTS, PreparedRun, resolve_and_check

@@ -10,9 +10,7 @@ from typing import Any, TypeVar
 
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.wording import Progress
-from fedbus.tools.dashboard.data_jobs import (
-    JobStatus,
-)
+from fedbus.tools.dashboard.data_jobs import JobStatus
 from fedbus.tools.starting.listener import PreparationListener
 
 T = TypeVar("T")

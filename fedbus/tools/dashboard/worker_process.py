@@ -13,12 +13,7 @@ from collections.abc import Callable
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.garbage import collect_rarely
 from fedbus.data.errors import QuestionError
-from fedbus.tools.dashboard.data_jobs import (
-    SOURCE,
-    JobProblem,
-    JobRequest,
-    JobStatus,
-)
+from fedbus.tools.dashboard.data_jobs import SOURCE, JobProblem, JobRequest, JobStatus
 
 
 def serve(work: Callable[[JobRequest, Callable[[JobStatus], None]], None]) -> None:

@@ -13,13 +13,7 @@ from fedbus.tools.experiments.experiment_run import ExperimentRun
 from fedbus.tools.experiments.local_runner import LocalRunner
 from fedbus.tools.experiments.recordings import RunRecordings
 from fedbus.tools.experiments.run_claims import Claims
-from fedbus.tools.experiments.run_progress import (
-    RunAdvanced,
-    RunBegan,
-    RunDone,
-    RunElsewhere,
-    RunProgress,
-)
+from fedbus.tools.experiments.run_progress import RunAdvanced, RunBegan, RunDone, RunElsewhere, RunProgress
 from fedbus.tools.experiments.runner import Ended, Runner
 from fedbus.tools.simulation.cluster.connection import connect
 from fedbus.tools.simulation.simulate import check_workers

@@ -30,10 +30,7 @@ from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.simulation.devices_by_name import with_files
 from fedbus.tools.simulation.engine_choice import torch_device
 from fedbus.tools.starting.preparer import RunPreparer
-from fedbus.tools.starting.request import (
-    RUN_FILE,
-    RunRequest,
-)
+from fedbus.tools.starting.request import RUN_FILE, RunRequest
 
 DEVICES = "devices"
 """A setting of experiments that a run file does not have, like those of ``Speed``: ``fedbus simulate --devices``."""

@@ -13,11 +13,7 @@ from fedbus.bus.process.files import write_atomically
 from fedbus.data.wording import first_of
 from fedbus.tools.experiments.figure_bars import draw_fold_bars, draw_user_bars
 from fedbus.tools.experiments.figure_curves import draw_curves
-from fedbus.tools.experiments.figure_layout import (
-    FORMAT_METADATA,
-    as_bytes,
-    print_style,
-)
+from fedbus.tools.experiments.figure_layout import FORMAT_METADATA, as_bytes, print_style
 from fedbus.tools.experiments.measures import COSTS, USERS, RunMeasure
 from fedbus.tools.experiments.plotted import Method, PlotError, Plotted
 from fedbus.tools.run_control.parsing import RunFileError

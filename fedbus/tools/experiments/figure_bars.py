@@ -15,14 +15,7 @@ from matplotlib.ticker import MaxNLocator
 
 from fedbus.data.matplotlib_text import drawable
 from fedbus.data.wording import short
-from fedbus.tools.experiments.figure_layout import (
-    COLOURS,
-    Style,
-    check_count,
-    empty_figure,
-    spread_note,
-    styles_of,
-)
+from fedbus.tools.experiments.figure_layout import COLOURS, Style, check_count, empty_figure, spread_note, styles_of
 from fedbus.tools.experiments.measures import FINAL, USERS
 from fedbus.tools.experiments.plotted import Method, PlotError
 from fedbus.tools.experiments.run_scores import RunScores, common_metric, values_of

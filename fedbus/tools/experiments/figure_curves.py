@@ -15,13 +15,7 @@ from matplotlib.figure import Figure
 from matplotlib.ticker import MaxNLocator
 
 from fedbus.tools.experiments.captions import seconds_note
-from fedbus.tools.experiments.figure_layout import (
-    Style,
-    check_count,
-    empty_figure,
-    spread_note,
-    styles_of,
-)
+from fedbus.tools.experiments.figure_layout import Style, check_count, empty_figure, spread_note, styles_of
 from fedbus.tools.experiments.measures import RunMeasure
 from fedbus.tools.experiments.plotted import Method
 from fedbus.tools.experiments.run_scores import RunScores, common_metric

@@ -15,17 +15,7 @@ from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.data.plots import MAX_COLUMNS
 from fedbus.tools.analysis.result_table import ResultTable
 from fedbus.tools.experiments.captions import notes_on, stall_notes
-from fedbus.tools.experiments.measures import (
-    BASIC_MEASURES,
-    BEST,
-    COSTS,
-    FINAL,
-    LATE,
-    LOSS,
-    MOMENTS,
-    USERS,
-    RunMeasure,
-)
+from fedbus.tools.experiments.measures import BASIC_MEASURES, BEST, COSTS, FINAL, LATE, LOSS, MOMENTS, USERS, RunMeasure
 from fedbus.tools.experiments.run_scores import RunScores, common_metric, comparable, values_of
 from fedbus.tools.experiments.shown import deciding_measure, for_rare_class, further_measures
 from fedbus.tools.experiments.spread import spread_of

@@ -13,10 +13,7 @@ from fedbus.agents.core.schemas.measures import Measure
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.tools.analysis.text_tables import NONE, TextTable
 from fedbus.tools.experiments.dimensions import in_words
-from fedbus.tools.experiments.measures import (
-    USERS,
-    RunMeasure,
-)
+from fedbus.tools.experiments.measures import USERS, RunMeasure
 from fedbus.tools.experiments.run_scores import RunScores, values_of
 from fedbus.tools.experiments.spread import spread_of
 from fedbus.tools.experiments.sweep_grid import SweepEntry, SweepGrid, as_central, shared_labels

@@ -35,12 +35,7 @@ from fedbus.data.splits import note_common_users
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note, Progress, some_of
 from fedbus.tools.run_control.image_preparation import prepare_images
-from fedbus.tools.run_control.prepared_data import (
-    PreparedData,
-    dataset_folders,
-    dataset_name,
-    remove_other_layout,
-)
+from fedbus.tools.run_control.prepared_data import PreparedData, dataset_folders, dataset_name, remove_other_layout
 
 _LARGE_VALUE = 10
 """Values of this size slow training down. Standardised ones are rarely larger."""

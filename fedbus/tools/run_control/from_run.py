@@ -16,9 +16,7 @@ from pathlib import Path
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.draft import Draft
-from fedbus.agents.core.schemas.events import (
-    RunStarted,
-)
+from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import DataAtSitesError
 from fedbus.agents.core.schemas.setting_tables import Settings

@@ -29,12 +29,7 @@ from fedbus.data.preparing.options import Preparation
 from fedbus.data.repeated_examples import distinct_indices
 from fedbus.data.splits import Splitter
 from fedbus.data.wording import Note, Progress, some_of
-from fedbus.tools.run_control.prepared_data import (
-    PreparedData,
-    dataset_folders,
-    dataset_name,
-    remove_other_layout,
-)
+from fedbus.tools.run_control.prepared_data import PreparedData, dataset_folders, dataset_name, remove_other_layout
 
 _CHECKED_SIDE = 32
 """Pixels per side of the images that the check keeps in memory."""

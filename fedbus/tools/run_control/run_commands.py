@@ -28,13 +28,7 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
 from fedbus.bus.schemas.values import MAX_SHORT_TEXT
 from fedbus.tools.run_control.accountability import local_user
-from fedbus.tools.run_control.run_lookup import (
-    end_of,
-    events_so_far,
-    find_run,
-    first_event,
-    is_deleted,
-)
+from fedbus.tools.run_control.run_lookup import end_of, events_so_far, find_run, first_event, is_deleted
 from fedbus.tools.run_control.run_setup import NOBODY, Starter, start_run
 from fedbus.tools.run_control.run_sources import AnySources, StoredSources
 

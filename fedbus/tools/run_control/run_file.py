@@ -13,11 +13,7 @@ from fedbus.agents.core.schemas.setting_tables import Settings
 from fedbus.data.encodings import read_text
 from fedbus.data.toml_text import parse_toml
 from fedbus.tools.run_control.parsing import RunFileError, parse_draft
-from fedbus.tools.run_control.resolving import (
-    PreparedRun,
-    resolve,
-    resolve_and_check,
-)
+from fedbus.tools.run_control.resolving import PreparedRun, resolve, resolve_and_check
 
 
 def read_toml(path: Path) -> dict[str, Any]:

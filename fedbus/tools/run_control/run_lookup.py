@@ -9,11 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from difflib import get_close_matches
 
-from fedbus.agents.core.schemas.events import (
-    RunDeleted,
-    RunFinished,
-    RunStarted,
-)
+from fedbus.agents.core.schemas.events import RunDeleted, RunFinished, RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus, stored_events

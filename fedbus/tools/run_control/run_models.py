@@ -7,11 +7,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from fedbus.agents.core.schemas.criterion import Criterion
-from fedbus.agents.core.schemas.events import (
-    ModelEvaluated,
-    ModelPublished,
-    RunStarted,
-)
+from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, RunStarted
 from fedbus.agents.core.views.best import ScoredRound, best_round, is_clearly_worse, name_of, rounds_in
 from fedbus.agents.core.views.metric import criterion_text
 from fedbus.agents.core.views.model_choice import CHOICE_EVENTS, ModelChoice

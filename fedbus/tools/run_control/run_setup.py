@@ -15,11 +15,7 @@ from pydantic import ValidationError
 from fedbus.agents.core.labels.scoring import labeller_name
 from fedbus.agents.core.rounds.kinds import learning_of
 from fedbus.agents.core.rounds.running_statistics import batch_norms_of
-from fedbus.agents.core.rounds.settings import (
-    SettingsConflictError,
-    check_criterion,
-    check_settings,
-)
+from fedbus.agents.core.rounds.settings import SettingsConflictError, check_criterion, check_settings
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.fits import FitProgress
@@ -33,10 +29,7 @@ from fedbus.bus.schemas.values import Ref
 from fedbus.data.user_dataset import decode_examples
 from fedbus.tools.run_control.attack_start import prepare_attack
 from fedbus.tools.run_control.head_start import with_first_head
-from fedbus.tools.run_control.run_sources import (
-    AnySources,
-    StoredSources,
-)
+from fedbus.tools.run_control.run_sources import AnySources, StoredSources
 from fedbus.tools.run_control.stored_sources import store_sources
 
 

@@ -9,12 +9,7 @@ from collections import Counter
 from contextlib import suppress
 
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
-from fedbus.agents.core.schemas.events import (
-    ImagesLabelled,
-    ModelEvaluated,
-    RunStarted,
-    UserJoined,
-)
+from fedbus.agents.core.schemas.events import ImagesLabelled, ModelEvaluated, RunStarted, UserJoined
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus, stored_events

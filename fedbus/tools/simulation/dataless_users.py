@@ -9,10 +9,7 @@ from __future__ import annotations
 from fedbus.agents.core.rounds.protection_notices import check_protected_start
 from fedbus.agents.core.rounds.run_state import RunState
 from fedbus.agents.core.rounds.settings import check_workable
-from fedbus.agents.core.schemas.events import (
-    ImagesLabelled,
-    RunStarted,
-)
+from fedbus.agents.core.schemas.events import ImagesLabelled, RunStarted
 from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard

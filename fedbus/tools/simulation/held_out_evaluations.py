@@ -12,11 +12,7 @@ from typing import Protocol
 from fedbus.agents.core.learning.evaluation import details_of, evaluation_of
 from fedbus.agents.core.learning.score_sums import PooledSums, with_training
 from fedbus.agents.core.learning.scores import ModelScores
-from fedbus.agents.core.schemas.events import (
-    EvaluationFailed,
-    ModelEvaluated,
-    RunStarted,
-)
+from fedbus.agents.core.schemas.events import EvaluationFailed, ModelEvaluated, RunStarted
 from fedbus.agents.runtime.pooling import evaluation_of_means
 from fedbus.bus.interface import JSON_TYPE
 from fedbus.bus.memory.objects import MemoryObjects

@@ -5,11 +5,7 @@ With ``keeps_all``, the object store keeps every model, because a recording that
 
 from __future__ import annotations
 
-from fedbus.agents.core.schemas.events import (
-    EvaluationFailed,
-    ModelEvaluated,
-    RunStarted,
-)
+from fedbus.agents.core.schemas.events import EvaluationFailed, ModelEvaluated, RunStarted
 from fedbus.agents.core.views.best import Contenders, best_round, contenders_with
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.values import Ref

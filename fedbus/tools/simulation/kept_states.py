@@ -5,9 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Collection, Sequence
 
-from fedbus.agents.core.schemas.events import (
-    TaskAssigned,
-)
+from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.bus.interface import DEFAULT_TYPE, reference_to
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.values import Ref

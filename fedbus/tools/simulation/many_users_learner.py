@@ -17,12 +17,7 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.artifacts.manifest import STEP
 from fedbus.bus.errors import FedbusError
 from fedbus.tools.simulation.learner import EngineLearner, RunData
-from fedbus.tools.simulation.round_data import (
-    RoundInputs,
-    TrainedUpdate,
-    checked_update,
-    failed_update,
-)
+from fedbus.tools.simulation.round_data import RoundInputs, TrainedUpdate, checked_update, failed_update
 
 if TYPE_CHECKING:
     from fedbus.artifacts.engines.many_users import ManyUsersEngine

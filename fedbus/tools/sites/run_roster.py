@@ -22,10 +22,7 @@ from fedbus.agents.core.learning.task import TaskProgress
 from fedbus.agents.core.privacy.client_uploads import TaskUpload
 from fedbus.agents.core.schemas.events import RunFinished, TaskAssigned
 from fedbus.agents.core.schemas.real_users import PROBLEMS
-from fedbus.agents.runtime.gateway_connection import (
-    FIRST_PAUSE_S,
-    RequestRefusedError,
-)
+from fedbus.agents.runtime.gateway_connection import FIRST_PAUSE_S, RequestRefusedError
 from fedbus.tools.sites.consent import PausedError
 from fedbus.tools.sites.context import SiteContext
 from fedbus.tools.sites.followed_run import FollowedRun

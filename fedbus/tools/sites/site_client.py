@@ -19,9 +19,7 @@ from fedbus.agents.client.runner import Client, Work
 from fedbus.agents.client.trainer import TaskTrainer
 from fedbus.agents.core.client_protocol.error_codes import REPLACED
 from fedbus.agents.core.client_protocol.messages import UploadRejected
-from fedbus.agents.core.client_protocol.vocabulary import (
-    REVISION,
-)
+from fedbus.agents.core.client_protocol.vocabulary import REVISION
 from fedbus.agents.core.learning.task import TaskProgress
 from fedbus.agents.core.privacy.client_rules import ProtectionRefusedError
 from fedbus.agents.core.privacy.client_uploads import TaskUpload

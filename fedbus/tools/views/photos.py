@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from fedbus.bus.schemas.values import Frozen, optional
-from fedbus.tools.views.predictions import (
-    Outcome,
-)
+from fedbus.tools.views.predictions import Outcome
 
 
 class Photo(Frozen):

@@ -7,13 +7,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from statistics import median
 
-from fedbus.agents.core.schemas.events import (
-    AGGREGATOR,
-    DISPATCHER,
-    EVALUATOR,
-    LABELLER,
-    RoundPayload,
-)
+from fedbus.agents.core.schemas.events import AGGREGATOR, DISPATCHER, EVALUATOR, LABELLER, RoundPayload
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import GATEWAY
 from fedbus.tools.views.round import RoundView

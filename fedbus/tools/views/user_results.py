@@ -39,11 +39,7 @@ from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.core.views.wording import wording_of
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
-from fedbus.tools.views.user_statistics import (
-    Floats,
-    MeasuredOn,
-    UserResults,
-)
+from fedbus.tools.views.user_statistics import Floats, MeasuredOn, UserResults
 
 Labels = tuple[int | None, ...]
 

@@ -7,26 +7,11 @@ from typing import Annotated, Literal
 from pydantic import AwareDatetime, Field
 
 from fedbus.agents.core.schemas.class_sums import HeadCounts
-from fedbus.agents.core.schemas.events.base import (
-    AGGREGATOR,
-    DISPATCHER,
-    HelperToken,
-    RoundPayload,
-)
+from fedbus.agents.core.schemas.events.base import AGGREGATOR, DISPATCHER, HelperToken, RoundPayload
 from fedbus.agents.core.schemas.fits import FitProgress
 from fedbus.agents.core.schemas.protection import MAX_BAD_SEALS, RoundPrivacy
-from fedbus.bus.schemas.payload import (
-    GATEWAY,
-    Token,
-)
-from fedbus.bus.schemas.values import (
-    MAX_SIMULATED_USERS,
-    Name,
-    Ref,
-    Sha256,
-    ShortText,
-    optional,
-)
+from fedbus.bus.schemas.payload import GATEWAY, Token
+from fedbus.bus.schemas.values import MAX_SIMULATED_USERS, Name, Ref, Sha256, ShortText, optional
 
 MAX_EXTENSIONS = 1_000
 """Maximum number of times that the deadline of one round is extended."""

@@ -6,16 +6,8 @@ from typing import Annotated
 
 from pydantic import Field
 
-from fedbus.bus.schemas.payload import (
-    Payload,
-    Token,
-    declare_rules,
-    new_role,
-)
-from fedbus.bus.schemas.values import (
-    Name,
-    RoundNumber,
-)
+from fedbus.bus.schemas.payload import Payload, Token, declare_rules, new_role
+from fedbus.bus.schemas.values import Name, RoundNumber
 
 LABELLER, DISPATCHER, AGGREGATOR, EVALUATOR = map(new_role, ("labeller", "dispatcher", "aggregator", "evaluator"))
 # Declared here, so that no process can read these events without their rules.

@@ -7,35 +7,14 @@ from typing import Annotated, Any, ClassVar, Self
 from pydantic import Field, model_validator
 
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION
-from fedbus.agents.core.schemas.events.base import (
-    EVALUATOR,
-    RoundPayload,
-    UserPayload,
-)
+from fedbus.agents.core.schemas.events.base import EVALUATOR, RoundPayload, UserPayload
 from fedbus.agents.core.schemas.fits import Calibration, RowsDescription
 from fedbus.agents.core.schemas.real_users import Problem, UserSums
-from fedbus.agents.core.schemas.results import (
-    LARGEST_LOSS,
-    Count,
-    Halves,
-    Score,
-    UnseenCounts,
-)
+from fedbus.agents.core.schemas.results import LARGEST_LOSS, Count, Halves, Score, UnseenCounts
 from fedbus.agents.core.schemas.run_config import CriterionText
 from fedbus.agents.core.schemas.site_limits import MAX_SITES
-from fedbus.bus.schemas.payload import (
-    GATEWAY,
-    Document,
-    Upgrades,
-)
-from fedbus.bus.schemas.values import (
-    Frozen,
-    Name,
-    Ref,
-    Sha256,
-    ShortText,
-    optional,
-)
+from fedbus.bus.schemas.payload import GATEWAY, Document, Upgrades
+from fedbus.bus.schemas.values import Frozen, Name, Ref, Sha256, ShortText, optional
 
 
 class UserEvaluated(UserPayload):

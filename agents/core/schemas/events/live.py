@@ -6,31 +6,12 @@ from typing import Annotated, Literal
 
 from pydantic import AwareDatetime, Field
 
-from fedbus.agents.core.schemas.events.base import (
-    AGGREGATOR,
-    RoundToken,
-    RunToken,
-    UserToken,
-)
+from fedbus.agents.core.schemas.events.base import AGGREGATOR, RoundToken, RunToken, UserToken
 from fedbus.agents.core.schemas.real_users import SiteState
-from fedbus.agents.core.schemas.results import (
-    Count,
-    Loss,
-)
+from fedbus.agents.core.schemas.results import Count, Loss
 from fedbus.agents.core.schemas.site_limits import MAX_SITES
-from fedbus.bus.schemas.payload import (
-    EDGE,
-    EVERY_ROLE,
-    GATEWAY,
-    Live,
-    Token,
-)
-from fedbus.bus.schemas.values import (
-    Frozen,
-    Name,
-    Ref,
-    optional,
-)
+from fedbus.bus.schemas.payload import EDGE, EVERY_ROLE, GATEWAY, Live, Token
+from fedbus.bus.schemas.values import Frozen, Name, Ref, optional
 
 
 class Progress(Live):

@@ -6,27 +6,11 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from fedbus.agents.core.schemas.events.base import (
-    DISPATCHER,
-    LABELLER,
-    UserToken,
-)
-from fedbus.agents.core.schemas.results import (
-    OpenRun,
-)
+from fedbus.agents.core.schemas.events.base import DISPATCHER, LABELLER, UserToken
+from fedbus.agents.core.schemas.results import OpenRun
 from fedbus.bus.schemas.audit import Person
-from fedbus.bus.schemas.payload import (
-    EDGE,
-    OPERATOR,
-    Payload,
-)
-from fedbus.bus.schemas.values import (
-    Name,
-    Ref,
-    RoundNumber,
-    ShortText,
-    optional,
-)
+from fedbus.bus.schemas.payload import EDGE, OPERATOR, Payload
+from fedbus.bus.schemas.values import Name, Ref, RoundNumber, ShortText, optional
 
 MAX_OPEN_RUNS = 400
 """Most runs that one ``runs.settled`` can list: 400 long names take 64 KiB. While more runs are open, the

@@ -8,43 +8,18 @@ from pydantic import FailFast, Field
 
 from fedbus.agents.core.schemas.attacks import MAX_ATTACKERS
 from fedbus.agents.core.schemas.class_sums import FirstHead
-from fedbus.agents.core.schemas.events.base import (
-    LABELLER,
-    HelperToken,
-    UserToken,
-)
+from fedbus.agents.core.schemas.events.base import LABELLER, HelperToken, UserToken
 from fedbus.agents.core.schemas.fits import FitAnswer, FitProgress
 from fedbus.agents.core.schemas.manifest_files import ManifestFiles
 from fedbus.agents.core.schemas.photo_labels import Share, Weights
 from fedbus.agents.core.schemas.protection import SignedStatement
 from fedbus.agents.core.schemas.real_users import DOUBTS, PROBLEMS, ColumnName, Doubt, Problem
-from fedbus.agents.core.schemas.results import (
-    Count,
-    DroppedImage,
-    ForkedFrom,
-    Simulated,
-)
+from fedbus.agents.core.schemas.results import Count, DroppedImage, ForkedFrom, Simulated
 from fedbus.agents.core.schemas.run_config import MAX_LABEL_MODEL, RunConfig
 from fedbus.agents.core.schemas.run_dataset import Findings, PartitionName, RunDataset
 from fedbus.bus.schemas.audit import Person
-from fedbus.bus.schemas.payload import (
-    BULK,
-    EDGE,
-    GATEWAY,
-    OPERATOR,
-    Document,
-    Payload,
-    Token,
-)
-from fedbus.bus.schemas.values import (
-    MAX_EXAMPLES_PER_USER,
-    MAX_SIMULATED_USERS,
-    Name,
-    Ref,
-    Sha256,
-    ShortText,
-    optional,
-)
+from fedbus.bus.schemas.payload import BULK, EDGE, GATEWAY, OPERATOR, Document, Payload, Token
+from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER, MAX_SIMULATED_USERS, Name, Ref, Sha256, ShortText, optional
 from fedbus.data.labeller_score import LabellerScore
 
 MAX_BATCH_NORMS = 5_000

@@ -8,30 +8,14 @@ from pydantic import AwareDatetime, Field
 
 from fedbus.agents.core.schemas.class_sums import Removal
 from fedbus.agents.core.schemas.engine_kinds import EngineKind, kind_of
-from fedbus.agents.core.schemas.events.base import (
-    AGGREGATOR,
-    DISPATCHER,
-    RoundPayload,
-    UserPayload,
-)
+from fedbus.agents.core.schemas.events.base import AGGREGATOR, DISPATCHER, RoundPayload, UserPayload
 from fedbus.agents.core.schemas.fits import MAX_SUMS
 from fedbus.agents.core.schemas.photo_labels import Weights
 from fedbus.agents.core.schemas.protection import RoundProtection, Seals
-from fedbus.agents.core.schemas.results import (
-    UpdateMetrics,
-    UploadTimings,
-    blank_metrics,
-)
+from fedbus.agents.core.schemas.results import UpdateMetrics, UploadTimings, blank_metrics
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.schemas.buckets import UPDATES
-from fedbus.bus.schemas.payload import (
-    BULK,
-    EDGE,
-    GATEWAY,
-    OPERATOR,
-    Document,
-    Token,
-)
+from fedbus.bus.schemas.payload import BULK, EDGE, GATEWAY, OPERATOR, Document, Token
 from fedbus.bus.schemas.values import (
     MAX_EXAMPLES_PER_USER,
     MAX_SIMULATED_USERS,

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from fedbus.agents.core.schemas.setting import setting
-from fedbus.bus.schemas.values import (
-    Frozen,
-)
+from fedbus.bus.schemas.values import Frozen
 
 
 class QuorumSpec(Frozen):

@@ -7,9 +7,7 @@ from typing import Any, Literal
 from pydantic import ConfigDict, ValidationInfo, field_validator, model_validator
 
 from fedbus.agents.core.schemas.setting import setting
-from fedbus.bus.schemas.values import (
-    Frozen,
-)
+from fedbus.bus.schemas.values import Frozen
 
 LabelSource = Literal["truth", "model", "recorded", "openai", "own"]
 OWN_LABELLER: LabelSource = "own"

@@ -16,27 +16,13 @@ from fedbus.agents.core.schemas.fits import MAX_ROW_EPSILON, MIN_ROW_EPSILON, PL
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM, MASKED, ProtectionSpec, switched
 from fedbus.agents.core.schemas.real_users import MAX_WEIGHT
 from fedbus.agents.core.schemas.run_config.closing import AsynchronousSpec, QuorumSpec
-from fedbus.agents.core.schemas.run_config.labelling import (
-    LabellingSpec,
-)
-from fedbus.agents.core.schemas.run_config.training import (
-    DEFAULT_BATCH_SIZE,
-    Select,
-    Steps,
-    TrainingSpec,
-)
+from fedbus.agents.core.schemas.run_config.labelling import LabellingSpec
+from fedbus.agents.core.schemas.run_config.training import DEFAULT_BATCH_SIZE, Select, Steps, TrainingSpec
 from fedbus.agents.core.schemas.setting import setting
 from fedbus.agents.core.schemas.site_limits import MAX_SHARED_MIN_COUNT, MAX_SITES
 from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND, VisitorSpec
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE, OWN_CODE
-from fedbus.bus.schemas.values import (
-    MAX_EXAMPLES_PER_USER,
-    MAX_SIMULATED_USERS,
-    Frozen,
-    Name,
-    Sha256,
-    SiteName,
-)
+from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER, MAX_SIMULATED_USERS, Frozen, Name, Sha256, SiteName
 from fedbus.data.wording import number_of
 
 NormAction = Literal["refuse", "clip"]

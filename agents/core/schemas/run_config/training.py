@@ -8,11 +8,7 @@ from pydantic import Field
 
 from fedbus.agents.core.schemas.corrections import Corrections
 from fedbus.agents.core.schemas.setting import setting
-from fedbus.bus.schemas.values import (
-    MAX_EXAMPLES_PER_USER,
-    Frozen,
-    optional,
-)
+from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER, Frozen, optional
 
 Select = Literal["mismatched", "all"]
 """Labelled examples to train on: those whose prediction differs from their label, or all."""

@@ -20,12 +20,7 @@ from fedbus.agents.core.learning.small_cells import are_small, is_small
 from fedbus.bus.schemas.values import Frozen
 from fedbus.data.wording import listed, number_of
 from fedbus.statistics.studies.analysis import Analysis, Part, SmallCount, StepGuard, are_complete, are_selected
-from fedbus.statistics.studies.descriptions.counting import (
-    as_counts,
-    group_indices,
-    group_names,
-    group_subsets,
-)
+from fedbus.statistics.studies.descriptions.counting import as_counts, group_indices, group_names, group_subsets
 from fedbus.statistics.studies.descriptions.grid import NEARLY_ONE, grid_times, placed, step_count
 from fedbus.statistics.studies.descriptions.life_table import LifeTable, survival_estimates
 from fedbus.statistics.studies.descriptions.log_rank import exact_counts, log_rank_length, log_rank_sums, log_rank_test

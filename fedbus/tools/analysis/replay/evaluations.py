@@ -15,11 +15,7 @@ from fedbus.agents.core.learning.evaluation import EvaluationDetails, details_of
 from fedbus.agents.core.learning.rivals import Ranked
 from fedbus.agents.core.learning.scores import ModelScores
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
-from fedbus.agents.core.schemas.events import (
-    ModelEvaluated,
-    ModelPublished,
-    RunStarted,
-)
+from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, RunStarted
 from fedbus.agents.core.schemas.results import Halves, Score
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.bus.errors import FedbusError, ObjectCorruptError

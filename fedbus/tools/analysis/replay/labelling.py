@@ -8,10 +8,7 @@ from fedbus.agents.core.labels.errors import LabellingError
 from fedbus.agents.core.labels.labels import UserLabels, images_labelled, reconstruct_raw_labels, settle
 from fedbus.agents.core.labels.matching import LabelMatcher
 from fedbus.agents.core.labels.simulated import SimulatedLabeller
-from fedbus.agents.core.schemas.events import (
-    ImagesLabelled,
-    RunStarted,
-)
+from fedbus.agents.core.schemas.events import ImagesLabelled, RunStarted
 from fedbus.agents.core.schemas.run_config import OWN_LABELLER
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.bus.schemas.envelope import Stored

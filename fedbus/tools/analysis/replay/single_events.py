@@ -9,17 +9,8 @@ from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.client_protocol.upload_rules import submission
 from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.rounds.submissions import is_attempt_of_stream
-from fedbus.agents.core.rounds.update_checks import (
-    Expected,
-    UpdateRefusedError,
-    check_state,
-)
-from fedbus.agents.core.schemas.events import (
-    RunStarted,
-    TaskAssigned,
-    UpdateRejected,
-    UpdateSubmitted,
-)
+from fedbus.agents.core.rounds.update_checks import Expected, UpdateRefusedError, check_state
+from fedbus.agents.core.schemas.events import RunStarted, TaskAssigned, UpdateRejected, UpdateSubmitted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.tools.analysis.replay.outcome import EventOrReason, Replay

@@ -8,12 +8,7 @@ from rich.table import Table
 
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.measures import MEASURES, ModelFigures
-from fedbus.agents.core.views.metric import (
-    MetricColumns,
-    epsilon_text,
-    further_criterion,
-    metric_of,
-)
+from fedbus.agents.core.views.metric import MetricColumns, epsilon_text, further_criterion, metric_of
 from fedbus.tools.analysis.report.content import RoundReport, RunReport
 from fedbus.tools.analysis.report.real_text import pooled_table
 from fedbus.tools.analysis.terminal_tables import ruled_table

@@ -10,11 +10,7 @@ from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.views.best import REPORT_HALF, choice_note, name_of
 from fedbus.agents.core.views.chance import verdict_on
-from fedbus.agents.core.views.metric import (
-    means_text,
-    measures_text,
-    metric_of,
-)
+from fedbus.agents.core.views.metric import means_text, measures_text, metric_of
 from fedbus.data.wording import number_of
 from fedbus.tools.analysis.report.content import RunReport
 from fedbus.tools.analysis.report.real_text import MAX_MEASURES

@@ -20,9 +20,7 @@ import typer
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.label_scale import target_scale_of
-from fedbus.artifacts.manifest import (
-    load_manifest,
-)
+from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.missing_packages import missing_package_error
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL, BuildFlag, BuildOptions, is_function
 from fedbus.artifacts.progress import Stage

@@ -10,10 +10,7 @@ import typer
 
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.outputs import check_output
-from fedbus.tools.cli.shared.data_messages import (
-    SHOWN_NAMES,
-    print_line,
-)
+from fedbus.tools.cli.shared.data_messages import SHOWN_NAMES, print_line
 from fedbus.tools.cli.shared.progress_bar import progress_bar
 
 

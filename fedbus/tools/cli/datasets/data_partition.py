@@ -15,9 +15,7 @@ from fedbus.data.dataset import load_dataset
 from fedbus.data.partition import SCHEMES_HELP, class_counts, partition
 from fedbus.data.plots import counts_table, draw_counts
 from fedbus.tools.cli.shared.console import console
-from fedbus.tools.cli.shared.data_messages import (
-    print_line,
-)
+from fedbus.tools.cli.shared.data_messages import print_line
 
 
 def partition_command(

@@ -33,9 +33,7 @@ from fedbus.bus.recording.files import check_recording_output
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.data.class_descriptions import DescribedClasses
 from fedbus.data.errors import PreparationError
-from fedbus.tools.analysis.model_export import (
-    check_model_outputs,
-)
+from fedbus.tools.analysis.model_export import check_model_outputs
 from fedbus.tools.analysis.report import check_report_outputs
 from fedbus.tools.analysis.saved_report import save_report
 from fedbus.tools.cli.demo.demo_folder import LOG_FOLDER, STATE_FOLDER, demo_folder, remove_earlier_logs

@@ -28,9 +28,7 @@ from fedbus.tools.experiments.recordings import RunRecordings
 from fedbus.tools.experiments.shown import further_measures
 from fedbus.tools.experiments.sides import DEFAULT_SEEDS, EXPERIMENTS, RUNS, are_only_fits
 from fedbus.tools.starting.preparer import RunPreparer
-from fedbus.tools.starting.request import (
-    RunRequest,
-)
+from fedbus.tools.starting.request import RunRequest
 
 METHOD = (
     'a strategy (fedavgm), central, linear, additive, changes ("proximal=0.1 epochs=2"), a run file, '

@@ -10,9 +10,7 @@ import typer
 from rich.table import Table
 
 from fedbus.agents.core.views.chance import NO_CLEAR_CHANGE
-from fedbus.agents.core.views.metric import (
-    list_heading,
-)
+from fedbus.agents.core.views.metric import list_heading
 from fedbus.bus.errors import NoStreamsError
 from fedbus.tools.analysis.terminal_tables import plain_table
 from fedbus.tools.cli.shared.console import console

@@ -16,21 +16,14 @@ from typing import Annotated, Any
 import typer
 from rich.table import Table
 
-from fedbus.agents.core.schemas.events import (
-    ImagesLabelled,
-    RunStarted,
-)
+from fedbus.agents.core.schemas.events import ImagesLabelled, RunStarted
 from fedbus.agents.core.schemas.measures import MEAN_ERROR
 from fedbus.agents.core.schemas.obstacles import Obstacle
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import RunConfig, noun_for_examples
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.core.views.best import REPORT_HALF, name_of
-from fedbus.agents.core.views.metric import (
-    further_criterion,
-    means_text,
-    measures_text,
-)
+from fedbus.agents.core.views.metric import further_criterion, means_text, measures_text
 from fedbus.agents.core.views.result import RunResult
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.data.wording import number_of

@@ -21,9 +21,7 @@ import typer
 from fedbus.agents.client.handshake import GatewayRefusedError
 from fedbus.agents.client.settings import ClientSettings
 from fedbus.agents.runtime.address import GatewayUnreachableError
-from fedbus.agents.runtime.connection import (
-    InstanceInfo,
-)
+from fedbus.agents.runtime.connection import InstanceInfo
 from fedbus.agents.runtime.connection_failures import certificate_problem
 from fedbus.agents.runtime.settings import variable
 from fedbus.bus.schemas.tokens import COMMAND_NOTE, new_token

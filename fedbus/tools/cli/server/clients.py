@@ -23,11 +23,7 @@ import websockets
 from fedbus.agents.client.handshake import GatewayRefusedError, check_reachable
 from fedbus.agents.client.settings import REFUSED_RUN, ClientSettings, DemandSettings, read_demands
 from fedbus.agents.core.client_protocol.messages import ProtocolError
-from fedbus.agents.runtime.connection import (
-    DEFAULT_STORE,
-    InstanceInfo,
-    shared_connection,
-)
+from fedbus.agents.runtime.connection import DEFAULT_STORE, InstanceInfo, shared_connection
 from fedbus.agents.runtime.connection_failures import why_unreachable
 from fedbus.agents.runtime.engines import choose
 from fedbus.agents.runtime.settings import variable

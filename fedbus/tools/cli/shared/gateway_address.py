@@ -11,15 +11,8 @@ import httpx2
 import typer
 
 from fedbus.agents.client.settings import ClientSettings
-from fedbus.agents.runtime.address import (
-    Address,
-)
-from fedbus.agents.runtime.connection import (
-    DEFAULT_GATEWAY_URL,
-    DEFAULT_STORE,
-    InstanceInfo,
-    read_connection,
-)
+from fedbus.agents.runtime.address import Address
+from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_URL, DEFAULT_STORE, InstanceInfo, read_connection
 from fedbus.agents.runtime.proxy_rule import proxy_for
 from fedbus.agents.runtime.settings import variable
 

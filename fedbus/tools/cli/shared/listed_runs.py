@@ -20,9 +20,7 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.measures import ACCURACY
 from fedbus.agents.core.views.best import name_of
 from fedbus.agents.core.views.chance import NO_CLEAR_CHANGE
-from fedbus.agents.core.views.metric import (
-    epsilon_text,
-)
+from fedbus.agents.core.views.metric import epsilon_text
 from fedbus.agents.core.views.status import BEFORE_TRAINING, RunSummary
 from fedbus.bus.interface import stored_events
 from fedbus.bus.schemas.envelope import Stored

@@ -22,12 +22,7 @@ from fedbus.tools.cli.shared.options import given_options, given_settings
 from fedbus.tools.cli.shared.terminal_listener import TerminalListener
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.starting.preparer import RunPreparer
-from fedbus.tools.starting.request import (
-    OPTIONS,
-    RUN_FILE,
-    Conventions,
-    RunRequest,
-)
+from fedbus.tools.starting.request import OPTIONS, RUN_FILE, Conventions, RunRequest
 
 RunName = Annotated[str, typer.Option("--name", help="Name of the run. Default: a name with the current time.")]
 ConfigFile = Annotated[

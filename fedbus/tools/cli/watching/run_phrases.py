@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from fedbus.agents.core.schemas.criterion import Criterion
-from fedbus.agents.core.schemas.events import (
-    RunStarted,
-)
+from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.views.best import ScoredRound, choice_note

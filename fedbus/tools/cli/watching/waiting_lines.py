@@ -9,10 +9,7 @@ from datetime import datetime
 from statistics import fmean
 
 from fedbus.data.wording import first_of, number_of
-from fedbus.tools.cli.watching.run_phrases import (
-    SHOWN_USERS,
-    noun_of,
-)
+from fedbus.tools.cli.watching.run_phrases import SHOWN_USERS, noun_of
 from fedbus.tools.status.needs import awaited_helpers
 from fedbus.tools.views.pace import about, time_left
 from fedbus.tools.views.round import RoundView

@@ -16,12 +16,7 @@ from fedbus.agents.core.views.best import comparable_rounds, name_of
 from fedbus.agents.core.views.chance import change_text, least_span
 from fedbus.tools.cli.shared.console import one_line
 from fedbus.tools.cli.shared.terminal_text import sparkline
-from fedbus.tools.cli.watching.run_phrases import (
-    ONLY_GUESSES,
-    best_text,
-    further_of,
-    noun_of,
-)
+from fedbus.tools.cli.watching.run_phrases import ONLY_GUESSES, best_text, further_of, noun_of
 from fedbus.tools.views.run import RunView
 
 LABEL_WIDTH = 9

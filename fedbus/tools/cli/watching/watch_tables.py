@@ -22,10 +22,7 @@ from fedbus.tools.analysis.text_tables import TextTable
 from fedbus.tools.cli.shared.console import one_line
 from fedbus.tools.cli.shared.terminal_layout import Listing
 from fedbus.tools.cli.shared.terminal_text import columns
-from fedbus.tools.cli.watching.run_phrases import (
-    marked_user,
-    task_type_of,
-)
+from fedbus.tools.cli.watching.run_phrases import marked_user, task_type_of
 from fedbus.tools.views.round import RoundView
 from fedbus.tools.views.run import RunView
 

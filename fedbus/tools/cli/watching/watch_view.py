@@ -22,10 +22,7 @@ from fedbus.tools.analysis.report.visitor_text import visitor_lines
 from fedbus.tools.cli.shared.console import one_line
 from fedbus.tools.cli.shared.terminal_layout import frame, is_plain
 from fedbus.tools.cli.shared.terminal_text import bar, cells, clock, packed, rate
-from fedbus.tools.cli.watching.run_phrases import (
-    attack_text,
-    noun_of,
-)
+from fedbus.tools.cli.watching.run_phrases import attack_text, noun_of
 from fedbus.tools.cli.watching.stall_diagnosis import status_with
 from fedbus.tools.cli.watching.waiting_lines import waiting_line
 from fedbus.tools.cli.watching.watch_charts import LABEL_WIDTH, labelled_row, score_rows

@@ -7,22 +7,8 @@ import unicodedata
 
 import pytest
 
-from fedbus.tools.lesson.classroom import (
-    ANIMALS,
-    SILENT_S,
-    Classroom,
-    LessonError,
-    LessonModel,
-    Phone,
-    quorum_among,
-)
-from fedbus.tools.lesson.messages import (
-    MAX_PHONES,
-    MAX_PHOTOS,
-    MAX_ROUNDS,
-    OwnScore,
-    PhoneReport,
-)
+from fedbus.tools.lesson.classroom import ANIMALS, SILENT_S, Classroom, LessonError, LessonModel, Phone, quorum_among
+from fedbus.tools.lesson.messages import MAX_PHONES, MAX_PHOTOS, MAX_ROUNDS, OwnScore, PhoneReport
 from fedbus.tools.lesson.recipe import FEWEST_TO_CHEAT, saboteurs_among
 from tests.support.builders import ANY_REF
 

@@ -17,15 +17,7 @@ from fedbus.tools.run_control.data_preparation import prepare_data
 from fedbus.tools.sites.learner import SiteSetup
 from fedbus.tools.sites.site_data import read_examples
 from fedbus.tools.sites.summaries import summary_of
-from tests.unit.tools.sites.test_site_data import (
-    SCHEMA,
-    agree,
-    code_run,
-    count_examples,
-    own_folder,
-    patients,
-    site,
-)
+from tests.unit.tools.sites.test_site_data import SCHEMA, agree, code_run, count_examples, own_folder, patients, site
 
 __all__ = ["own_folder"]
 

@@ -9,13 +9,7 @@ import pytest
 
 from fedbus.agents.core.rounds.state import RoundState
 from fedbus.agents.core.rounds.submissions import PendingUpdate, Rejection
-from fedbus.agents.core.schemas.events import (
-    MAX_EXTENSIONS,
-    RoundClosed,
-    RoundExtended,
-    RoundFailed,
-    UpdateRejected,
-)
+from fedbus.agents.core.schemas.events import MAX_EXTENSIONS, RoundClosed, RoundExtended, RoundFailed, UpdateRejected
 from fedbus.agents.core.schemas.run_config import QuorumSpec
 from fedbus.bus.schemas.payload import Payload
 from tests.support.builders import ANY_REF, RUN, START, Stream, assigned, planned, submitted
