@@ -101,7 +101,7 @@ def head_shape(config: RunConfig, manifest: ArtifactManifest) -> HeadShape:
     has_at_most_one_bias = biases in ([], [(classes,)])
     if not (has_one_matrix and has_at_most_one_bias):
         raise NoLinearHeadError(
-            f"{OPTION} needs a frozen encoder with a linear head, and {manifest.name} is another model",
+            f"{OPTION} needs a frozen backbone with a linear head, and {manifest.name} is another model",
             hint="use `sources.model=sentence-transformers/all-MiniLM-L6-v2` for texts, or "
             "`sources.model=facebook/dinov2-small` for photos",
         )

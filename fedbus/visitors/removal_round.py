@@ -57,5 +57,5 @@ class RoundWithRemovals(AnswerRound):
         if len(self.counted) >= fewest:
             return self._close("operator")
         lack = "too few visitors for a masked sum" if self.counted else "no visitor yet"
-        reason = f"the operator takes answers out, and the round has {lack}"
+        reason = f"the operator takes labels out, and the round has {lack}"
         return RoundFailed(run=self.run, round=self.round, reason=reason, code=DROPPED_BY_OPERATOR)

@@ -38,7 +38,7 @@ async def test_all_ways_to_start_give_the_results_of_the_rehearsal(shell, monkey
 
     said = await federation.start("heart", "--code", "study.py", "--rounds", "2", "--masked", "--param", "a.b=1")
     assert "heart: 3 sites (bern, lyon, oslo), 2 rounds" in said
-    assert "not masked" in said
+    assert "not hidden" in said
     assert results(first := await federation.until("heart")) == expected
     assert first[0].config.params == {"a.b": 1}
 

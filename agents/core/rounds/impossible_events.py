@@ -70,7 +70,7 @@ def _score_problems(score: Score, *, is_regression: bool) -> Iterator[str]:
     elif score.loss > LARGEST_FLOAT:
         yield "has a loss above the largest float32"
     if is_regression and score.mean_absolute_error is None:
-        yield "needs a mean_absolute_error, because the run estimates a quantity"
+        yield "needs a mean_absolute_error, because the run is a regression"
     has_regression_figures = score.mean_absolute_error is not None or score.negative_r2 is not None
     if has_regression_figures and not is_regression:
         yield "has a mean_absolute_error or a negative_r2, but the run predicts classes"

@@ -57,7 +57,7 @@ def check_methods(config: RunConfig, manifest: ArtifactManifest) -> None:
     # Engines can skip patches only for a ViT whose frozen layers are also in the file ``VIT_PREFIX``, in int8.
     if SHORTCUTS[training.corrections].thinning > 1 and VIT_PREFIX not in manifest.files:
         raise SettingsConflictError(
-            f"`training.corrections={training.corrections}` needs a ViT whose frozen layers are int8, and "
+            f"`training.corrections={training.corrections}` needs a ViT whose backbone is int8, and "
             f"{manifest.name} is another model",
             hint="leave it out, or build one: fedbus artifacts build --model NAME --train head --backbone-dtype int8",
         )

@@ -67,12 +67,12 @@ def check_protected_start(config: RunConfig, parameters: int, *, has_edges: bool
         return
     if has_edges:
         raise ProtectionConflictError(
-            "edge sites send the labels of their examples to the hub, and no mask hides them",
+            "edge sites send the labels of their examples to the hub, and secure aggregation does not hide them",
             hint="start the run without edge sites, or without protection",
         )
     if parameters > MAX_PARAMETERS:
         raise ProtectionConflictError(
-            f"the model has {parameters:,} trainable parameters, and a protected run at most {MAX_PARAMETERS:,}",
+            f"the model has {parameters:,} trainable parameters, and secure aggregation allows {MAX_PARAMETERS:,}",
             hint="train only a part of it: fedbus artifacts build --train head, or --train lora:8",
         )
     size = encoded_size(config.encoding, parameters)
@@ -99,12 +99,12 @@ def protection_notices(
     """
     if config.protection is None:
         was_protected = earlier is not None and earlier.protection is not None
-        warning = Notice("The earlier run was protected. This one reveals every update.", is_warning=True)
+        warning = Notice("The earlier run had secure aggregation. This one reveals every update.", is_warning=True)
         return [warning] if was_protected else []
     terms = terms_of(config)
     notices = [*_promise(config, terms)]
     if is_simulated:
-        notices.append(Notice("Simulated noise, no protection: masks and noise follow from the seed."))
+        notices.append(Notice("Simulated privacy, no protection: masks and noise follow from the seed."))
     else:
         notices += _trust(config, terms)
     return notices + [Notice(text, is_warning=True) for text in _weaknesses(config, terms, parameters, earlier)]
@@ -125,24 +125,25 @@ def _promise(config: RunConfig, terms: Terms) -> Iterator[Notice]:
         if config.sends_sums:
             weights = f"{population.noun.capitalize()} weigh by their {config.learning.example_noun}"
         scores = "scores" if config.learning.has_scores else "remarks"
-        yield Notice(f"{weights}. Their {scores}, summaries and numbers of examples are not masked.")
+        yield Notice(f"{weights}. Their {scores}, summaries and numbers of examples are not hidden.")
     if has_own_scores or config.sends_sums:
         participants = population.noun if has_own_scores else "users"
         # Sums are never clipped. For other updates, ``MAX_CLIP_NORM`` stands for no clipping. A run with neither
         # clipping nor noise from its helpers only masks, and gets a shorter notice.
         is_unclipped = config.sends_sums or config.clip_norm == MAX_CLIP_NORM
         if terms.epsilon is None and is_unclipped:
-            sums = f"Masked run: the server gets only sums of at least {terms.min_users} {participants} ({helpers})."
+            sums = f"Secure aggregation reveals only sums of at least {terms.min_users} {participants} ({helpers})."
             # With ``row_epsilon``, the sites add noise themselves, although the helpers add none.
             yield Notice(sums if config.row_epsilon else f"{sums} They have no noise, and can still reveal examples.")
             return
     yield Notice(
-        f"Protected run: updates are clipped to the norm {norm}, and summed over at least {terms.min_users} users, "
-        f"with the noise {terms.noise:g} ({helpers})."
+        f"Secure aggregation: updates are clipped to the norm {norm}, and summed over at least {terms.min_users} "
+        f"users, with the noise {terms.noise:g} ({helpers})."
     )
     if terms.epsilon is None:
         yield Notice(
-            "Without noise there is no promise: the sum of a round can still reveal examples.", is_warning=True
+            "Without differential privacy there is no promise: the sum of a round can still reveal examples.",
+            is_warning=True,
         )
         return
     yield Notice(
@@ -165,7 +166,7 @@ def _trust(config: RunConfig, terms: Terms) -> Iterator[Notice]:
             is_warning=True,
         )
     if not config.population.keeps_examples:
-        yield Notice("The dataset's examples are on the server. Masks protect only those that people add in a browser.")
+        yield Notice("The dataset's examples are on the server, so only those that people add in a browser are hidden.")
     if warning := population_of(config).hostile_warning:
         yield Notice(warning, is_warning=True)
     else:
@@ -217,7 +218,7 @@ def _weaknesses(config: RunConfig, terms: Terms, parameters: int, earlier: RunCo
         total = epsilon_together(terms, terms_of(earlier))
         yield f"This run spends a new budget. With all rounds of the earlier run, the two have ε = {total:g} together."
     elif earlier is not None:
-        yield "The promise does not cover what the earlier run and its models reveal, because it had no noise."
+        yield "The promise does not cover what the earlier run and its models reveal without differential privacy."
     if (share := noise_share(config, parameters)) > WARNED_NOISE_SHARE:
         yield (
             f"The model may hardly learn: {_noise_in_words(config, share)}. Use {_remedies(config, parameters, share)}."

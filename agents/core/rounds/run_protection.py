@@ -35,7 +35,7 @@ class NoSingleUpdatesError(FedbusError):
 
     def __init__(self, wanted: str) -> None:
         super().__init__(
-            f"{wanted} needs single updates. This recording has none: that is the purpose of a protected run",
+            f"{wanted} needs single updates. This recording has none: that is the purpose of secure aggregation",
             hint="simulate the run without protection, with --equal-weights",
         )
 
@@ -100,7 +100,7 @@ class Protection:
 class _Masked(Protection):
     """The rules of a protected run: the server sees only the noisy sum of a round."""
 
-    why_statistics_are_clipped = "a protected run has to clip them and add its noise, because they reveal data too"
+    why_statistics_are_clipped = "secure aggregation has to clip them and add any noise, as they reveal data too"
 
     def __init__(self, helpers: tuple[str, ...], *, has_reports: bool = True) -> None:
         self.helpers = helpers

@@ -217,15 +217,15 @@ def check_criterion(config: RunConfig, classes: Sequence[str], labels: NDArray[n
     more = "hold out more examples: fedbus data prepare SOURCE --held-out FRACTION"
     if halves is None and config.has_stop_rule:
         raise SettingsConflictError(
-            f"stopping early needs {MIN_EXAMPLES} held-out examples, and there are {len(labels)}: one half of them "
-            "decides, and the other measures the result",
+            f"stopping early needs {MIN_EXAMPLES} test examples, and there are {len(labels)}: their validation split "
+            "decides, and their test split measures the result",
             hint=f"{more}; or omit `stop_after` and `stop_at`",
         )
     # The criterion must be measurable on both halves, and on the whole. The keys are words for the message.
     parts = {"": labels}
     if halves is not None:
         selection, report = halves
-        parts |= {"the selection half of ": labels[selection], "the report half of ": labels[report]}
+        parts |= {"the validation split of ": labels[selection], "the test split of ": labels[report]}
     for part, part_labels in parts.items():
         if criterion.class_name and classes.index(criterion.class_name) not in part_labels:
             problem = f"no example of {criterion.class_name!r}"
@@ -233,6 +233,6 @@ def check_criterion(config: RunConfig, classes: Sequence[str], labels: NDArray[n
             problem = "only one class"
         if problem:
             raise SettingsConflictError(
-                f"`best_by={criterion}`: there is {problem} in {part}the held-out examples",
+                f"`best_by={criterion}`: there is {problem} in {part}the test examples",
                 hint=f"{more}; or use another criterion",
             )

@@ -53,11 +53,11 @@ _SENTENCES: dict[DoubtKind, str] = {
     "summaries include the codes for missing values.",
     "far_codes": "A frequent number in {columns} is far from the other values, and may be a code for a missing value. "
     "It counts as a value.",
-    "mostly_gaps": "At some site, most rows have a missing value in {columns}.",
+    "mostly_gaps": "At some site, most rows have a gap in {columns}.",
     "labels": "The sites have values in {columns} that the declared categories lack. They count as missing, unless the "
     "sites' files link these codes and labels.",
     "unlisted": "The sites have values in {columns} that the declared categories lack, and that count as missing.",
-    "misfits": "Some values in {columns} are invalid for the column's type. An analysis that meets one is refused.",
+    "misfits": "Some cells in {columns} do not fit the column's type. An analysis that meets one is refused.",
     "withheld": "Some site takes {columns} for an id or free text, and analyses it only if its operator allows that.",
 }
 """The gravest come first."""

@@ -150,7 +150,7 @@ class AttackedStrategy(Strategy[ForgedUpdates]):
         """Compute the next model from the updates after the attack."""
         if accumulator.inner.weight == 0:
             raise StrategyFailedError(
-                "all users of the round are hostile, and their forged updates exceed the run's largest norm",
-                hint="start another run with fewer hostile users",
+                "all users of the round are Byzantine, and their forged updates exceed the run's largest norm",
+                hint="start another run with fewer Byzantine users",
             )
         self.strategy.step(accumulator.inner, step)

@@ -65,14 +65,14 @@ def select_hostile(spec: AttackSpec, users: Sequence[str]) -> tuple[str, ...]:
     total = number_of(len(users), "users", commas=False)
     if count == 0:
         raise AttackError(
-            f"{spec.users:g} of {total} is less than one hostile user",
+            f"{spec.users:g} of {total} is less than one Byzantine user",
             hint=f"use a larger fraction, such as users={min(0.5, 1 / len(users)):.2g}, or more users",
         )
     if count == len(users):
         raise AttackError(f"{spec.users:g} of {total} leaves no honest user", hint="use a smaller fraction: users=0.2")
     if count > MAX_ATTACKERS:
         raise AttackError(
-            f"a run has at most {MAX_ATTACKERS:,} hostile users, not {count:,}",
+            f"a run has at most {MAX_ATTACKERS:,} Byzantine users, not {count:,}",
             hint=f"use a smaller fraction: users={MAX_ATTACKERS / len(users):.2g}",
         )
     return select_users(users, count, random_generator(spec.seed, "hostile-users"))

@@ -71,13 +71,13 @@ def test_a_live_run_is_warned_of_its_own_helper_and_of_times() -> None:
     for part in ("The operator can unmask them", "`training.train_on=all`", "hostile client"):
         assert part in live
         assert part not in simulated
-    assert "Simulated noise, no protection" in simulated
+    assert "Simulated privacy, no protection" in simulated
 
 
 @pytest.mark.parametrize(
     ("protection", "earlier", "warning"),
     [
-        ({"noise": 0}, None, "Without noise there is no promise"),
+        ({"noise": 0}, None, "Without differential privacy"),
         ({}, None, "too weak for a formal promise"),
         ({"epsilon": 8, "delta": 0.001}, None, "use `protection.delta=1e-04`"),
         ({"epsilon": 9.5, "delta": 0.0005}, None, "Clients judge ε at δ = 1e-05. There it is 11."),
@@ -203,7 +203,7 @@ def test_a_sweep_prints_each_notice_once_and_is_refused_before_it_runs(tmp_path:
     file = tmp_path / "sweep.toml"
     file.write_text("seeds = 2\n[grid]\nprotection = [false, {epsilon = 8}, {epsilon = 50}]")
     output = CliRunner().invoke(app, ["sweep", str(file), "--dry-run"]).output
-    assert output.count("Simulated noise") == output.count("epsilon 50: An ε above 10") == 1
+    assert output.count("Simulated privacy") == output.count("epsilon 50: An ε above 10") == 1
     with pytest.raises(RunFileError, match=r"epsilon 0\.1: .*unlikely to learn"):
         fedbus.sweep(grid={"protection.epsilon": [8, 0.1]}, watch=pytest.fail)
 

@@ -183,7 +183,7 @@ def test_stale_updates_count_with_the_statistics_that_their_clients_measured(fol
     ("settings", "why"),
     [
         ({"training": {"momentum": 0.9, "encoding": "int8"}, "strategy": "fedavgm", "clip_to_median": 1.5}, ""),
-        ({"protection": {"force": True}}, "a protected run"),
+        ({"protection": {"force": True}}, "secure aggregation"),
         ({"max_update_norm": 1, "over_norm": "clip"}, "the norm"),
         ({"training": {"encoding": "topk:0.1"}}, "`training.encoding=topk:0.1`"),
         ({"strategy": "median", "asynchronous": {"buffer": 3}}, "`strategy=median`"),

@@ -22,9 +22,9 @@ def test_the_same_seed_selects_the_same_users_for_every_attack() -> None:
 
 def test_an_attack_needs_hostile_and_honest_users() -> None:
     for fraction, users, reason in (
-        (0.01, 20, "less than one hostile user"),
+        (0.01, 20, "less than one Byzantine user"),
         (0.99, 20, "no honest user"),
-        (0.5, 2 * MAX_ATTACKERS + 2, "at most 2,000 hostile users, not 2,001"),
+        (0.5, 2 * MAX_ATTACKERS + 2, "at most 2,000 Byzantine users, not 2,001"),
     ):
         with pytest.raises(AttackError, match=reason):
             select_hostile(AttackSpec(kind="noise", users=fraction), [f"u{index}" for index in range(users)])
