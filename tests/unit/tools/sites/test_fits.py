@@ -170,8 +170,8 @@ def test_a_category_that_looks_like_a_formula_stays_text():
     [
         ("ill", lambda rows: rows.assign(ill=1), r"'ill'.*class.*fewer than 10 .*bern"),
         ("ill", lambda rows: rows[:14], r"minimum of 10.*coefficients at bern"),
-        ("ill", lambda rows: rows.assign(dose=rows.dose.mask(rows.index == 5, 99999999)), "'dose' has cells .* bern"),
-        ("days", lambda rows: rows.assign(days=rows.days.mask(rows.index == 5, -2)), "'days' has cells .* at bern"),
+        ("ill", lambda rows: rows.assign(dose=rows.dose.mask(rows.index == 5, 99999999)), "'dose' has values .* bern"),
+        ("days", lambda rows: rows.assign(days=rows.days.mask(rows.index == 5, -2)), "'days' has values .* at bern"),
         ("days", lambda rows: rows.assign(died=0), r"'died'.*fewer than 10 events.*bern"),
         ("days", lambda rows: rows.assign(died=rows.died + 1), "bern.*died|died.*bern"),
         ("days", lambda rows: rows.drop(columns="died"), "bern: .*needs the column 'died'"),

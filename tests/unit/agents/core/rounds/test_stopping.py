@@ -203,8 +203,8 @@ SELECTED, REPORTED = (half[0] for half in halves_of(20))
     [
         ({"best_by": "f1:Fraud"}, frauds_at(), r"'Fraud'.*fine, fraud"),
         ({"best_by": "recall", "kind": REGRESSION}, frauds_at(), r"a number.*recall"),
-        ({"stop_after": 1}, frauds_at(examples=19), r"20 held-out.* 19"),
-        ({"best_by": "recall:fraud"}, frauds_at(examples=19), r"no example.*'fraud'.*held-out"),
+        ({"stop_after": 1}, frauds_at(examples=19), r"20 test examples.* 19"),
+        ({"best_by": "recall:fraud"}, frauds_at(examples=19), r"no example.*'fraud'.*test examples"),
         ({"best_by": "recall:fraud"}, frauds_at(REPORTED), r"no example.*'fraud'.*validation split"),
         ({"best_by": "recall:fraud"}, frauds_at(SELECTED), r"no example.*'fraud'.*test split"),
         ({"best_by": "auc"}, frauds_at(REPORTED), r"one class.*validation split"),

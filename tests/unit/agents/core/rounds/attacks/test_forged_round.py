@@ -91,7 +91,7 @@ def test_a_strategy_keeps_its_server_state_under_attack() -> None:
     ("attack", "settings", "reason"),
     [
         ("sign-flip,strength=1000000", {}, r"forged updates.*weighted sum"),
-        ("sign-flip,strength=10", {"max_update_norm": 1.0}, r"all users.*hostile"),
+        ("sign-flip,strength=10", {"max_update_norm": 1.0}, r"all users.*Byzantine"),
     ],
 )
 def test_a_round_without_a_usable_update_fails_with_the_reason(
