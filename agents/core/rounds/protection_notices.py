@@ -72,7 +72,7 @@ def check_protected_start(config: RunConfig, parameters: int, *, has_edges: bool
         )
     if parameters > MAX_PARAMETERS:
         raise ProtectionConflictError(
-            f"the model has {parameters:,} trainable parameters, and secure aggregation takes at most {MAX_PARAMETERS:,}",
+            f"the model has {parameters:,} trainable parameters, and a masked update at most {MAX_PARAMETERS:,}",
             hint="train only a part of it: fedbus artifacts build --train head, or --train lora:8",
         )
     size = encoded_size(config.encoding, parameters)
