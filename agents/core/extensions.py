@@ -38,7 +38,7 @@ def named_classes(base: type[Named], modules: Iterable[ModuleType]) -> dict[str,
     """Return the subclasses of ``base`` that these modules define with a ``NAME``, sorted by that name.
 
     Raises:
-        TypeError: two classes have the same name, so one would silently replace the other.
+        ImportError: two classes have the same name, so one would silently replace the other.
     """
     found: dict[str, type[Named]] = {}
     for module in modules:
@@ -47,5 +47,5 @@ def named_classes(base: type[Named], modules: Iterable[ModuleType]) -> dict[str,
             if not (is_defined_here and issubclass(value, base) and value.NAME):
                 continue
             if (other := found.setdefault(value.NAME, value)) is not value:
-                raise TypeError(f"{value} and {other} have the same NAME, {value.NAME!r}")
+                raise ImportError(f"{value} and {other} have the same NAME, {value.NAME!r}")
     return dict(sorted(found.items()))

@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 import numpy as np
+from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.algebra import SingularError
 from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape, ImpossibleSumsError
@@ -23,6 +24,7 @@ from fedbus.agents.core.rounds.submissions import PendingUpdate
 from fedbus.agents.core.rounds.unmasking import UnusableSumError
 from fedbus.agents.core.schemas.class_sums import HeadCounts
 from fedbus.agents.core.schemas.events import UpdateSubmitted
+from fedbus.agents.core.strategies.strategy import check_result
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.class_sums.gate import with_limited_weight
 from fedbus.class_sums.memory import HeadMemory
@@ -80,10 +82,15 @@ class HeadSum(IntegerSum):
         try:
             if self.added:
                 memory = self._remember(memory, helper_sums)
-            model = memory.model(self._parameters, may_have_weights=weighs_labels(self._config))
+            model = self.head_of(memory)
         except (ImpossibleSumsError, SingularError) as error:
             raise UnusableSumError("a client has sent class sums that no examples can have") from error
+        check_result("head", model, self._parameters)
         return SolvedHead(model, memory.to_bytes(), counts=memory.counts)
+
+    def head_of(self, memory: HeadMemory) -> NDArray[np.float32]:
+        """Return the head for all sums so far: float32 weights [classes, features], flattened, and then any biases."""
+        return memory.model(self._parameters, may_have_weights=weighs_labels(self._config))
 
     def _remember(self, memory: HeadMemory, helper_sums: Sequence[Buffer]) -> HeadMemory:
         """Return the memory with the round's sums. Raise ImpossibleSumsError if their total is impossible."""

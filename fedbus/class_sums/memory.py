@@ -119,16 +119,20 @@ class HeadMemory:
             first_removable=self.first_removable,
         )
 
+    @property
+    def total(self) -> ClassSums:
+        """The sums of all examples that count."""
+        total = total_of(_accepted(self.parts), self.shape.classes)
+        return total if self.merged is None else total + self.merged
+
     def _solved(self, *, may_have_weights: bool = False) -> tuple[Floats, float]:
         """Return the head's weights for normalised features, and the typical L2 norm of the encoder's raw features.
 
         The model gets raw features, so ``model`` divides by that norm. It is the median norm of the class names if
         there are any, and else the typical norm that came with the sums.
         """
+        total = self.total
         accepted = _accepted(self.parts)
-        total = total_of(accepted, self.shape.classes)
-        if self.merged is not None:
-            total += self.merged
         vectors = len(accepted) + self.merged_vectors
         if self.names is not None:
             return solve_head(total, vectors, unit_rows(self.names)), float(np.median(lengths_of(self.names)))

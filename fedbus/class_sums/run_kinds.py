@@ -20,6 +20,7 @@ class ClassSumLearning(Learning):
 
     NAME = f"strategy={CLASS_SUMS}"
     sends_sums = True
+    sends_class_sums = True
     has_bounded_updates = True
     accumulates = True
     has_secret_state = True

@@ -76,7 +76,7 @@ def class_sum_conflicts(config: RunConfig) -> Iterator[Conflict]:
         ("further `rounds`", not config.visitors and config.rounds > _rounds_for_all(config), once),
     ):
         if is_set:
-            yield f"{OPTION} cannot have {key}: {why}", "leave it out"
+            yield f"`strategy={config.strategy}` cannot have {key}: {why}", "leave it out"
 
 
 def sums_in_update(config: RunConfig, shape: HeadShape) -> int:
@@ -93,6 +93,7 @@ def sums_in_update(config: RunConfig, shape: HeadShape) -> int:
 
 def head_shape(config: RunConfig, manifest: ArtifactManifest) -> HeadShape:
     """Return the shape of a model's head. Raise NoLinearHeadError if the run cannot solve for it."""
+    option = f"`strategy={config.strategy}`"
     classes = len(manifest.model.classes)
     # ``features`` is the shape of what the frozen layers return for one example. A linear head needs a flat vector.
     features = manifest.step.features if manifest.step else ()
@@ -101,14 +102,14 @@ def head_shape(config: RunConfig, manifest: ArtifactManifest) -> HeadShape:
     has_at_most_one_bias = biases in ([], [(classes,)])
     if not (has_one_matrix and has_at_most_one_bias):
         raise NoLinearHeadError(
-            f"{OPTION} needs a frozen backbone with a linear head, and {manifest.name} is another model",
+            f"{option} needs a frozen backbone with a linear head, and {manifest.name} is another model",
             hint="use `sources.model=sentence-transformers/all-MiniLM-L6-v2` for texts, or "
             "`sources.model=facebook/dinov2-small` for photos",
         )
     shape = HeadShape(classes, features[0])
     if shape.features > MAX_FEATURES or sums_in_update(config, shape) > MAX_SUMS:
         raise NoLinearHeadError(
-            f"{manifest.name} has {shape.features:,} features and {classes:,} classes; {OPTION} takes up to "
+            f"{manifest.name} has {shape.features:,} features and {classes:,} classes; {option} takes up to "
             f"{MAX_FEATURES:,} features, and {MAX_SUMS:,} values in an update",
             hint="use a smaller encoder, or fewer classes",
         )

@@ -52,6 +52,7 @@ class LearningTraits:
         has_scores: a model predicts something, so it can be scored.
         has_own_scores: own code can report scores, which nothing else can compute again.
         sends_sums: an update is sums over examples, so no earlier model can be trained further.
+        sends_class_sums: these are the sums of each class's features, which every client can compute.
         has_bounded_updates: the method itself limits the influence of one example.
         accumulates: the server state has the sums of all rounds so far, and the model follows from it alone.
         has_secret_state: the server state reveals examples, as the updates do.
@@ -65,6 +66,7 @@ class LearningTraits:
     has_scores = True
     has_own_scores = False
     sends_sums = False
+    sends_class_sums = False
     has_bounded_updates = False
     accumulates = False
     has_secret_state = False
@@ -86,6 +88,17 @@ def populations() -> Mapping[str, PopulationTraits]:
 def learnings() -> Mapping[str, LearningTraits]:
     """Return every kind of learning by its name."""
     return _find(LearningTraits)
+
+
+def learning_with(strategy: object) -> LearningTraits | None:
+    """Return the kind of all runs with this strategy, if it has its own."""
+    return learnings().get(f"strategy={strategy}")
+
+
+def has_class_sums(strategy: object) -> bool:
+    """Return whether users send class sums in the runs with this strategy."""
+    learning = learning_with(strategy)
+    return learning is not None and learning.sends_class_sums
 
 
 def _find(base: type[Traits]) -> dict[str, Traits]:

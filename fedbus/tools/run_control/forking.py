@@ -13,7 +13,6 @@ from dataclasses import dataclass, replace
 from fedbus.agents.core.rounds.protected_settings import with_same_noise
 from fedbus.agents.core.rounds.user_states import UserStates
 from fedbus.agents.core.schemas import fields
-from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.events import (
     ModelPublished,
@@ -26,6 +25,7 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.results import ForkedFrom
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.run_kinds import has_class_sums
 from fedbus.agents.core.schemas.setting_tables import Settings
 from fedbus.bus.interface import EventBus, Objects
 from fedbus.bus.recording.documents import read_document
@@ -111,7 +111,7 @@ def _check_changes(started: RunStarted, changes: Draft) -> None:
 
     With class sums, the head is solved, so no training can be continued.
     """
-    if CLASS_SUMS in (started.config.strategy, changes.get(fields.STRATEGY)):
+    if started.config.has_class_sums or has_class_sums(changes.get(fields.STRATEGY)):
         raise RunFileError(
             "a fork cannot have class sums, because their result depends only on the examples",
             hint=f"start a new run: fedbus run start --from {started.run}",

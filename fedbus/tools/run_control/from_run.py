@@ -14,11 +14,11 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fedbus.agents.core.schemas import fields
-from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import DataAtSitesError
+from fedbus.agents.core.schemas.run_kinds import has_class_sums
 from fedbus.agents.core.schemas.setting_tables import Settings
 from fedbus.agents.core.schemas.sources_spec import SITE_SOURCES
 from fedbus.agents.core.views.best import ScoredRound, name_of
@@ -127,13 +127,12 @@ async def successor_with(bus: EventBus, started: RunStarted, choice: RoundChoice
 def _round_to_continue(started: RunStarted, choice: RoundChoice, changes: Draft) -> RoundChoice:
     """Return the chosen round, or 0 for a model that is solved from sums, because that cannot be trained further."""
     strategy = changes.get(fields.STRATEGY) if fields.STRATEGY in changes else started.config.strategy
-    has_class_sums = strategy == CLASS_SUMS
-    if started.config.visitors and has_class_sums != started.config.has_class_sums:
+    if started.config.visitors and has_class_sums(strategy) != started.config.has_class_sums:
         raise RunFileError(
             f"the limits for the visitors of {started.run} do not fit the other strategy: only one has class sums",
             hint="start a new run, without --from",
         )
-    if has_class_sums:
+    if has_class_sums(strategy):
         _check_new_sums(started, choice)
         return 0
     return 0 if started.config.learning.converges else choice

@@ -11,6 +11,7 @@ from pathlib import Path
 from fedbus.agents.core.rounds.protected_settings import PROTECTION
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
+from fedbus.agents.core.schemas.run_kinds import has_class_sums
 from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.artifacts.class_texts import class_texts
@@ -108,7 +109,7 @@ def check_visitor_sources(request: RunRequest) -> None:
 
 
 def _has_class_sums(request: RunRequest) -> bool:
-    return request.draft.get(fields.STRATEGY) == CLASS_SUMS
+    return has_class_sums(request.draft.get(fields.STRATEGY))
 
 
 def _check_request(request: RunRequest) -> None:

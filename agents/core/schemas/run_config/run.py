@@ -9,7 +9,6 @@ from pydantic import AfterValidator, field_validator, model_validator
 
 from fedbus.agents.core.schemas import run_kinds
 from fedbus.agents.core.schemas.attacks import NO_ATTACK, AttackKind, AttackSpec
-from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.corrections import SHORTCUTS
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, MAX_CRITERION, Criterion
 from fedbus.agents.core.schemas.fits import MAX_ROW_EPSILON, MIN_ROW_EPSILON, PLAN, SUMS, FitName, RunFit
@@ -320,7 +319,7 @@ class RunConfig(Frozen):
         learnings = run_kinds.learnings()
         if self.fit:
             return learnings["plan" if self.is_study else "fit"]
-        return learnings.get(f"strategy={self.strategy}") or learnings["own-code" if self.code_digest else "engine"]
+        return run_kinds.learning_with(self.strategy) or learnings["own-code" if self.code_digest else "engine"]
 
     @property
     def allows_revisions(self) -> bool:
@@ -429,7 +428,7 @@ class RunConfig(Frozen):
     @property
     def has_class_sums(self) -> bool:
         """Whether the server solves for a linear head, in which each example counts once."""
-        return self.strategy == CLASS_SUMS
+        return run_kinds.has_class_sums(self.strategy)
 
     @property
     def is_study(self) -> bool:

@@ -12,6 +12,7 @@ from fedbus.agents.core import rounds
 from fedbus.agents.core.extensions import named_classes
 from fedbus.agents.core.rounds.kinds import Learning, Population
 from fedbus.agents.core.schemas.run_kinds import learnings, populations
+from fedbus.agents.core.strategies.registry import built_in
 
 READS_A_KIND = re.compile(r"config\.(fit|is_study|has_class_sums|code_digest|sites|visitors|allows_revisions)\b")
 LOADS_THE_KINDS = """
@@ -32,6 +33,11 @@ def test_every_kind_has_the_behaviour_that_the_rules_ask_for():
     assert all(isinstance(kind, Population) for kind in populations().values())
 
 
+def test_every_extension_names_its_kinds_so_that_a_run_can_have_them():
+    selectable = {"engine", "own-code", "fit", "plan", *(f"strategy={name}" for name in built_in())}
+    assert set(learnings()) <= selectable
+
+
 def test_the_kinds_of_all_extensions_are_found_without_loading_numpy():
     done = subprocess.run([sys.executable, "-c", LOADS_THE_KINDS], capture_output=True, text=True, check=True)
     *names, has_numpy = done.stdout.split()
@@ -44,5 +50,5 @@ def test_two_kinds_cannot_have_the_same_name():
     module.First = type("First", (Learning,), {"NAME": "twin", "__module__": "twins"})
     assert named_classes(Learning, [module]) == {"twin": module.First}
     module.Second = type("Second", (Learning,), {"NAME": "twin", "__module__": "twins"})
-    with pytest.raises(TypeError, match="'twin'"):
+    with pytest.raises(ImportError, match="'twin'"):
         named_classes(Learning, [module])
