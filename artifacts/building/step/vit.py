@@ -122,15 +122,6 @@ def to_panels(matrix: Tensor) -> Tensor:
     return torch.cat([weight_bytes, scale_bytes], 2)
 
 
-def from_panels(panels: Tensor) -> tuple[Tensor, Tensor]:
-    """Return the integers [outputs, blocks, 128] and scales [outputs, blocks, 1] of a stored matrix."""
-    # A block has PANEL * BLOCK bytes of weights, and then its scales.
-    # ``groups`` is [panels, outputs, blocks, groups, 4].
-    groups = panels[..., : PANEL * BLOCK].unflatten(2, (-1, PANEL, 4)).permute(0, 3, 1, 2, 4)
-    scales = panels[..., PANEL * BLOCK :].contiguous().view(torch.float32).transpose(1, 2)
-    return groups.flatten(3).flatten(0, 1).float() - _ZERO_POINT, scales.flatten(0, 1)[..., None]
-
-
 def rounded_linear(linear: Affine, rows: Tensor) -> Tensor:
     """Apply a linear layer, with its weights and the activations rounded as for the kernels."""
     # `_rounded` returns integers and their scales, whose product is the rounded values.

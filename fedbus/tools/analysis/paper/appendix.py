@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from datetime import date, timedelta
 
 from fedbus.statistics.studies.expressions import Groups
+from fedbus.statistics.studies.models.design import term_name
 from fedbus.statistics.studies.plan import (
     BaselineEntry,
     CurvesEntry,
@@ -20,7 +21,7 @@ from fedbus.statistics.studies.plan import (
 from fedbus.statistics.studies.plan_checks import variables_of
 from fedbus.statistics.studies.results import StudyResult
 from fedbus.tools.analysis.paper.blocks import Grid, Row, Table
-from fedbus.tools.analysis.paper.entries import criteria_text, term_text
+from fedbus.tools.analysis.paper.entries import criteria_text
 
 
 def plan_table(study: StudyResult) -> Table:
@@ -71,7 +72,7 @@ def _definition(entry: Entry) -> Iterator[str]:
             if entry.regression.cluster:
                 yield f"clustered by {entry.regression.cluster}"
             if isinstance(entry, SiteEffectsEntry):
-                yield f"{term_text(entry.regression.terms[entry.term])} at each site"
+                yield f"{term_name(entry.regression.terms[entry.term])} at each site"
     if entry.where:
         yield f"where {criteria_text(entry.where)}"
 

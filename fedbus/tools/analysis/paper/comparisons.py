@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 
 from fedbus.data.wording import number_of
+from fedbus.statistics.studies.models.design import term_name
 from fedbus.statistics.studies.plan import CalibrationEntry, ModelEntry, SiteEffectsEntry, ValidationEntry
 from fedbus.statistics.studies.results import StudyResult
 from fedbus.statistics.studies.results.comparisons import (
@@ -24,7 +25,6 @@ from fedbus.tools.analysis.paper.entries import (
     short_name,
     size_text,
     subgroup_text,
-    term_text,
     title_of,
 )
 from fedbus.tools.analysis.paper.figures.calibration import draw_calibration
@@ -51,7 +51,7 @@ def exposure_figures(study: StudyResult) -> Iterator[Figure]:
 
 
 def _exposure_rows(models: Sequence[_Model]) -> Iterator[ForestRow]:
-    exposures = {term_text(entry.regression.terms[0]) for entry, _ in models if entry.regression.terms}
+    exposures = {term_name(entry.regression.terms[0]) for entry, _ in models if entry.regression.terms}
     by_contrast: dict[tuple[str, ...], list[tuple[Coefficient, _Model]]] = {}
     for entry, result in models:
         for coefficient in result.coefficients:
@@ -105,7 +105,7 @@ def _site_figure(entry: SiteEffectsEntry, result: SiteEffectsResult, effect: Met
         "Site" if effect.sites else "", headings, measure_of(result.ratio), bool(result.ratio), rows, footer
     )
     regression = entry.regression
-    condition = condition_text(regression, term_text(regression.terms[entry.term]))
+    condition = condition_text(regression, term_name(regression.terms[entry.term]))
     name = ", ".join(filter(None, [effect.label, "" if step == 1 else f"per {round_text(step)}", condition]))
     if effect.sites:
         reading = "A square's area shows its weight among the random effects, and an arrow that the interval goes on"

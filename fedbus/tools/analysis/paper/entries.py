@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from typing import TypeVar
 
 from fedbus.data.wording import number_of
-from fedbus.statistics.studies.plan import Entry, PlanTerm, PlanVariable
+from fedbus.statistics.studies.plan import Entry, PlanVariable
 from fedbus.statistics.studies.results import StudyResult
 
 EntryT = TypeVar("EntryT")
@@ -36,11 +36,6 @@ def short_name(entry: Entry) -> str:
 def title_of(entry: Entry) -> str:
     """Return an analysis's label, or else its short name."""
     return entry.label or short_name(entry)
-
-
-def term_text(term: PlanTerm) -> str:
-    """Return a term as R prints it."""
-    return ":".join(variable.text for variable in term.variables)
 
 
 def criteria_text(criteria: Iterable[PlanVariable]) -> str:

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 
 from fedbus.data.wording import number_of
+from fedbus.statistics.studies.models.design import term_name
 from fedbus.statistics.studies.plan import CalibrationEntry, ModelEntry, PlanVariable, Regression, ValidationEntry
 from fedbus.statistics.studies.results.inference import Estimate, Significance
 from fedbus.statistics.studies.results.models import Coefficient, ModelResult, ShownCount
@@ -19,7 +20,7 @@ from fedbus.tools.analysis.estimate_text import (
     with_decimals,
 )
 from fedbus.tools.analysis.paper.blocks import Grid, Row, Table
-from fedbus.tools.analysis.paper.entries import capital, sentences, short_name, size_text, subgroup_text, term_text
+from fedbus.tools.analysis.paper.entries import capital, sentences, short_name, size_text, subgroup_text
 from fedbus.tools.analysis.text_tables import NONE
 
 INTERCEPT = "(Intercept)"
@@ -67,7 +68,7 @@ def contrast_text(coefficient: Coefficient) -> str:
 
 def condition_text(regression: Regression, term: str, result: ModelResult | None = None) -> str:
     """Say for which rows a term's effect holds if it is part of an interaction, such as "at Sex = Female"."""
-    variables_by_term = {term_text(other): other.variables for other in regression.terms}
+    variables_by_term = {term_name(other): other.variables for other in regression.terms}
     own = variables_by_term.get(term, ())
     # The plan's first level is not the reference if no row has it.
     references = {coefficient.term: coefficient.reference for coefficient in result.coefficients} if result else {}
@@ -141,7 +142,7 @@ def _estimates(regression: Regression, result: ModelResult, minimum: int) -> Gri
     has_crude = any(coefficient.crude not in (None, coefficient.estimate) for coefficient in coefficients)
     measure = measure_of(result.ratio)
     names = [f"Crude {measure.lower()}", f"Adjusted {measure.lower()}"] if has_crude else [measure]
-    factors = {term_text(term) for term in regression.terms if len(term.variables) == 1}
+    factors = {term_name(term) for term in regression.terms if len(term.variables) == 1}
 
     def cells(coefficient: Coefficient) -> list[str]:
         crude = effect_cells(coefficient.crude, coefficient.usual_step, result.ratio) if has_crude else []

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import pairwise, product
 
 from fedbus.statistics.studies.expressions import Bands, Call, Constant, Expression, Groups
+from fedbus.statistics.studies.models.design import term_name
 from fedbus.statistics.studies.plan import (
     BaselineEntry,
     CurvesEntry,
@@ -24,7 +25,6 @@ from fedbus.statistics.studies.results import AnalysisResult, RefusedResult, Stu
 from fedbus.statistics.studies.results.comparisons import SiteEffectsResult
 from fedbus.statistics.studies.results.descriptions import BaselineResult, CurvesResult
 from fedbus.statistics.studies.results.models import ModelResult
-from fedbus.tools.analysis.paper.entries import term_text
 
 _Names = dict[str, str]
 _TRUTH = {"FALSE": "no", "TRUE": "yes"}
@@ -151,7 +151,7 @@ def _renamed_baseline(entry: BaselineEntry, result: BaselineResult) -> BaselineR
 
 def _renamed_model(entry: ModelEntry, result: ModelResult) -> ModelResult:
     terms = entry.regression.terms
-    by_term = {term_text(term): _contrast_names(term) for term in terms}
+    by_term = {term_name(term): _contrast_names(term) for term in terms}
     by_variable = {variable.text: level_names(variable) for term in terms for variable in term.variables}
     coefficients = []
     for coefficient in result.coefficients:

@@ -11,7 +11,7 @@ import torch
 from safetensors.torch import load_file
 
 from fedbus.artifacts.building.step.encoders import read_encoder
-from fedbus.artifacts.building.step.vit import from_panels, to_panels, write_vit
+from fedbus.artifacts.building.step.vit import _ZERO_POINT, BLOCK, PANEL, to_panels, write_vit
 from fedbus.artifacts.engines.sessions import InferenceSession
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.engines.thinned import thinned_prefix
@@ -19,6 +19,15 @@ from fedbus.artifacts.graph_names import INPUTS
 from fedbus.artifacts.manifest import STEP_VIT, VIT_PREFIX, artifact_paths, load_manifest
 from tests.conftest import BuiltOnce
 from tests.support.small_vit import PIXELS, error_of, small_vit, small_vit_artifacts
+
+
+def from_panels(panels: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
+    """Return the integers [outputs, blocks, 128] and scales [outputs, blocks, 1] of a stored matrix."""
+    # A block has PANEL * BLOCK bytes of weights, and then its scales.
+    # ``groups`` is [panels, outputs, blocks, groups, 4].
+    groups = panels[..., : PANEL * BLOCK].unflatten(2, (-1, PANEL, 4)).permute(0, 3, 1, 2, 4)
+    scales = panels[..., PANEL * BLOCK :].contiguous().view(torch.float32).transpose(1, 2)
+    return groups.flatten(3).flatten(0, 1).float() - _ZERO_POINT, scales.flatten(0, 1)[..., None]
 
 
 @pytest.fixture
