@@ -39,6 +39,7 @@ from fedbus.agents.core.schemas.obstacles import FAULTS, ServerStatus
 from fedbus.agents.core.schemas.photo_labels import WHOLE_WEIGHT
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM
 from fedbus.agents.core.schemas.real_users import DOUBTS, EXCUSED, PROBLEMS, WITHHELD, SiteState
+from fedbus.agents.core.schemas.receipts import Receipt
 from fedbus.agents.core.schemas.results import LARGEST_LOSS, LEFT_OUT, MAX_LOSSES
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.setting_list import all_settings
@@ -94,7 +95,6 @@ from fedbus.tools.views.photos import Photos
 from fedbus.tools.views.privacy import BLANK_METRICS, NOTES
 from fedbus.tools.views.user_statistics import BINS, MOST_LISTED_USERS, UserSummary
 from fedbus.tools.views.visitors import MOST_POOLS, POOLED_EXAMPLES
-from fedbus.visitors.receipts import Receipt
 from fedbus.visitors.run_kinds import UPDATES_PER_EXAMPLE
 
 

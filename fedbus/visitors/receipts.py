@@ -1,7 +1,7 @@
 """``GET /runs/<run>/receipts/<round>``: the updates in a round's model, so that a page sends only the lost ones again.
 
 The receipt contains the digest of the update that has counted for each place. It is final once the round has a model or
-has failed. An accepted upload can still be lost, so a page compares the digest at its place with that of its upload.
+has failed.
 
 A receipt follows from the stream alone. So all gateways give the same one, also after a restart. It has nothing that
 the run's events do not show to the same token.
@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import asyncio
 
-from pydantic import Field
 from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, Response
 
@@ -27,24 +26,18 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
     UpdateSubmitted,
 )
+from fedbus.agents.core.schemas.receipts import Receipt
 from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.bus.interface import stored_events
 from fedbus.bus.schemas.subjects import filter_of
-from fedbus.bus.schemas.values import NAME_PATTERN, Frozen, Name, Sha256
+from fedbus.bus.schemas.values import NAME_PATTERN
 
 MAX_KEPT = 64
 """Final receipts in memory. All open pages ask for the same one when a round ends."""
 _ENDS = (ModelPublished, RoundFailed)
 _EVENTS = (RoundPlanned, TaskAssigned, UpdateSubmitted, UpdateRejected, RoundClosed, SealsChecked, *_ENDS)
 """The events that decide which updates count."""
-
-
-class Receipt(Frozen):
-    """The response to ``GET /runs/{run}/receipts/{round}``: the updates that a round of visitors has counted."""
-
-    is_final: bool = Field(description="whether the round has its model or was dropped; until then nothing is listed")
-    counted: dict[Name, Sha256] = Field(description="the digest of each update in the round's model, by its place")
 
 
 class ReceiptPath:

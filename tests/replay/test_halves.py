@@ -17,10 +17,10 @@ from fedbus.tools.analysis.replay import replay_run
 from fedbus.tools.analysis.replay_evaluation import recorded_held_out
 from fedbus.tools.experiments.measures import BEST, RunMeasure
 from fedbus.tools.experiments.scores import read_scores
+from fedbus.tools.run_control.run_file import resolve_settings
 from fedbus.tools.simulation.blocking import run_to_end
 from fedbus.tools.simulation.simulate import SimulationOptions, simulate
 from fedbus.tools.views.run import RunView
-from tests.support.run_files import resolve_settings
 from tests.support.small_data import sources
 
 

@@ -22,8 +22,9 @@ from typing import Literal
 
 from fedbus.agents.core.learning.limits import outliers_among
 from fedbus.agents.core.rounds.helper_replies import HelperReplies
+from fedbus.agents.core.rounds.rejections import Rejections
 from fedbus.agents.core.rounds.round_timer import RoundTimer
-from fedbus.agents.core.rounds.submissions import PendingUpdate, Rejection, Rejections, attempt_of
+from fedbus.agents.core.rounds.submissions import PendingUpdate, Rejection, attempt_of
 from fedbus.agents.core.schemas.events import (
     HARMLESS_REJECTIONS,
     MAX_EXTENSIONS,

@@ -2,29 +2,20 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 
 from fedbus.agents.core.schemas.fits import Remark, RemarkKind
-from fedbus.data.tables.spellings import word_key
-from fedbus.data.wording import number_of, one_line, quoted, some_of
+from fedbus.data.wording import number_of, one_line, some_of
 from fedbus.statistics.fits.site_notes import remarked_columns
-from fedbus.statistics.fits.site_readers import (
-    UPGRADE,
-    Answers,
-    guessing_sites,
-    label_conflicts,
-    on_guessing_sites,
-    on_other_labels,
-)
+from fedbus.statistics.fits.site_readers import on_guessing_sites, on_other_labels
 from fedbus.statistics.studies.differences import differences_in
 from fedbus.statistics.studies.doubts import doubts_in_words, is_among
 from fedbus.statistics.studies.method import method_sentences
+from fedbus.statistics.studies.misread_columns import misread_columns
 from fedbus.statistics.studies.model import Cause, SetAside, StudyModel
 from fedbus.statistics.studies.models.level_counts import with_level_counts
-from fedbus.statistics.studies.plan import DeclaredColumn, StudyPlan
 from fedbus.statistics.studies.plan_checks import columns_used
-from fedbus.statistics.studies.reasons import SHOWN_SITES, Circumstances, reasons_for
+from fedbus.statistics.studies.reasons import Circumstances, reasons_for
 from fedbus.statistics.studies.refusals import WRONG_NUMBERS, AnalysisRefusedError
 from fedbus.statistics.studies.results import AnalysisResult, RefusedResult, StudyResult
 
@@ -106,26 +97,3 @@ def _warnings(names: dict[int, str], run: Circumstances) -> Iterator[str]:
             analyses = some_of([name for index, name in names.items() if index in indices], _SHOWN_ANALYSES)
             columns = remarked_columns(remarks)
             yield one_line(warning.format(columns=columns, analyses=analyses, sites=number_of(len(sites), "sites")))
-
-
-def misread_columns(plan: StudyPlan, answers: Answers) -> dict[str, str]:
-    """Return the reason for each column that a site has unknowingly misread. An analysis with one has no result."""
-    reasons = label_conflicts(answers, in_plan=True)
-    if sites := some_of(guessing_sites(answers), SHOWN_SITES):
-        for column in plan.columns:
-            if _tells_spellings_apart(column, plan):
-                reasons[column.name] = (
-                    f"The earlier version of fedbus at {sites} merges the categories of {quoted(column.name)} that "
-                    f"differ only in case. To upgrade, see {UPGRADE}."
-                )
-    return reasons
-
-
-def _tells_spellings_apart(column: DeclaredColumn, plan: StudyPlan) -> bool:
-    names = plan.names_of_codes(column.name)
-    meanings = defaultdict[str, set[str | None]](set)
-    for code in column.categories:
-        meanings[word_key(code)].add(names.get(code, code))
-    for word in column.missing:
-        meanings[word_key(str(word))].add(None)
-    return any(len(of_word) > 1 for of_word in meanings.values())

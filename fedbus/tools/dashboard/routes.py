@@ -6,8 +6,6 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial
 
-from starlette.requests import Request
-from starlette.responses import Response
 from starlette.routing import BaseRoute, Route, request_response
 
 from fedbus.agents.core.client_protocol.rights import Kind
@@ -15,7 +13,6 @@ from fedbus.agents.core.schemas.spelling import as_labels
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.transport.access import aborted_with_token
 from fedbus.agents.gateway.transport.request_body import Handler, reporting_errors
-from fedbus.bus.interface import JSON_TYPE, EventBus
 from fedbus.tools.dashboard.data_control import DataControl
 from fedbus.tools.dashboard.data_folder import DataUnknownError
 from fedbus.tools.dashboard.downloads import Downloads, FileName
@@ -26,11 +23,11 @@ from fedbus.tools.dashboard.research import Research
 from fedbus.tools.dashboard.run_control import RunControl
 from fedbus.tools.dashboard.run_labels import RunLabels
 from fedbus.tools.dashboard.run_photos import RunPhotos
+from fedbus.tools.dashboard.run_truth import serve_truth
 from fedbus.tools.dashboard.status import StatusPaths
 from fedbus.tools.dashboard.undo import Undo
 from fedbus.tools.dashboard.visitor_runs import VisitorRuns
-from fedbus.tools.run_control.run_lookup import RunUnknownError, find_run
-from fedbus.tools.run_control.truth import read_truth
+from fedbus.tools.run_control.run_lookup import RunUnknownError
 from fedbus.tools.status.diagnosis import diagnosing
 
 
@@ -113,9 +110,3 @@ async def with_dashboard(driver: CoreDriver, gateway_routes: list[BaseRoute]) ->
             route("POST", "/runs/{run}/end", runs.cancel),
             *gateway_routes,
         ]
-
-
-async def serve_truth(bus: EventBus, request: Request) -> Response:
-    """Serve the true classes, by which the dashboard marks labels that are wrong on purpose. Raise as ``find_run``."""
-    started = await find_run(bus, request.path_params["run"])
-    return Response(await read_truth(bus, started), media_type=JSON_TYPE)

@@ -6,46 +6,17 @@ import contextlib
 import time
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from pathlib import Path
 
 from fedbus.agents.runtime.machine import available_cores
-from fedbus.bus.process.file_locks import try_lock, unlock_byte
 from fedbus.tools.experiments.cluster_runner import ClusterRunner
 from fedbus.tools.experiments.experiment_run import ExperimentRun
 from fedbus.tools.experiments.local_runner import LocalRunner
-from fedbus.tools.experiments.recordings import DIGITS, RunRecordings
+from fedbus.tools.experiments.recordings import RunRecordings
+from fedbus.tools.experiments.run_claims import Claims
 from fedbus.tools.experiments.run_progress import RunAdvanced, RunBegan, RunDone, RunElsewhere, RunProgress
 from fedbus.tools.experiments.runner import Ended, Runner
 from fedbus.tools.simulation.cluster.connection import connect
 from fedbus.tools.simulation.simulate import check_workers
-
-CLAIMS = ".claims"
-
-
-class Claims:
-    """Locks with which experiments in the same folder share their runs. Use it as a context manager.
-
-    To claim a run, a process locks one byte of an empty file, at the offset that the run's digest gives. Locks may lie
-    beyond the end of a file. The system releases the locks of a process when it ends, however it ends.
-    """
-
-    def __init__(self, folder: Path) -> None:
-        folder.mkdir(parents=True, exist_ok=True)
-        self._file = (folder / CLAIMS).open("ab")
-
-    def __enter__(self) -> Claims:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._file.close()
-
-    def take(self, run: ExperimentRun) -> bool:
-        """Claim a run, and return False if another process has it. Without file locks, every claim succeeds."""
-        return try_lock(self._file.fileno(), byte=int(run.digest[:DIGITS], 16))
-
-    def release(self, run: ExperimentRun) -> None:
-        """Let other processes claim a run."""
-        unlock_byte(self._file.fileno(), int(run.digest[:DIGITS], 16))
 
 
 def simulate_runs(

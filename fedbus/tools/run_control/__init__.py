@@ -15,7 +15,7 @@ is the type and shape of one example.
   stores them.
 - Special starts: ``attack_start``, ``fit_start``, ``head_start`` and ``site_start``.
 - Notices: ``start_notices``, ``data_notices``, ``code_notices`` and ``storage_notices``.
-- Successors: ``from_run``, ``forking`` and ``lineage``.
+- Successors: ``from_run``, ``inheritance``, ``forking`` and ``lineage``.
 - Reading runs: ``run_lookup``, ``run_models``, ``stored_doubts`` and ``photos``.
 - Sites and researchers: ``site_lookup``, ``site_budgets``, ``accountability`` and ``gateway_bus``.
 - Taking data out: ``undo``, ``deletion`` and ``removals``.

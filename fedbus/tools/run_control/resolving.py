@@ -7,26 +7,23 @@ work.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any
 
 from pydantic import ValidationError
 
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.rounds.kinds import learning_of
-from fedbus.agents.core.rounds.protected_settings import with_changed_protection
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft, SettingField
 from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig
-from fedbus.agents.core.schemas.setting_tables import Settings
 from fedbus.agents.core.schemas.sources_spec import SourcesSpec
 from fedbus.agents.core.schemas.written_settings import describe_settings_error
 from fedbus.agents.runtime.bundled_files import artifacts_folder, is_sample
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.statistics.fit_settings import with_all_sites_in_each_total
+from fedbus.tools.run_control.inheritance import merge_settings
 from fedbus.tools.run_control.parsing import RunFileError, check_names, with_masks_expanded
 from fedbus.tools.run_control.run_sources import AnySources, RunObjects, RunSources
 from fedbus.tools.run_control.training_defaults import defaults_of_model, describe_defaults
@@ -191,32 +188,3 @@ def with_absolute_model(spec: LabellingSpec, folder: Path) -> LabellingSpec:
     if spec.provider != "model" or not path.is_dir():
         return spec
     return spec.model_copy(update={"model": str(path.absolute())})
-
-
-def merge_settings(earlier: RunConfig, changes: Draft) -> Draft:
-    """Return a run's settings with these changes, in which ``None`` stands for the default.
-
-    Settings that depend on a changed one get their defaults again.
-    """
-    kept = Draft(earlier.model_dump(mode="json"))
-    if fields.TRAIN_ON in changes and changes.get(fields.TRAIN_ON) != earlier.steps.select:
-        # The earlier run trained on other examples: on all, or only on misclassified ones. That selection decides
-        # whether augmented copies or a batch size apply.
-        kept = kept.without(fields.TRAIN_ON, fields.AUGMENTED_COPIES, fields.BATCH_SIZE)
-    if fields.STRATEGY in changes and changes.get(fields.STRATEGY) != earlier.strategy:
-        kept = kept.without(fields.STRATEGY_SETTINGS)
-    if fields.SOURCES in changes:
-        # The default depends on the data: only in the bundled sample, some labels are replaced by wrong ones.
-        kept = kept.without(fields.LABEL_NOISE)
-    if earlier.labelling.provider == "model" and changes.written(fields.LABELLER) not in (None, "model"):
-        # The earlier labeller was an image classifier, whose name means nothing to another kind of labeller.
-        kept = kept.without(fields.LABEL_MODEL)
-    # This applies all changes. It also drops the earlier privacy noise if the changes set another ε.
-    merged = with_changed_protection(kept, changes)
-    return Draft(_without_none(merged.as_tables()))
-
-
-def _without_none(table: Settings) -> dict[str, Any]:
-    """Remove every None from nested tables, so that these settings get their defaults."""
-    values = {name: value for name, value in table.items() if value is not None}
-    return {name: _without_none(value) if isinstance(value, Mapping) else value for name, value in values.items()}

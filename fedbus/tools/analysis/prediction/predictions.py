@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from functools import partial
 from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
@@ -15,10 +14,9 @@ from fedbus.agents.core.schemas.fits import FITS
 from fedbus.artifacts.exported.session import ExportedSession
 from fedbus.artifacts.graph_names import ESTIMATE, LOGITS
 from fedbus.artifacts.model_specs import ImageSpec, TextClassifierSpec, VectorSpec
-from fedbus.data.file_access import ListedPath, files_below
-from fedbus.data.images.image_sources import ImageSource, image_file
-from fedbus.data.wording import Note, printable
+from fedbus.data.wording import Note
 from fedbus.tools.analysis.prediction.examples import Example, NewExamples, PredictionError
+from fedbus.tools.analysis.prediction.files import files_of
 
 HEADER_START = r"(file|row|line),(class,probability|estimate|log_hazard)\r?\n"
 """Regular expression by which a file of predictions is recognised."""
@@ -89,15 +87,3 @@ def _best_class(logits: NDArray[np.float32], classes: Sequence[str]) -> tuple[st
     best = int(logits.argmax())
     probability = 1 / np.exp(logits.astype(np.float64) - logits[best]).sum()
     return classes[best], f"{probability:.4f}"
-
-
-def files_of(source: Path, *, leave_out: Path | None) -> list[ImageSource]:
-    """Return one file, or those of a folder by their paths below it. ``leave_out`` is the file for the predictions."""
-    folder = source if source.is_dir() else source.parent
-    listed = files_below(source) if source.is_dir() else [ListedPath(source)]
-    own_file = leave_out.resolve() if leave_out else None
-    return [
-        ImageSource(printable(path.relative_to(folder).as_posix()), None, partial(image_file, path, problem))
-        for path, problem in listed
-        if own_file is None or path.name != own_file.name or path.resolve() != own_file
-    ]

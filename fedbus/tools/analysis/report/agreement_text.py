@@ -7,8 +7,9 @@ from pathlib import PurePath
 from fedbus.agents.core.schemas.measures import ACCURACY
 from fedbus.agents.core.views.chance import change_text
 from fedbus.data.labeller_score import LabellerScore
-from fedbus.data.wording import number_of, printable
-from fedbus.tools.analysis.report.content import LabelsReport, RunReport
+from fedbus.data.wording import number_of
+from fedbus.tools.analysis.report.content import RunReport
+from fedbus.tools.analysis.report.label_text import labels_in_a_line, weight_in_words
 from fedbus.tools.views.agreement import Agreement, Group, GroupAgreement
 from fedbus.tools.views.comparison import Baseline, gains_in_words
 
@@ -22,8 +23,6 @@ _BASELINE = "baseline without training"
 _ROW = "  {:<29}  {:>7}  {:>10}  {:>8}  {}"
 """The columns of the table. The first is as wide as the longest title."""
 _ROW_WITHOUT_BASE = "  {:<29}  {:>7}  {:>8}"
-_SHOWN_CLASSES = 12
-"""With more classes, the line names only the most and the least frequent ones. report.json has all."""
 
 
 def agreement_in_words(report: RunReport) -> list[str]:
@@ -149,25 +148,3 @@ def _notes(report: RunReport) -> list[str]:
         if report.untrained_base:
             notes.append("If many of those show your classes, describe these in a CSV file: name,description.")
     return notes
-
-
-def labels_in_a_line(labels: LabelsReport) -> str:
-    """Return a text such as "116 labels, 15 by a person: rose 85, tulip 24, other 7", or "" without the counts."""
-    if not labels.by_class:
-        return ""
-    ranking = sorted(labels.by_class.items(), key=lambda pair: -pair[1])
-    counts = [f"{printable(name)} {count:,}" for name, count in ranking]
-    # A single class takes no more room than the remark on it.
-    if (hidden := len(counts) - _SHOWN_CLASSES) > 1:
-        half = _SHOWN_CLASSES // 2
-        counts[half:-half] = [f"… {hidden:,} more classes …"]
-    total = number_of(sum(labels.by_class.values()), "labels")
-    by_person = f"{labels.by_person:,}" if labels.by_person else "none"
-    return f"{total}, {by_person} by a person: {', '.join(counts)}"
-
-
-def weight_in_words(labels: LabelsReport) -> str:
-    """Return a sentence on the weight of the labeller's labels, or "" if they count as much as a person's."""
-    if labels.labeller_weight == 1:
-        return ""
-    return f"A person's label has the weight 1, and one of the labeller {labels.labeller_weight:.2f}."

@@ -14,10 +14,11 @@ import pytest
 
 import fedbus
 from fedbus.bus.process.free_memory import available_memory
-from fedbus.tools.experiments.execution import Claims, simulate_runs
+from fedbus.tools.experiments.execution import simulate_runs
 from fedbus.tools.experiments.experiment_run import ExperimentRun
 from fedbus.tools.experiments.local_runner import runs_that_fit, share_of
 from fedbus.tools.experiments.recordings import RunRecordings
+from fedbus.tools.experiments.run_claims import Claims
 from fedbus.tools.experiments.run_progress import ExperimentProgress, RunAdvanced, RunBegan, RunDone, RunElsewhere
 from fedbus.tools.experiments.subprocesses import start_child
 from fedbus.tools.experiments.sweep_file import sweep_of

@@ -32,14 +32,15 @@ from fedbus.bus.schemas.values import bucket_of
 from fedbus.testing import START, simulate
 from fedbus.tools.cli.main import app
 from fedbus.tools.dashboard.settings_form import as_command, read_form
+from fedbus.tools.run_control.inheritance import merge_settings
 from fedbus.tools.run_control.parsing import RunFileError
-from fedbus.tools.run_control.resolving import PreparedRun, merge_settings
+from fedbus.tools.run_control.resolving import PreparedRun
+from fedbus.tools.run_control.run_file import resolve_settings
 from fedbus.tools.run_control.run_setup import start_run
 from fedbus.tools.run_control.run_sources import RunObjects, RunSources
 from fedbus.tools.run_control.run_toml import settings_toml
 from fedbus.tools.run_control.start_notices import start_notices
 from tests.support.builders import run_started
-from tests.support.run_files import resolve_settings
 from tests.support.run_options import run_in_file
 
 PARAMETERS = 8_842

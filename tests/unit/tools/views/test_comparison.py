@@ -9,8 +9,8 @@ from fedbus.agents.core.learning import rivals
 from fedbus.agents.core.learning.rivals import ranked_of, restricted_accuracy
 from fedbus.agents.core.learning.scores import predicted_classes
 from fedbus.agents.core.schemas.run_config import SIGLIP
-from fedbus.tools.analysis.report.agreement_text import labels_in_a_line
 from fedbus.tools.analysis.report.content import LabelsReport
+from fedbus.tools.analysis.report.label_text import labels_in_a_line
 from fedbus.tools.views.comparison import gains_in_words, shortfall_of
 from fedbus.tools.views.label_doubts import label_doubts
 from tests.vectors.comparisons import CASES
