@@ -58,7 +58,7 @@ class FitLearning(Learning):
 
         return TableSum(inputs)
 
-    def end_after(self, newest: ModelPublished) -> RunEnd | None:
+    def end_after(self, started: RunStarted, newest: ModelPublished) -> RunEnd | None:
         if newest.fit and newest.fit.result:
             return RunEnd(f"the fit has its result after {number_of(newest.round, 'rounds')}")
         return None
@@ -85,7 +85,7 @@ class PlanLearning(FitLearning):
 
         return StudySum(inputs)
 
-    def end_after(self, newest: ModelPublished) -> RunEnd | None:
+    def end_after(self, started: RunStarted, newest: ModelPublished) -> RunEnd | None:
         end = newest.fit.study if newest.fit else None
         if end is None:
             return None

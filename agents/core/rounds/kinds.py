@@ -100,7 +100,7 @@ class Learning(Kind, LearningTraits):
 
         return MaskedRoundSum(inputs) if inputs.is_masked else RoundSum(inputs)
 
-    def end_after(self, newest: ModelPublished) -> RunEnd | None:
+    def end_after(self, started: RunStarted, newest: ModelPublished) -> RunEnd | None:
         """Return why the run ends with this model, or None if it may go on."""
         return None
 

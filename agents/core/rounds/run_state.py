@@ -213,7 +213,7 @@ class RunState:
         if all_have_problems:
             reasons = "; ".join(f"{user}: {self._problems[user]}" for user in self._real)
             return self._finished_event("failed", f"nobody can take part: {reasons}", last)
-        if self._last_model and (end := self._learning.end_after(self._last_model)):
+        if self._last_model and (end := self._learning.end_after(self.started, self._last_model)):
             has_failed = end.status == "failed"
             return self._finished_event("failed", end.reason, last) if has_failed else self._finish(last, end.reason)
         is_unplanned = progress is None or not (progress.planned or progress.failed)

@@ -90,12 +90,12 @@ def learnings() -> Mapping[str, LearningTraits]:
     return _find(LearningTraits)
 
 
-def learning_with(strategy: object) -> LearningTraits | None:
+def learning_with(strategy: str | None) -> LearningTraits | None:
     """Return the kind of all runs with this strategy, if it has its own."""
     return learnings().get(f"strategy={strategy}")
 
 
-def has_class_sums(strategy: object) -> bool:
+def has_class_sums(strategy: str | None) -> bool:
     """Return whether users send class sums in the runs with this strategy."""
     learning = learning_with(strategy)
     return learning is not None and learning.sends_class_sums
