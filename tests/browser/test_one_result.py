@@ -23,6 +23,7 @@ from fedbus.bus.schemas.payload import Payload
 from fedbus.tools.cli.main import app
 from fedbus.tools.cli.shared.console import console
 from fedbus.tools.run_control.run_lookup import events_so_far
+from tests.broker.gateway.conftest import readiness
 from tests.browser.system import TOKEN, System
 from tests.browser.test_dashboard import go
 from tests.browser.test_live_page import a_picture
@@ -123,7 +124,9 @@ async def test_a_photo_is_tried_on_that_result_and_other_pages_get_it(finished: 
     }
     async with finished.gateway() as url, await chromium.new_context() as context:
         async with httpx2.AsyncClient(headers={"Authorization": f"Bearer {TOKEN}"}, trust_env=False) as http:
-            shared = SharedModel.model_validate_json((await http.get(f"{url}/runs/{RUN}/model")).content)
+            http.base_url = url
+            await readiness(http)
+            shared = SharedModel.model_validate_json((await http.get(f"/runs/{RUN}/model")).content)
         assert (shared.round, shared.weights) == (1, published[1])
 
         page = await context.new_page()

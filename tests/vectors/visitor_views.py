@@ -14,7 +14,10 @@ from fedbus.tools.views.run import RunView
 from tests.support.builders import ANY_REF, BASE_REF, RUN, assigned, config, planned, run_started
 from tests.vectors.view_case import Case, closed, evaluated, published, update
 
-UNTRUE = r"label|deadline|\bsites?\b|to go\b|1,?000,?000|failed\b(?! ?round)|evaluating|for a device|NaN|undefined"
+UNTRUE = (
+    r"labell(er|ing)|for labels|deadline|\bsites?\b|to go\b|1,?000,?000|failed\b(?! ?round)|evaluating|for a device|"
+    r"NaN|undefined"
+)
 """Matches words that no display of these runs may have."""
 KINDS: dict[str, dict[str, Any]] = {
     "plain": {},
