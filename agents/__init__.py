@@ -19,7 +19,7 @@ event. Start there to follow a round through the code. ``fedbus.agents.core.sche
     ``fedbus.agents.core.rounds.state.RoundState.decide``
 8.  ``model.published``: the aggregator has combined the updates into the new global model.
     ``fedbus.agents.core.rounds.aggregation.RoundAggregation.made``
-9.  ``model.evaluated``: the evaluator has measured the model on held-out examples.
+9.  ``model.evaluated``: the evaluator has measured the model on the test set.
     ``fedbus.agents.evaluator.service.Evaluator.handle``
 
 The next round starts at step 3, without waiting for step 9. After the evaluation of the last round, the dispatcher
@@ -42,7 +42,7 @@ e.  ``fedbus.agents.gateway.driver.commit_pipeline.CommitPipeline.commit`` check
 f.  ``fedbus.agents.aggregator.service.Aggregator.decide`` fetches it, and passes it through the inherited
     ``fedbus.agents.runtime.driver.Driver.add_batch`` to ``fedbus.agents.core.rounds.round_sum.RoundSum.add_all``.
 
-In a protected run, clients hide their updates under random masks. They encrypt the seed of each mask, as a *seal*, for
+With secure aggregation, clients hide their updates under random masks. They encrypt each mask's seed, as a *seal*, for
 a *helper*, which is a separate party. Step 4 waits until each helper has sent ``helper.joined``. After step 7, each
 helper sends ``seals.checked``, and then the noisy sum of its masks with ``masks.summed``. The aggregator subtracts
 these sums in step 8. The gateway publishes the three events, and
@@ -55,7 +55,8 @@ reads the events again and continues. Only a helper also needs its own folder, f
 
 ``fedbus.agents.runtime.driver.Driver`` carries out the decisions of steps 3 to 5, 7 and 8, for live agents, simulations
 and replays. A new phase of a round is an event, and a rule in ``RunState`` or ``RoundState``: ``decide`` returns the
-event, and ``fold`` applies it.
+event, and ``fold`` applies it. Other kinds of runs change single decisions, through the methods of
+``fedbus.agents.core.rounds.kinds.Learning`` and ``fedbus.agents.core.rounds.kinds.Population``.
 """
 
 if __name__ == "agents":

@@ -1,4 +1,4 @@
-"""The helper of protected runs: ``fedbus helper``. It holds the seeds of the masks, and reveals only their noisy sums.
+"""The helper of secure aggregation: ``fedbus helper``. It holds the masks' seeds, and reveals only their noisy sums.
 
 A helper joins a run with its statement. When a round has closed, it sends two *replies*: its *check* of the seals, and
 then the *sum* of the masks. The difference of two sums for one round could reveal a single update, so the helper

@@ -8,7 +8,8 @@ The files by subject:
 
 - Training: ``interfaces.py``, ``task_type.py``, ``task_types/``, ``features.py``, ``selection.py``, ``augment.py``,
   ``local_method.py``, and for simulations ``tasks_together.py``.
-- Updates: ``encodings.py``, ``limits.py``, ``fixed_point.py``, ``class_sums.py``, ``label_weights.py``.
-- Scores: ``scores.py``, ``class_measures.py``, ``evaluation.py``, and for sites ``score_sums.py``.
+- Updates: ``encodings.py``, ``limits.py``, ``fixed_point.py``.
+- Updates that are sums: ``integer_sums.py``, ``class_sums.py``, ``label_weights.py``, and to solve ``algebra.py``.
+- Scores: ``scores.py``, ``class_measures.py``, ``evaluation.py``, ``calibration.py``, and for sites ``score_sums.py``.
 - What a site's minimum of rows forbids, in scores, fits and plans: ``small_cells.py``.
 """

@@ -1,7 +1,7 @@
 """Fit models from sums, so that the result equals that of the pooled examples.
 
 In each round, every contributor sends sums over its examples. The aggregator adds them as integers, and solves for the
-next model. ``interface.py`` has all that the agents know about this.
+next model. ``interface.py`` defines these two sides.
 
 The other modules fit tables; open ``table_fit.py`` first. The first round gives a *description* of the rows, with a
 *tally* of counts and moments for each variable. Each further round is a step of Newton's method. If the rows change,
@@ -19,7 +19,7 @@ The files by subject:
 - The model: ``formula.py``, ``basis.py``, ``model.py``, and the likelihoods in ``families/``.
 - The sums: ``contributor.py``, ``description.py``, ``derivatives.py``, ``row_terms.py``, ``risk_sets.py``,
   ``row_support.py``.
-- Solving: ``linear.py``, ``additive.py``, ``newton.py``, ``knots.py``, ``smoothing.py``, ``algebra.py``.
+- Solving: ``linear.py``, ``additive.py``, ``newton.py``, ``knots.py``, ``smoothing.py``.
 - The result: ``effects.py``, ``notes.py``, ``failures.py``, and for a site's scores ``local.py``.
 - A minimum of rows for the total: ``shared_minimum.py``, ``total_counts.py``, ``merging_additive.py``.
 - Differential privacy: ``noisy/``, ``noisy_schedule.py``, ``noisy_state.py``.
