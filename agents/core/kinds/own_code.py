@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class OwnCodeLearning(Learning):
-    """The code may bring its own model, whose task type is then ``OWN_CODE``, or train one that fedbus has built."""
+    """The code trains a model that fedbus has built, or its own one. Only its own has the task type ``OWN_CODE``."""
 
     NAME = "own-code"
     has_own_training = True

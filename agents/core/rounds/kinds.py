@@ -52,7 +52,7 @@ class RunEnd(NamedTuple):
 
 
 class RoundRequest(NamedTuple):
-    """How a requested round differs from one that continues the run with everybody."""
+    """The options with which an operator has requested a round. An ordinary round has none of them."""
 
     has_other_model: bool
     leaves_out_users: bool

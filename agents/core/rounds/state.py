@@ -187,7 +187,7 @@ class RoundState:
         return self.while_labelling and self.planned is not None and len(self.tasks) < self.planned.users
 
     def _drop_task(self, user: str) -> None:
-        """Change the round to what it would have been without a user. Such a round needs the updates of all others."""
+        """Stop counting on a user who got no labels. The quorum of such a round is all the remaining users."""
         if self.planned is None or not self._awaits_labels or user in self.dropped | self.tasks:
             return
         self.dropped.add(user)
