@@ -92,14 +92,20 @@ class Federation:
         self.url = lines[0][0]
         self.tokens |= {name: token for name, (_, token) in zip(names, lines, strict=True)}
 
-    async def join(self, name: str, *options: str, url: str = "", version: Version = TODAY) -> Running:
+    async def join(
+        self, name: str, *options: str, asks: bool = False, url: str = "", version: Version = TODAY
+    ) -> Running:
+        """Start a site that needs no approvals. With ``asks``, it has the default, and so needs them."""
+        # The released versions do not ask by default, and the first of them has no such option.
+        if not asks and version is TODAY:
+            options = ("--no-ask", *options)
         words = ("--token", self.tokens[name], "--data", f"{name}.csv", "-o", name, *options)
         self.sites[name] = await version.start(self.shell, "site", "join", url or self.url, *words)
         await self.sites[name].says("is connected")
         return self.sites[name]
 
-    async def join_all(self, *options: str, url: str = "") -> None:
-        await asyncio.gather(*(self.join(name, *options, url=url) for name in self.tokens))
+    async def join_all(self, *options: str, asks: bool = False, url: str = "") -> None:
+        await asyncio.gather(*(self.join(name, *options, asks=asks, url=url) for name in self.tokens))
 
     async def start(self, run: str, *options: str) -> str:
         return await self.shell.run("run", "start", "--name", run, "--sites", "all", "--start-round", *options)
