@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from enum import Enum, auto
 
 import numpy as np
 
@@ -54,6 +55,42 @@ _PERSON = (
 _NUMBER = r"(id|ident(ifier)?|no|nr|num|nbr|number|nummer|numero|key|code)"
 _PERSON_NUMBER = re.compile(rf"(\w+ )*{_PERSON} ?{_NUMBER}|(id|numero) (d[eu] )?{_PERSON}|medical record {_NUMBER}")
 """Names such as `patient_num`, `USUBJID` and `id_paciente`, but not `num_patient`, which may be a count."""
+_PATIENT = (
+    r"(patient(en|in)?|pat|pt|paciente|paziente|u?subj(ect)?|participant|person|proband|individual|indiv|volunteer|"
+    r"respondent|student|pupil|resident|beneficiary)"
+)
+"""Those whom a table is about. A user, a donor or a case may be somebody or something else."""
+_PATIENT_NUMBER = re.compile(
+    rf"(\w+ )*{_PATIENT} ?({_NUMBER}|identifier|uu?id|guid|ref|hash|pseudonym|(first |last |full |sur)?name)"
+    rf"|(id|numero|nom) ?(d[eu] )?{_PATIENT}|(medical record|nhs|chi|social security) {_NUMBER}|mrn|ssn|pseudonym"
+)
+_KEY = re.compile(r"id|record id")
+"""Names of a table's own key. Other ids, such as `ward_id`, recur although the persons do not."""
+_POSSIBLE_PERSON = re.compile(
+    rf"(study|member|employee|mother|woman|infant|baby|rat|dog) ?{_NUMBER}|id ?(no|nr|num|number|code)"
+)
+
+
+class Naming(Enum):
+    """What a header says about its column. The examples name persons less and less surely."""
+
+    NUMBER = auto()  # patient_id
+    PERSON = auto()  # patient
+    KEY = auto()  # id
+    POSSIBLE = auto()  # user_id
+    NONE = auto()  # ward_id
+
+
+def naming_of(name: str) -> Naming:
+    """Return how surely a header names the persons whom a table is about."""
+    words = words_of(name)
+    if _PATIENT_NUMBER.fullmatch(words):
+        return Naming.NUMBER
+    if re.fullmatch(_PATIENT, words):
+        return Naming.PERSON
+    if _KEY.fullmatch(words):
+        return Naming.KEY
+    return Naming.POSSIBLE if has_person_name(name) or _POSSIBLE_PERSON.fullmatch(words) else Naming.NONE
 
 
 def has_person_number_name(name: str) -> bool:

@@ -27,6 +27,7 @@ from fedbus.data.preparing.sources import read_sources
 from fedbus.data.preparing.table_use import TEXT_COLUMN, find_use, likely_notation
 from fedbus.data.preparing.text_examples import LabelledTexts
 from fedbus.data.sites.column_kinds import is_bound
+from fedbus.data.sites.persons import table_of_users
 from fedbus.data.sites.source import SitePart, SiteSource
 from fedbus.data.sites.split import FIFTH
 from fedbus.data.tables.column_arrays import object_column
@@ -82,7 +83,8 @@ def source_of_tables(tables: Sequence[Table], without: Sequence[str]) -> SiteSou
     """Return the source of a table and any held-out one, without guessing anything from their cells."""
     _check_without(tables[0], without)
     data, *others = (_without_columns(table, without) for table in tables)
-    return SiteSource(data, others[0] if others else None, whole_table=tables[0] if without else None)
+    whole_table = tables[0] if without else None
+    return SiteSource(data, others[0] if others else None, whole_table=whole_table, as_read=tuple(tables))
 
 
 def _check_without(table: Table, without: Sequence[str]) -> None:
@@ -121,7 +123,14 @@ def _source_of(parts: Sequence[Part], without: Sequence[str], note: Note) -> Sit
         whole_table=whole_table if without else None,
         # `_without_unit_row` returns the very same object unless it has removed a row.
         has_unit_row=first is not parts[0],
+        as_read=tuple(map(_as_read, (first, *others))),
     )
+
+
+def _as_read(part: Part) -> Table | None:
+    if isinstance(part, LabelledTexts):
+        return table_of_users(part.users)
+    return part if isinstance(part, Table) else None
 
 
 def _without_unit_row(part: Part, note: Note) -> Part:

@@ -13,7 +13,9 @@ from fedbus.data.examples import Examples
 from fedbus.data.findings import Finding
 from fedbus.data.formats.text_files import Texts
 from fedbus.data.images.image_sources import ImageSource
+from fedbus.data.person_counts import Persons
 from fedbus.data.sites.content_keys import Keys, image_keys, key_columns, key_of, row_keys, text_keys, value_keys
+from fedbus.data.sites.persons import find_persons, table_of_users
 from fedbus.data.sites.split import Rows, divide_texts, shuffled_positions, sides_by_content, sides_by_position
 from fedbus.data.sites.split_rule import Split
 from fedbus.data.tables.content import Contents
@@ -37,6 +39,7 @@ class SiteSource:
         has_unit_row: whether a row of units was removed from the top of the table. Earlier versions counted it.
         unmapped: the data before the rules of ``--map`` rewrote them. The keys come from these data, so that a new rule
             moves no row to the other side.
+        as_read: `data` and `held_out` with all their columns, or None for a part that was not read as a table.
     """
 
     data: SitePart
@@ -45,6 +48,7 @@ class SiteSource:
     whole_table: Table | None = None
     has_unit_row: bool = False
     unmapped: SiteSource | None = None
+    as_read: tuple[Table | None, ...] = (None, None)
     _row_keys: dict[tuple[str, ...], Keys] = field(default_factory=dict, init=False, repr=False, compare=False)
 
     @cached_property
@@ -52,6 +56,12 @@ class SiteSource:
         """The contents of the columns. Only a table has them."""
         assert isinstance(self.data, Table)
         return Contents(self.data, find_notation(self.data, self.data.columns))
+
+    @cached_property
+    def persons(self) -> Persons:
+        """The persons of the examples of `data`, followed by those of `held_out`."""
+        parts = [part for part in (self.data, self.held_out) if part is not None]
+        return find_persons([*map(_with_ids, parts, self.as_read)])
 
     @cached_property
     def key_columns(self) -> tuple[str, ...]:
@@ -138,6 +148,28 @@ class Division:
             keys = source.keys_of(source.held_out, self.split)
             fingerprints.append(np.sort(keys + label_keys(source.held_out)).tobytes())
         return key_of(b" ".join(fingerprints))
+
+
+def _with_ids(part: SitePart, as_read: Table | None) -> Table:
+    """Return a table with a row for each example of a part, and with all columns that may name its person."""
+    if isinstance(part, Mapping):
+        return table_of_users([None] * len(part))
+    if as_read is None and isinstance(part, Table):
+        return part
+    if as_read is None:
+        assert not isinstance(part, Table)
+        entries = part if isinstance(part, list) else part.entries
+        schema = None if isinstance(part, list) else part.table
+        return table_of_users([entry.user for entry in entries], schema.user if schema else None)
+    if isinstance(part, list):
+        return as_read.at(np.array([image.row for image in part], np.int64))
+    if isinstance(part, Examples):
+        return as_read.at(part.origin.rows) if part.origin else as_read
+    # A column that `--map` has renamed counts under both names.
+    columns = {**as_read.columns, **part.columns}
+    if as_read.user:
+        columns |= table_of_users(as_read.texts(as_read.user, "--user"), as_read.user).columns
+    return part.with_columns(columns)
 
 
 def _at(data: Table | list[ImageSource] | Examples, rows: Rows) -> SitePart:

@@ -1,0 +1,86 @@
+"""Count the persons behind rows. Every minimum of a site compares such a count."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass, replace
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.data.wording import number_of
+
+Selection = NDArray[Any] | slice
+"""Some rows: a mask, their indices, or a slice."""
+UNKNOWN = -1
+"""The index of the person of a row without an id."""
+
+
+@dataclass(frozen=True, eq=False)
+class Persons:
+    """The person of each row. Without `indices`, each row is a person, however many rows there are.
+
+    A row without an id may belong to any of the known persons, so it adds none. Only if such rows are too many for
+    that do they raise a count.
+
+    Attributes:
+        indices: a number from 0 for each row's person, or `UNKNOWN`, [n].
+        column: the column that names the persons, for the site's operator.
+        most_rows: the most rows that one person may have.
+    """
+
+    indices: NDArray[np.int64] | None = None
+    column: str = ""
+    most_rows: int = 1
+
+    @property
+    def recur(self) -> bool:
+        """Whether a person may have several rows."""
+        return self.indices is not None
+
+    @property
+    def noun(self) -> str:
+        """What the counts are of, in the plural."""
+        return "persons" if self.recur else "rows"
+
+    def in_words(self, count: int) -> str:
+        """Return a count as a text such as "8 persons" or "1 row"."""
+        return number_of(count, self.noun)
+
+    def __getitem__(self, rows: Selection) -> Persons:
+        return self if self.indices is None else replace(self, indices=self.indices[rows])
+
+    def count(self, rows: NDArray[Any]) -> int:
+        """Return the number of persons in some rows, which are chosen by a mask or by their distinct indices."""
+        if self.indices is None:
+            return int(np.count_nonzero(rows)) if rows.dtype == bool else len(rows)
+        return self._count_of(self.indices[rows])
+
+    def total(self, rows: int) -> int:
+        """Return the number of all persons, given that of all rows."""
+        return rows if self.indices is None else self._count_of(self.indices)
+
+    def counts(self, codes: NDArray[np.integer[Any]], length: int = 0) -> NDArray[np.int64]:
+        """Return the number of persons with each code, as `np.bincount` does for rows. Each row has a code from 0.
+
+        A person can have several codes, so these counts must not be added up.
+        """
+        if self.indices is None:
+            return np.bincount(codes, minlength=length)
+        length = max(length, int(codes.max(initial=-1)) + 1)
+        is_known = self.indices != UNKNOWN
+        pairs = np.sort(self.indices[is_known] * length + codes[is_known])
+        is_first = np.diff(pairs, prepend=-1) > 0
+        known = np.bincount(pairs[is_first] % max(length, 1), minlength=length)
+        unknown_rows = np.bincount(codes[~is_known], minlength=length)
+        return np.maximum(known, np.ceil(unknown_rows / self.most_rows).astype(np.int64))
+
+    def _count_of(self, indices: NDArray[np.int64]) -> int:
+        rows_of_each = np.bincount(indices - UNKNOWN, minlength=1)
+        unknown_rows = rows_of_each[0]
+        return max(int(np.count_nonzero(rows_of_each[1:])), math.ceil(unknown_rows / self.most_rows))
+
+
+EACH_ROW = Persons()
+"""The persons of data in which nobody is known to have several rows."""
